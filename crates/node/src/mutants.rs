@@ -841,4 +841,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node leaves a cluster with slow syncs.
     SlowDiskIngests = "slow-disk-ingests", "Atoll 2027-01", "P9", Tests("atoll_node", "a_transfer_to_a_slow_disk"),
         "puts time out at a light load";
+
+    /// A key that is displaced from the purge index leaves no mark (`store/replica/purge_index`).
+    /// Circumstance: more keys with a TTL than the index holds.
+    EvictedExpiryForgotten = "evicted-expiry-forgotten", "Atoll 2027-01", "P6", Tests("atoll_node", "early_expiries_displace"),
+        "expired keys are not purged until the next start";
 }

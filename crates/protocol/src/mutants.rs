@@ -779,4 +779,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: one order for three racks fails.
     FailedOrderPauses = "failed-order-pauses", "Atoll 2027-01", "P9", Tests("atoll_protocol", "a_failed_order"),
         "no server is ordered until an operator notices";
+
+    /// Deleted and expired records count against a quota (`quota/census`).
+    /// Circumstance: a node is down, so nothing is purged.
+    DeadRecordsFillQuota = "dead-records-fill-quota", "Atoll 2027-01", "P11", Tests("scenarios", "quotas::a_flood"),
+        "a keyspace without live data refuses puts";
 }

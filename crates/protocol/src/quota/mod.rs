@@ -1,11 +1,12 @@
 //! Storage quotas: when a keyspace is full, and which writes it still accepts.
 //!
-//! 1. Each node estimates what it stores from a sample of its keys (`sample.rs`).
+//! 1. Each node estimates its live data from a sample of its keys (`sample.rs`, `census.rs`).
 //! 2. One node, the collector, combines these figures, and the others copy its totals (`totals.rs`).
 //! 3. The node that receives a client's write refuses it if the keyspace is full and the write may add data.
 //!
 //! Invariant: sizes decide only whether a client's write is admitted. They never affect stored data.
 
+mod census;
 mod totals;
 mod sample;
 #[cfg(test)]
@@ -15,7 +16,8 @@ use crate::ids::Name;
 use crate::serial::{Action, Change, Precondition};
 use crate::wire::{ErrorCode, Failure, Invalid};
 
-pub use sample::{Sample, SampleKey};
+pub use census::{Census, Estimate};
+pub use sample::{Measurement, Sample, SampleKey};
 pub use totals::{Collector, Share, SizeCursor, SizeTable, SizeUpdate};
 
 /// `atoll status` warns once a keyspace has used this percentage of its quota.

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::time::WallTime;
 use crate::token::Token;
 
 /// Added to a record's size when its sampling probability is computed, so that small records are sampled often enough.
@@ -35,9 +36,25 @@ pub struct Sample {
     revision: u64,
 }
 
+/// What is known about a record.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Measurement {
+    pub(super) bytes: u32,
+    pub(super) live_until: Option<WallTime>,
+}
+
+impl Measurement {
+    /// A record of `bytes`, with its [`live_until`](crate::record::Record::live_until) if that is known.
+    pub fn new(bytes: u32, live_until: Option<WallTime>) -> Self {
+        Self { bytes, live_until }
+    }
+}
+
 #[derive(Debug)]
 struct Entry {
     bytes: u32,
+    live_until: Option<WallTime>,
     level: u8,
     revision: u64,
     /// The stored key to look up, as long as `bytes` has not been verified against the stored record.
@@ -63,11 +80,21 @@ impl Sample {
     /// Records that the size of `key` is now `bytes`. If that size is only assumed, `unverified` is the stored key with which to
     /// check it later.
     pub fn set(&mut self, key: SampleKey, bytes: u32, unverified: Option<&[u8]>, capacity: usize) {
+        self.set_measured(key, Measurement::new(bytes, Some(WallTime::MAX)), unverified, capacity);
+    }
+
+    pub(super) fn set_measured(
+        &mut self,
+        key: SampleKey,
+        Measurement { bytes, live_until }: Measurement,
+        unverified: Option<&[u8]>,
+        capacity: usize,
+    ) {
         if self.entries.len() < capacity / 4 {
             self.level = 0;
         }
-        let mut entry =
-            Entry { bytes, level: self.level, revision: self.revision + 1, unverified: None };
+        let (level, revision) = (self.level, self.revision + 1);
+        let mut entry = Entry { bytes, live_until, level, revision, unverified: None };
         let is_kept: bool = entry.is_selected(key) || (unverified.is_some() && self.contains(key));
         if !is_kept {
             return self.remove(key);
@@ -110,29 +137,83 @@ impl Sample {
 
     /// Sets the size that a lookup has found, unless `key` was written after `revision`.
     pub fn verify(&mut self, key: SampleKey, revision: u64, bytes: Option<u32>) {
-        let Some(entry) = self.entries.get_mut(&key).filter(|of| of.revision == revision) else {
-            return;
-        };
-        entry.bytes = bytes.unwrap_or(0);
+        self.verify_measured(
+            key,
+            revision,
+            bytes.map(|of| Measurement::new(of, Some(WallTime::MAX))),
+        );
+    }
+
+    /// Returns what the entry had before, if it was replaced.
+    pub(super) fn verify_measured(
+        &mut self,
+        key: SampleKey,
+        revision: u64,
+        found: Option<Measurement>,
+    ) -> Option<Measurement> {
+        let entry: &mut Entry = self.entries.get_mut(&key).filter(|of| of.revision == revision)?;
+        let before = Measurement::new(entry.bytes, entry.live_until);
+        Measurement { bytes: entry.bytes, live_until: entry.live_until } = found.unwrap_or(before);
         entry.unverified = None;
         self.bytes_max = self.bytes_max.max(entry.bytes);
-        if bytes.is_none() || !entry.is_selected(key) {
+        if found.is_none() || !entry.is_selected(key) {
             self.entries.remove(&key);
         }
         self.revision += 1;
+        Some(before)
     }
 
     /// Estimates the total bytes and the number of the records whose token satisfies `counts`.
     pub fn estimate(&self, counts: impl Fn(Token) -> bool) -> (u64, u64) {
+        self.estimate_where(|token, _| counts(token))
+    }
+
+    /// The same, by token and by the end of the record's life.
+    pub(super) fn estimate_where(
+        &self,
+        counts: impl Fn(Token, Option<WallTime>) -> bool,
+    ) -> (u64, u64) {
         let (mut bytes, mut keys): (u64, u64) = (0, 0);
         for (key, entry) in &self.entries {
-            if entry.is_selected(*key) && counts(key.0) {
+            if entry.is_selected(*key) && counts(key.0, entry.live_until) {
                 let weight: u64 = UNIT.max((UNIT << entry.level) / entry.biased_bytes());
                 bytes = bytes.saturating_add(weight * u64::from(entry.bytes));
                 keys += weight;
             }
         }
         (bytes / UNIT, keys / UNIT)
+    }
+
+    /// The known ends of the entries' lives.
+    pub(super) fn ends(&self) -> impl Iterator<Item = WallTime> {
+        self.entries.values().filter_map(|entry| entry.live_until)
+    }
+
+    /// Moves the verified entries whose end `moves` to `other`, which has room for `capacity`.
+    pub(super) fn move_to(
+        &mut self,
+        other: &mut Self,
+        capacity: usize,
+        moves: impl Fn(WallTime) -> bool,
+    ) {
+        if other.entries.len() < capacity / 4 {
+            other.level = 0;
+        }
+        self.entries.retain(|key, entry| {
+            if entry.unverified.is_some() || !entry.live_until.is_some_and(&moves) {
+                return true;
+            }
+            let moved = Entry { level: entry.level.max(other.level), unverified: None, ..*entry };
+            if moved.is_selected(*key) {
+                other.bytes_max = other.bytes_max.max(moved.bytes);
+                other.entries.insert(*key, moved);
+            }
+            false
+        });
+        if other.entries.len() > capacity {
+            other.thin(capacity * 3 / 4);
+        }
+        self.revision += 1;
     }
 
     /// A fast filter that saves most writes to a large keyspace a map lookup. It returns false if a key with this hash would not

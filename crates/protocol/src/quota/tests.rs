@@ -9,6 +9,7 @@ use super::*;
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
 use crate::redis::{Operation, Step};
 use crate::serial::Version;
+use crate::time::WallTime;
 use crate::token::{Partitions, Token};
 
 const CAPACITY: usize = 4_096;
@@ -45,6 +46,56 @@ fn a_lookup_corrects_a_presumed_size_but_not_a_later_write() {
     }
     assert_eq!(sample.estimate(|_| true), (21, 2));
     assert!(sample.unverified(3).is_empty());
+}
+
+fn measure(census: &mut Census, now: u64) -> Share {
+    let (mut estimate, now) = (Estimate::default(), WallTime::from_micros(now));
+    census.advance(now, CAPACITY);
+    estimate.add(census, now, |_| true);
+    estimate.to_share(1)
+}
+
+fn until(end: u64) -> Measurement {
+    Measurement::new(100, Some(WallTime::from_micros(end)))
+}
+
+#[test]
+fn live_data_stays_exact_beside_many_dead_records() {
+    let mut census = Census::default();
+    for now in 0..100 {
+        (0..200).for_each(|of| census.set(key(now * 200 + of), until(now + 1), None, CAPACITY));
+        assert_eq!(measure(&mut census, now).bytes, 20_000);
+    }
+    let revision = census.revision();
+    measure(&mut census, 99);
+    assert_eq!(census.revision(), revision, "nothing has expired");
+    let expired = measure(&mut census, 100);
+    assert!(census.revision() > revision);
+    assert!(expired.keys == 0 && expired.dead_keys.abs_diff(20_000) < 3_000, "{expired:?}");
+    (0..20_000).for_each(|number| census.remove(key(number)));
+    assert!(census.is_empty());
+}
+
+#[test]
+fn records_count_again_after_a_rewrite_or_a_clock_correction() {
+    let mut census = Census::default();
+    census.set(key(1), until(0), None, CAPACITY);
+    census.set(key(2), until(50), None, CAPACITY);
+    assert_eq!([60, 40].map(|now| measure(&mut census, now).keys), [0, 1]);
+    census.set(key(1), until(u64::MAX), None, CAPACITY);
+    assert_eq!(measure(&mut census, 40), Share::new(200, 2, 1));
+}
+
+#[test]
+fn after_a_start_the_first_lookups_stand_for_the_rest() {
+    let (mut census, unknown) = (Census::default(), Measurement::new(100, None));
+    (0..1_000).for_each(|number| census.set(key(number), unknown, Some(b"k"), CAPACITY));
+    for (revision, key, _) in census.unverified(100) {
+        let end = if key.0.0.is_multiple_of(10) { 9 } else { 1 };
+        census.verify(key, revision, Some(until(end)), WallTime::from_micros(5));
+    }
+    let share = measure(&mut census, 5);
+    assert_eq!((share.bytes, share.dead_bytes), (10_000, 90_000));
 }
 
 #[test]

@@ -14,10 +14,16 @@ use crate::token::Partitions;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Share {
-    /// The bytes of keys and records.
+    /// The bytes of live keys and records. Earlier releases include the dead ones.
     pub bytes: u64,
-    /// The number of records.
+    /// The number of those records.
     pub keys: u64,
+    /// The bytes of deleted and expired records that are not purged yet.
+    #[serde(default)]
+    pub dead_bytes: u64,
+    /// The number of those records.
+    #[serde(default)]
+    pub dead_keys: u64,
     /// The number of partitions.
     pub partitions: u64,
 }
@@ -66,7 +72,7 @@ struct Reported {
 impl Share {
     /// `keys` records with `bytes` in `partitions`.
     pub fn new(bytes: u64, keys: u64, partitions: u64) -> Self {
-        Self { bytes, keys, partitions }
+        Self { bytes, keys, partitions, ..Self::default() }
     }
 }
 
@@ -140,6 +146,8 @@ impl Collector {
                 let sum: &mut Share = sums.entry(node.dc).or_default();
                 sum.bytes = sum.bytes.saturating_add(share.bytes);
                 sum.keys = sum.keys.saturating_add(share.keys);
+                sum.dead_bytes = sum.dead_bytes.saturating_add(share.dead_bytes);
+                sum.dead_keys = sum.dead_keys.saturating_add(share.dead_keys);
                 sum.partitions = sum.partitions.saturating_add(share.partitions);
             }
         }
@@ -151,8 +159,10 @@ impl Collector {
                 let scaled: u128 = (u128::from(value) * u128::from(partitions)).div_ceil(owned);
                 u64::try_from(scaled).unwrap_or(value)
             };
-            Share::new(scale(sum.bytes), scale(sum.keys), partitions)
+            let [bytes, keys, dead_bytes, dead_keys] =
+                [sum.bytes, sum.keys, sum.dead_bytes, sum.dead_keys].map(scale);
+            Share { bytes, keys, dead_bytes, dead_keys, partitions }
         };
-        sums.into_values().map(one_copy).max_by_key(|total| total.bytes)
+        sums.into_values().map(one_copy).max_by_key(|total| (total.bytes, total.dead_bytes))
     }
 }

@@ -317,6 +317,25 @@ impl Record {
         values.map(length).reduce(u32::saturating_add)
     }
 
+    /// The time from which a reader gets no value: zero if the key is deleted, and [`WallTime::MAX`] if it is permanent.
+    #[inline]
+    pub fn live_until(&self) -> WallTime {
+        let end = |cell: &Cell| match cell.body.is_deletion() {
+            true => WallTime::default(),
+            false => cell.expires_at.unwrap_or(WallTime::MAX),
+        };
+        let mut ends = self.cells().map(|(_, cell)| end(cell));
+        let first: WallTime = ends.next().unwrap_or_default();
+        if ends.all(|other| other == first) {
+            return first;
+        }
+        if let Some((_, merged)) = self.merged_cell() {
+            return end(&merged);
+        }
+        let current = self.cells().filter(|(_, cell)| !self.is_outdated_copy(cell));
+        current.map(|(_, cell)| end(cell)).max().unwrap_or_default()
+    }
+
     /// Live cells, tombstones included: what counts against the sibling limits.
     #[inline]
     pub fn sibling_count(&self) -> usize {

@@ -1,7 +1,8 @@
 //! Per-key cleanup: in a partition that this node owns for only some keyspaces, drops the records of the other keyspaces.
 //!
 //! These records waste space but are otherwise harmless, because a node that regains a partition compares it with the other
-//! replicas. They are interleaved with the records that stay, so each is dropped by its key.
+//! replicas. They are interleaved with the records that stay, so each is dropped by its key. The key index lists those of small
+//! keyspaces. Only a large one needs a scan, which passes over the keys of the others.
 //!
 //! Invariant: their purge frontiers are deleted first. Otherwise, if the node owned the data again, it would treat the missing
 //! records as purged and never restore them.
@@ -10,6 +11,7 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::Partition;
+use bytes::Bytes;
 
 use super::Moves;
 use crate::deps::Deps;
@@ -20,13 +22,26 @@ use crate::store::replica::{Replica, ReplicaError, StoredKey};
 /// Bytes of keys scanned before yielding to requests.
 const PAGE_BYTES: usize = 64 * 1_024;
 
+/// The keys of one write on a busy node. Puts wait for about 0.5 ms behind it.
+const BUSY_BATCH_KEYS: usize = 256;
+
+/// The same on an idle node. The longest keys still fit in one batch of the engine.
+const IDLE_BATCH_KEYS: usize = 2_048;
+
+/// Some records to drop.
+struct Page {
+    keys: Vec<StoredKey>,
+    /// The last key scanned, if more pages follow.
+    last: Option<Vec<u8>>,
+}
+
 impl Moves {
     /// Drops all records in `partition` of keyspaces for which this node does not own it.
     pub(super) async fn drop_strays(&self, partition: Partition) -> Result<(), String> {
         let Deps { env, replica, frontiers, .. } = &self.inner.deps;
         let mut after = None;
         loop {
-            let _alone = self.inner.exclusive.lock().await;
+            let alone = self.inner.exclusive.lock().await;
             let view = self.view_for_cleanup()?;
             let others = view.keyspaces.iter().filter(|of| !self.owns(&view, of, partition));
             let others: BTreeSet<KeyspaceId> = others.map(|keyspace| keyspace.id).collect();
@@ -36,35 +51,62 @@ impl Moves {
             let is_dropped = |id| others.contains(&id) && !seeded_bug(Mutant::StrayFrontierKept);
             let guard = frontiers.begin_drop(&[partition], is_dropped).await?;
             let began = env.mono();
-            let (dropping, from) = (replica.clone(), after.take());
-            let dropped = env.background(move || drop_page(&dropping, &others, partition, from));
-            after = dropped.await.map_err(|error| error.to_string())?;
-            drop(guard);
+            after = self.drop_page(others, partition, after).await.map_err(|of| of.to_string())?;
+            drop((guard, alone));
+            replica.pace(WorkClass::Cleanup, began).await;
             if after.is_none() {
                 return Ok(());
             }
-            replica.pace(WorkClass::Cleanup, began).await;
         }
+    }
+
+    /// Drops the records of `keyspaces` from the next page of `partition`. Returns the last key scanned, if more pages follow.
+    async fn drop_page(
+        &self,
+        keyspaces: BTreeSet<KeyspaceId>,
+        partition: Partition,
+        after: Option<Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, ReplicaError> {
+        let Deps { env, replica, .. } = &self.inner.deps;
+        let (reader, indexed) = (replica.clone(), replica.indexed_keys(&keyspaces, partition));
+        let Page { keys, last } = match indexed {
+            Some(keys) if keys.is_empty() => return Ok(None),
+            Some(keys) => env.background(move || stored_among(&reader, keys)).await,
+            None => {
+                env.background(move || scan_page(&reader, &keyspaces, partition, after)).await?
+            }
+        };
+        let is_short: bool = replica.pacer().is_busy(env.mono()) && !replica.has_slow_syncs();
+        for batch in keys.chunks(if is_short { BUSY_BATCH_KEYS } else { IDLE_BATCH_KEYS }) {
+            // Use normal priority: the write holds the log, which puts wait for.
+            let (replica, batch) = (replica.clone(), batch.to_vec());
+            env.blocking(move || replica.drop_keys(&batch)).await?;
+        }
+        Ok(last)
     }
 }
 
-/// Drops the records of `keyspaces` from the next page of `partition`. Returns the last key scanned, if more pages follow.
-fn drop_page(
+/// Leaves out the indexed `keys` that were dropped before. Blocks on disk.
+fn stored_among(replica: &Replica, keys: Vec<Bytes>) -> Page {
+    let keys = keys.into_iter().filter_map(StoredKey::parse);
+    Page { keys: keys.filter(|key| replica.may_store(key)).collect(), last: None }
+}
+
+/// Finds the keys of `keyspaces` in the next page of `partition`. Blocks on disk.
+fn scan_page(
     replica: &Replica,
     keyspaces: &BTreeSet<KeyspaceId>,
     partition: Partition,
     after: Option<Vec<u8>>,
-) -> Result<Option<Vec<u8>>, ReplicaError> {
-    let Some(range) = replica.partitions().token_range(partition) else { return Ok(None) };
+) -> Result<Page, ReplicaError> {
+    let Some(range) = replica.partitions().token_range(partition) else {
+        return Ok(Page { keys: Vec::new(), last: None });
+    };
     let (page, has_more) = replica.holdings_for(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
-    let last = page.last().map(|holding| holding.key.to_vec());
+    let last = page.last().filter(|_| has_more).map(|holding| holding.key.to_vec());
     let is_stray = |key: &StoredKey| {
         StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| keyspaces.contains(&id))
     };
     let keys = page.into_iter().filter_map(|holding| StoredKey::parse(holding.key));
-    let strays: Vec<StoredKey> = keys.filter(is_stray).collect();
-    if !strays.is_empty() {
-        replica.drop_keys(&strays)?;
-    }
-    Ok(last.filter(|_| has_more))
+    Ok(Page { keys: keys.filter(is_stray).collect(), last })
 }

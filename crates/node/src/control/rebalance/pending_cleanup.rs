@@ -1,5 +1,6 @@
 //! Cleanup queue: tracks the partitions that may contain records which this node no longer owns, and when to drop them.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +26,22 @@ pub(super) type Owned = BTreeMap<KeyspaceId, Arc<BTreeSet<Partition>>>;
 pub(super) struct PendingCleanup {
     /// The ownership at the last poll.
     owned: Owned,
-    /// When each partition was last queued for cleanup.
+    /// When each partition was last queued by a move. Every move restarts its delay, because requests may still read the records.
     since: BTreeMap<Partition, MonoTime>,
+    /// When each partition was first and last queued by an erasure. It is cleaned after the first delay, and again after the last.
+    erasures: BTreeMap<Partition, (MonoTime, MonoTime)>,
+    /// When each erased keyspace was noticed.
+    erased: BTreeMap<KeyspaceId, MonoTime>,
 }
 
 impl PendingCleanup {
     /// Updates the ownership, and queues the partitions that need cleanup. Those in `received` may have received records of any
     /// keyspace since the last poll.
-    pub(super) fn note(&mut self, owned: Owned, received: &BTreeSet<Partition>, now: MonoTime) {
+    pub(super) fn note(&mut self, mut owned: Owned, received: &BTreeSet<Partition>, now: MonoTime) {
+        owned.retain(|keyspace, _| !self.erased.contains_key(keyspace));
+        if !self.erased.is_empty() {
+            self.queue_erasure(received.iter().copied(), now);
+        }
         let sets = distinct(&owned);
         let is_lost = |of: &Partition| sets.iter().any(|partitions| !partitions.contains(of));
         let mut lost: BTreeSet<Partition> = received.iter().copied().filter(is_lost).collect();
@@ -49,27 +58,60 @@ impl PendingCleanup {
         self.owned = owned;
     }
 
+    /// Queues the partitions of an erased keyspace, once. If its ownership was never seen, these are all of `candidates`.
+    pub(super) fn note_erased(
+        &mut self,
+        keyspace: KeyspaceId,
+        candidates: impl IntoIterator<Item = Partition>,
+        now: MonoTime,
+    ) {
+        let Entry::Vacant(noticed) = self.erased.entry(keyspace) else { return };
+        noticed.insert(now);
+        match self.owned.remove(&keyspace) {
+            Some(owned) => self.queue_erasure(owned.iter().copied(), now),
+            None => self.queue_erasure(candidates, now),
+        }
+    }
+
+    fn queue_erasure(&mut self, partitions: impl IntoIterator<Item = Partition>, now: MonoTime) {
+        for partition in partitions {
+            self.erasures.entry(partition).or_insert((now, now)).1 = now;
+        }
+    }
+
+    /// Whether `keyspace` was erased so long before `now` that no more writes to it are in flight.
+    pub(super) fn is_gone(&self, keyspace: KeyspaceId, now: MonoTime) -> bool {
+        self.erased.get(&keyspace).is_some_and(|at| now.since(*at) >= KEPT_FOR)
+    }
+
     /// The ownership at the last poll.
     pub(super) fn owned(&self) -> &Owned {
         &self.owned
     }
 
-    /// Whether `keyspace` existed at the last poll.
-    pub(super) fn knows(&self, keyspace: KeyspaceId) -> bool {
-        self.owned.contains_key(&keyspace)
-    }
-
     /// The number of queued partitions.
     pub(super) fn len(&self) -> usize {
-        self.since.len()
+        self.queued().count()
     }
 
-    /// The partitions whose delay has passed: those owned for no keyspace, and those still owned for some.
+    /// Each queued partition, with the start of its delay.
+    fn queued(&self) -> impl Iterator<Item = (MonoTime, Partition)> {
+        let erasures = self.erasures.iter().filter(|(of, _)| !self.since.contains_key(of));
+        let moves = self.since.iter().map(|(partition, since)| (*since, *partition));
+        moves.chain(erasures.map(|(partition, (first, _))| (*first, *partition)))
+    }
+
+    /// The partitions whose delay has passed: those owned for no keyspace, in order, and those still owned for some, oldest first.
     pub(super) fn due(&self, now: MonoTime) -> (Vec<Partition>, Vec<Partition>) {
-        let due = self.since.iter().filter(|(_, since)| now.since(**since) >= KEPT_FOR);
+        let mut due =
+            Vec::from_iter(self.queued().filter(|(since, _)| now.since(*since) >= KEPT_FOR));
+        due.sort_unstable();
         let sets = distinct(&self.owned);
         let is_foreign = |of: &Partition| sets.iter().all(|owned| !owned.contains(of));
-        due.map(|(partition, _)| *partition).partition(is_foreign)
+        let (mut foreign, shared): (Vec<Partition>, Vec<Partition>) =
+            due.into_iter().map(|(_, partition)| partition).partition(is_foreign);
+        foreign.sort_unstable();
+        (foreign, shared)
     }
 
     /// Whether the drop may be delayed further to batch more partitions.
@@ -83,9 +125,16 @@ impl PendingCleanup {
         self.since.extend(dropped.iter().map(|partition| (*partition, now)));
     }
 
-    /// Removes cleaned partitions from the queue.
-    pub(super) fn forget(&mut self, dropped: &[Partition]) {
-        dropped.iter().for_each(|partition| _ = self.since.remove(partition));
+    /// Removes partitions from the queue, after a cleanup that began at `began`.
+    pub(super) fn forget(&mut self, dropped: &[Partition], began: MonoTime) {
+        for partition in dropped {
+            self.since.remove(partition);
+            if let Some((_, last)) = self.erasures.remove(partition)
+                && began.since(last) < KEPT_FOR
+            {
+                self.erasures.insert(*partition, (last, last));
+            }
+        }
     }
 }
 
@@ -134,8 +183,25 @@ mod tests {
         assert_eq!([39, 40].map(|now| leftovers.may_wait(at(now))), [true, false], "none follows");
         leftovers.note(owned(&[], &[]), &BTreeSet::new(), at(300));
         assert_eq!([309, 310].map(|now| leftovers.may_wait(at(now))), [true, false]);
-        leftovers.forget(&partitions(&[1]));
+        leftovers.forget(&partitions(&[1]), at(310));
         assert!(leftovers.may_wait(at(310)));
+    }
+
+    #[test]
+    fn later_erasures_do_not_postpone_a_cleanup_but_a_move_does() {
+        let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
+        let mut leftovers = PendingCleanup::default();
+        leftovers.note(owned(&[1, 2], &[1, 2]), &BTreeSet::new(), at(0));
+        for second in 1..=9 {
+            leftovers.note_erased(KeyspaceId(10 + second), partitions(&[1, 2]), at(second));
+        }
+        leftovers.note(owned(&[1, 2], &[1]), &BTreeSet::new(), at(5));
+        assert_eq!([10, 11].map(|now| leftovers.due(at(now)).1), [vec![], partitions(&[1])]);
+        leftovers.forget(&partitions(&[1]), at(11));
+        assert_eq!(leftovers.due(at(18)).1, partitions(&[2]));
+        assert_eq!(leftovers.due(at(19)).1, partitions(&[2, 1]), "writes may have been in flight");
+        leftovers.forget(&partitions(&[1, 2]), at(19));
+        assert_eq!(leftovers.len(), 0);
     }
 
     #[test]

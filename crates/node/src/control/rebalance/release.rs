@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::Epoch;
+use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
@@ -44,7 +44,10 @@ pub(super) struct Releaser {
 
 impl Releaser {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, leftovers: PendingCleanup::default(), seen: None }
+        let (mut leftovers, deps) = (PendingCleanup::default(), &moves.inner.deps);
+        // The first poll finds what is left of earlier erasures.
+        erased(&deps.cluster.view()).for_each(|id| leftovers.note_erased(id, [], deps.env.mono()));
+        Self { moves, leftovers, seen: None }
     }
 
     /// Queues the partitions that this node has stopped owning since the last poll.
@@ -52,12 +55,7 @@ impl Releaser {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = self.moves.inner.repair.take_received();
         let current = view.placement_version();
-        // Clean all partitions if a new keyspace is already erased, because its records may have arrived before its definition
-        // did.
-        let is_missed = |id| view.topology.is_erased(id) && !self.leftovers.knows(id);
-        if view.keyspaces.iter().any(|keyspace| is_missed(keyspace.id)) {
-            received = view.topology.partitions().iter().collect();
-        } else if self.seen.is_none() {
+        if self.seen.is_none() {
             let replica = replica.clone();
             received = env.blocking(move || found(&replica)).await.map_err(|of| of.to_string())?;
         } else if self.seen == Some(current) && received.is_empty() && replaced.is_empty() {
@@ -79,13 +77,22 @@ impl Releaser {
             for earlier in replaced {
                 if Some(earlier.placement_version()) != self.seen {
                     let owned = self.moves.owned(earlier).await;
-                    self.leftovers.note(owned, &BTreeSet::new(), env.mono());
+                    self.note(earlier, owned, &BTreeSet::new());
                 }
             }
         }
-        self.leftovers.note(owned, &received, env.mono());
+        self.note(view, owned, &received);
         self.seen = Some(current);
         Ok(())
+    }
+
+    fn note(&mut self, view: &View, owned: Owned, received: &BTreeSet<Partition>) {
+        let now = self.moves.inner.deps.env.mono();
+        for keyspace in erased(view) {
+            // Records of a new keyspace may have arrived before its definition did, in any partition.
+            self.leftovers.note_erased(keyspace, view.topology.partitions().iter(), now);
+        }
+        self.leftovers.note(owned, received, now);
     }
 
     /// Drops the next batch of due partitions. Returns whether there was one.
@@ -100,12 +107,13 @@ impl Releaser {
         }
         // Writes that failed on a full disk are retried later, and can put records back into a dropped partition.
         let may_return = replica.has_unwritten();
-        let (foreign, mut shared) = self.leftovers.due(env.mono());
+        let began = env.mono();
+        let (foreign, mut shared) = self.leftovers.due(began);
         let dropped = if !foreign.is_empty() {
             wait_for_writes(replica, &foreign).await;
             self.moves.drop_all(&foreign).await?;
             foreign
-        } else if !shared.is_empty() {
+        } else if !shared.is_empty() && (replica.has_indexed_keys() || !has_room) {
             shared.truncate(shared.len().div_ceil(QUEUED_PER_CLEANED));
             wait_for_writes(replica, &shared).await;
             for &partition in &shared {
@@ -118,7 +126,10 @@ impl Releaser {
         if may_return {
             self.leftovers.postpone(&dropped, env.mono());
         } else {
-            self.leftovers.forget(&dropped);
+            self.leftovers.forget(&dropped, began);
+            for &partition in &dropped {
+                replica.forget_erased(partition, |id| self.leftovers.is_gone(id, began));
+            }
         }
         Ok(true)
     }
@@ -213,6 +224,10 @@ impl Moves {
         }
         Ok(())
     }
+}
+
+fn erased(view: &View) -> impl Iterator<Item = KeyspaceId> {
+    view.keyspaces.iter().map(|keyspace| keyspace.id).filter(|id| view.topology.is_erased(*id))
 }
 
 /// Waits for the queued writes to `partitions`, so that a slow disk cannot store them after the partitions are dropped.

@@ -3,7 +3,7 @@
 //! 1. Writes mark leaves (`replica::DirtyLeaves`). A task that wants a tree takes the marks of its partition and hashes those
 //!    leaves again, from keys and digests; values are not read.
 //! 2. One scan covers all keyspaces in nearby leaves. Each key is added to the tree of its placement group.
-//! 3. A partition is rehashed if some of its keys move to another tree: their keyspace has changed its replicas, or was not known
+//! 3. A leaf is rehashed if some of its keys move to another tree: their keyspace has changed its replicas, or was not known
 //!    when they were hashed. Other changes of keyspaces rehash nothing.
 //!
 //! Trees are kept in memory: 3 KiB per partition and non-empty placement group. A restart hashes everything once.
@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::ranges::tokens_of;
 use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::store::replica::{Replica, ReplicaError, StoredKey};
+use crate::store::replica::{LeafSet, Replica, ReplicaError, StoredKey};
 
 /// Key bytes per scan page: a few thousand keys, or a few milliseconds.
 const PAGE_BYTES: usize = 256 * 1_024;
@@ -39,8 +39,8 @@ pub(super) struct Trees {
 struct PartitionTrees {
     /// [`View::sets_digest`] for which `groups` was last checked; `None` before the first update.
     keyspaces: Option<u64>,
-    /// The keyspaces of the hashed keys, with their groups; `None` for an unknown keyspace, whose keys are in no tree.
-    groups: BTreeMap<KeyspaceId, Option<PlacementGroup>>,
+    /// The keyspaces of the hashed keys, with their groups and leaves. An unknown keyspace has no group, and its keys are in no tree.
+    groups: BTreeMap<KeyspaceId, (Option<PlacementGroup>, LeafSet)>,
     by_sets: BTreeMap<PlacementGroup, Tree>,
     /// The number of keys in each leaf of these trees.
     counts: BTreeMap<PlacementGroup, Box<[u32; LEAVES]>>,
@@ -131,30 +131,45 @@ impl PartitionTrees {
     ) -> Result<(), ReplicaError> {
         let keyspaces = Some(view.sets_digest());
         let before = std::mem::replace(&mut self.keyspaces, keyspaces);
-        if before.is_none() || before != keyspaces && self.is_regrouped(view) {
-            *self = Self { keyspaces, ..Self::default() };
+        if before.is_none() {
             replica.marks().mark_all(partition);
         }
-        let marked = replica.marks().take(partition);
+        let mut marked: Vec<Leaf> = replica.marks().take(partition);
+        if before != keyspaces {
+            self.add_regrouped(view, &mut marked);
+        }
         let hashed = self.hash((view, replica), partition, &marked);
+        if before != keyspaces {
+            self.counts.retain(|_, counts| counts.iter().any(|keys| *keys > 0));
+            self.by_sets.retain(|group, _| self.counts.contains_key(group));
+        }
         if hashed.is_err() {
             replica.marks().mark_all(partition);
         }
         hashed
     }
 
-    /// Whether a hashed key belongs to another tree in `view`.
-    fn is_regrouped(&self, view: &View) -> bool {
-        self.groups.iter().any(|(keyspace, group)| {
-            view.replica_sets_by_id(*keyspace) != *group
-                && (group.is_some() || !seeded_bug(Mutant::EarlyRecordsNotHashed))
-        })
+    /// Adds to the ascending `marked` the leaves with keys that belong to another tree in `view`.
+    fn add_regrouped(&mut self, view: &View, marked: &mut Vec<Leaf>) {
+        self.groups.retain(|keyspace, (group, leaves)| {
+            let is_regrouped: bool = view.replica_sets_by_id(*keyspace) != *group
+                && (group.is_some() || !seeded_bug(Mutant::EarlyRecordsNotHashed));
+            if is_regrouped {
+                marked.extend(leaves.iter());
+            }
+            !is_regrouped
+        });
+        marked.sort_unstable();
+        marked.dedup();
     }
 
-    /// The group of a key that is being hashed.
-    fn group_of(&mut self, view: &View, stored: &[u8]) -> Option<PlacementGroup> {
+    /// The group of a key that is being hashed into `leaf`.
+    fn group_of(&mut self, view: &View, stored: &[u8], leaf: Leaf) -> Option<PlacementGroup> {
         let keyspace = StoredKey::keyspace_in(stored)?;
-        *self.groups.entry(keyspace).or_insert_with(|| view.replica_sets_by_id(keyspace))
+        let first = || (view.replica_sets_by_id(keyspace), LeafSet::default());
+        let (group, leaves) = self.groups.entry(keyspace).or_insert_with(first);
+        leaves.insert(leaf);
+        *group
     }
 
     fn set(&mut self, group: PlacementGroup, leaf: Leaf, hash: u64, keys: u32) {
@@ -204,7 +219,7 @@ impl PartitionTrees {
                     if leaf.leaf != Some(found) && marked.binary_search(&found).is_err() {
                         continue;
                     }
-                    let Some(group) = self.group_of(view, &holding.key) else { continue };
+                    let Some(group) = self.group_of(view, &holding.key, found) else { continue };
                     leaf.enter(found, self);
                     let (hasher, count) = leaf.hashers.entry(group).or_default();
                     hasher.add(&holding.key, holding.digest);

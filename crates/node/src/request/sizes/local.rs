@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Epoch, KeyspaceId};
-use atoll_protocol::quota::{Share, SizeCursor, SizeTable, SizeUpdate};
+use atoll_protocol::quota::{SizeCursor, SizeTable, SizeUpdate};
 use atoll_protocol::token::{Partitions, Token};
 
 use crate::deps::Deps;
@@ -73,8 +73,8 @@ impl LocalSizes {
             let is_owned =
                 |token: Token| owned.get(partitions.partition_of(token).0 as usize) == Some(&true);
             replica.verify_sizes(keyspace.id, LOOKUPS.div_ceil(changed.len()), self.round);
-            let (bytes, keys) = replica.estimate_size(keyspace.id, is_owned);
-            self.table.set(keyspace.id, Share::new(bytes, keys, *count));
+            self.table
+                .set(keyspace.id, replica.estimate_size(keyspace.id, is_owned).to_share(*count));
         }
         Some(self.table.since(known))
     }

@@ -8,6 +8,7 @@ mod exchange;
 mod local;
 
 use std::collections::BTreeMap;
+use std::fmt::Arguments;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +80,7 @@ impl Sizes {
     pub(super) fn get(&self, topology: &Topology, keyspace: KeyspaceId) -> Option<KeyspaceSize> {
         let Known { total, full_at } = *self.known.load().get(&keyspace)?;
         let mut size = KeyspaceSize::new(total.bytes, total.keys);
+        (size.dead_bytes, size.dead_keys) = (total.dead_bytes, total.dead_keys);
         size.is_full = topology
             .quota(keyspace)
             .is_some_and(|quota| quota::is_full(total.bytes, quota, full_at));
@@ -108,7 +110,7 @@ impl Sizes {
                 self.warn();
                 deps.env.sleep(self.exchange.period()).await;
             } else {
-                deps.conditions.clear(ConditionKind::QuotaNearlyFull, "");
+                self.warn();
                 deps.cluster.later_epoch(epoch).await;
             }
         }
@@ -144,25 +146,44 @@ impl Sizes {
         self.known.store(Arc::new(all));
     }
 
-    /// Raises or clears the warning about nearly full quotas. Only the node that collects the sizes raises it, so that status
-    /// shows it once. It names no keyspace, because every client can read it.
+    /// Raises or clears the warnings about quotas. Only the node that collects the sizes raises them, so that status shows them
+    /// once. They name no keyspace, because every client can read them.
     fn warn(&self) {
         let deps = &self.parts.deps;
         let view = deps.cluster.view();
-        let (mut near, mut full): (usize, usize) = (0, 0);
+        let (mut near, mut full, mut dead): (usize, usize, usize) = (0, 0, 0);
         for (id, quota) in view.topology.quotas() {
             if let Some(size) = view.in_use.by_id(id).and_then(|_| self.get(&view.topology, id)) {
                 near += usize::from(quota::reaches(size.bytes, quota, WARNING_PERCENT));
                 full += usize::from(size.is_full);
+                dead += usize::from(size.dead_bytes > quota);
             }
         }
-        if near == 0 || !self.exchange.is_collector() {
-            return deps.conditions.clear(ConditionKind::QuotaNearlyFull, "");
-        }
-        let detail = format!(
-            "keyspaces above {WARNING_PERCENT}% of their quota: {near}, of which full: {full}; see `atoll keyspace list`, then delete \
-             data or raise the quota"
+        let is_collector: bool = self.exchange.is_collector();
+        let report = |kind: ConditionKind, count: usize, detail: Arguments<'_>| match count {
+            1.. if is_collector => deps.conditions.raise(kind, "", detail.to_string()),
+            _ => deps.conditions.clear(kind, ""),
+        };
+        let fix: &str = "see `atoll keyspace list`, then delete data or raise the quota";
+        report(
+            ConditionKind::QuotaNearlyFull,
+            near,
+            format_args!(
+                "keyspaces above {WARNING_PERCENT}% of their quota: {near}, of which full: {full}; {fix}"
+            ),
         );
-        deps.conditions.raise(ConditionKind::QuotaNearlyFull, "", detail);
+        report(
+            ConditionKind::QuotaFull,
+            full,
+            format_args!("keyspaces that are full and refuse puts: {full}; {fix}"),
+        );
+        report(
+            ConditionKind::DeadRecordsExceedQuota,
+            dead,
+            format_args!(
+                "keyspaces with more deleted and expired data than their quota: {dead}; it takes disk space until it is purged; \
+                 see `atoll keyspace list` and `atoll tombstones`"
+            ),
+        );
     }
 }

@@ -43,6 +43,11 @@ impl Replica {
         dropped.map_err(|error| ReplicaError::Storage(error.to_string()))
     }
 
+    /// Whether `key` has a record, or cannot be read. Blocks on disk.
+    pub(crate) fn may_store(&self, key: &StoredKey) -> bool {
+        !matches!(self.inner.engine.length(key.as_bytes()), Ok(None))
+    }
+
     /// Drops the records of `keys`, which other nodes now own. Blocks on disk.
     ///
     /// # Errors

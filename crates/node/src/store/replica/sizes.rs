@@ -1,8 +1,8 @@
-//! Keeps a [`Sample`] of each keyspace's records in memory, to estimate its size without a scan.
+//! Keeps a [`Census`] of each keyspace's records in memory, to estimate its size without a scan.
 //!
 //! Writes update the samples, and the startup pass of the key index adds the stored records. A record written without a read (a
 //! merge operand) is its sender's whole record, and so usually the result of the merge. Where it replaces a sampled record, a
-//! later measurement looks the size up.
+//! later measurement looks the record up. The startup pass reads no values, so measurements also look up which of its records are live.
 //!
 //! Invariants
 //! - A write is noted after it can be read.
@@ -14,7 +14,9 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::quota::{Sample, SampleKey};
+use atoll_protocol::quota::{Census, Estimate, Measurement, SampleKey};
+use atoll_protocol::record::Record;
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::{Partitions, Token};
 use atoll_storage::ScanLimit;
 use bytes::Bytes;
@@ -23,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Replica, ReplicaError, StoredKey};
 
-/// The total number of sample entries, which is divided among the keyspaces that have data. They take about 20 MiB.
+/// The total number of sample entries, which is divided among the keyspaces that have data. They take about 30 MiB.
 const ENTRIES_TOTAL: usize = 1 << 18;
 
 /// The minimum capacity of a sample, in entries. With 16 stripes, samples shrink to this size once 256 keyspaces have data.
@@ -32,8 +34,8 @@ const ENTRIES_MIN: usize = 64;
 /// The maximum capacity of a sample, in entries. At this size an estimate has a standard error of about 2%.
 const ENTRIES_MAX: usize = 4_096;
 
-/// Looking up a record's size is charged as one extra lookup per this many bytes, because it may have to read and merge values.
-const LOOKUP_BYTES: u32 = 16 << 10;
+/// Reading a record is charged as one extra lookup per this many bytes.
+const LOOKUP_BYTES: usize = 16 << 10;
 
 pub(super) struct Samples {
     /// The seed of the hash that selects the sampled keys. It differs between nodes, so that their sampling errors average out.
@@ -48,18 +50,18 @@ pub(super) struct Samples {
 #[derive(Default)]
 #[repr(align(128))]
 struct Shard {
-    by_keyspace: BTreeMap<KeyspaceId, Sample>,
+    by_keyspace: BTreeMap<KeyspaceId, Census>,
     /// The number of entries that is divided among this stripe's samples.
     entries_total: usize,
     /// The number of samples with entries.
     occupied: usize,
 }
 
-/// What a write has stored, with its length.
+/// What a write has stored, with its length and the time from which it has no live value.
 #[derive(Clone, Copy)]
 pub(super) enum Stored {
-    Record(usize),
-    Operand(usize),
+    Record(usize, WallTime),
+    Operand(usize, WallTime),
     Nothing,
 }
 
@@ -68,14 +70,14 @@ pub(super) enum Stored {
 pub(super) struct RecordSize {
     keyspace: KeyspaceId,
     key: SampleKey,
-    bytes: u32,
+    record: Measurement,
 }
 
 impl Shard {
     /// Calls `update` with the sample of `keyspace` and its capacity.
-    fn update(&mut self, keyspace: KeyspaceId, update: impl FnOnce(&mut Sample, usize)) {
+    fn update(&mut self, keyspace: KeyspaceId, update: impl FnOnce(&mut Census, usize)) {
         let share: usize = self.entries_total / self.occupied.max(1);
-        let sample: &mut Sample = self.by_keyspace.entry(keyspace).or_default();
+        let sample: &mut Census = self.by_keyspace.entry(keyspace).or_default();
         self.occupied -= usize::from(!sample.is_empty());
         update(sample, share.clamp(ENTRIES_MIN, ENTRIES_MAX));
         self.occupied += usize::from(!sample.is_empty());
@@ -90,29 +92,35 @@ impl Samples {
     }
 
     /// Describes a record of `length` bytes under a `stored` key.
-    pub(super) fn describe(&self, stored: &[u8], length: u64) -> Option<RecordSize> {
+    pub(super) fn describe(
+        &self,
+        stored: &[u8],
+        length: u64,
+        live_until: Option<WallTime>,
+    ) -> Option<RecordSize> {
+        let bytes: u32 = u32::try_from(stored.len() as u64 + length).unwrap_or(u32::MAX);
         Some(RecordSize {
             keyspace: StoredKey::keyspace_in(stored)?,
             key: (StoredKey::head(stored)?, xxh3_64_with_seed(stored, self.seed)),
-            bytes: u32::try_from(stored.len() as u64 + length).unwrap_or(u32::MAX),
+            record: Measurement::new(bytes, live_until),
         })
     }
 
     /// Notes the writes of a successful batch.
     pub(super) fn note<K: AsRef<[u8]>>(&self, writes: impl IntoIterator<Item = (K, Stored)>) {
         for (key, stored) in writes {
-            let length: usize = match stored {
-                Stored::Record(length) | Stored::Operand(length) => length,
-                Stored::Nothing => 0,
+            let (length, end): (usize, Option<WallTime>) = match stored {
+                Stored::Record(length, end) | Stored::Operand(length, end) => (length, Some(end)),
+                Stored::Nothing => (0, None),
             };
-            let Some(size) = self.describe(key.as_ref(), length as u64) else { continue };
+            let Some(size) = self.describe(key.as_ref(), length as u64, end) else { continue };
             self.update(size, |sample, capacity| match stored {
                 Stored::Nothing => sample.remove(size.key),
-                Stored::Operand(_) if sample.contains(size.key) => {
-                    sample.set(size.key, size.bytes, Some(key.as_ref()), capacity)
+                Stored::Operand(..) if sample.contains(size.key) => {
+                    sample.set(size.key, size.record, Some(key.as_ref()), capacity)
                 }
-                Stored::Record(_) | Stored::Operand(_) => {
-                    sample.set(size.key, size.bytes, None, capacity)
+                Stored::Record(..) | Stored::Operand(..) => {
+                    sample.set(size.key, size.record, None, capacity)
                 }
             });
         }
@@ -122,7 +130,7 @@ impl Samples {
     pub(super) fn note_ingested(&self, size: RecordSize) {
         self.update(size, |sample, capacity| {
             if !sample.contains(size.key) {
-                sample.set(size.key, size.bytes, None, capacity);
+                sample.set(size.key, size.record, None, capacity);
             }
         });
     }
@@ -149,8 +157,12 @@ impl Samples {
         self.is_complete.store(true, Ordering::Release);
     }
 
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Acquire)
+    }
+
     /// Updates the sample that `record` belongs to.
-    fn update(&self, record: RecordSize, update: impl FnOnce(&mut Sample, usize)) {
+    fn update(&self, record: RecordSize, update: impl FnOnce(&mut Census, usize)) {
         let stripe: usize =
             self.partitions.partition_of(record.key.0).0 as usize % self.shards.len();
         if let Some(shard) = self.shards.get(stripe) {
@@ -158,28 +170,39 @@ impl Samples {
         }
     }
 
-    fn estimate(&self, keyspace: KeyspaceId, counts: impl Fn(Token) -> bool) -> (u64, u64) {
-        self.shards
-            .iter()
-            .filter_map(|shard| {
-                shard.lock().by_keyspace.get(&keyspace).map(|of| of.estimate(&counts))
-            })
-            .fold((0, 0), |sum, (bytes, keys)| (sum.0 + bytes, sum.1 + keys))
+    fn estimate(
+        &self,
+        keyspace: KeyspaceId,
+        now: WallTime,
+        counts: impl Fn(Token) -> bool,
+    ) -> Estimate {
+        let mut estimate = Estimate::default();
+        for shard in &self.shards {
+            if let Some(census) = shard.lock().by_keyspace.get(&keyspace) {
+                estimate.add(census, now, &counts);
+            }
+        }
+        estimate
     }
 }
 
 impl Replica {
-    /// The summed [revisions](Sample::revision) of each keyspace that has had records; `None` during the startup pass.
+    /// Applies expiries, and returns the summed [revisions](Census::revision) of each keyspace that has had records; `None` during
+    /// the startup pass.
     pub(crate) fn size_revisions(&self) -> Option<BTreeMap<KeyspaceId, u64>> {
         let sizes: &Samples = &self.inner.sizes;
-        if !sizes.is_complete.load(Ordering::Acquire) {
+        if !sizes.is_complete() {
             return None;
         }
         let mut sums: BTreeMap<KeyspaceId, u64> = BTreeMap::new();
+        let now: WallTime = self.inner.env.wall();
         for shard in &sizes.shards {
-            let shard = shard.lock();
-            for (keyspace, sample) in &shard.by_keyspace {
-                *sums.entry(*keyspace).or_default() += sample.revision();
+            let keyspaces: Vec<KeyspaceId> = shard.lock().by_keyspace.keys().copied().collect();
+            for keyspace in keyspaces {
+                shard.lock().update(keyspace, |sample, capacity| {
+                    sample.advance(now, capacity);
+                    *sums.entry(keyspace).or_default() += sample.revision();
+                });
             }
         }
         Some(sums)
@@ -190,8 +213,8 @@ impl Replica {
         &self,
         keyspace: KeyspaceId,
         counts: impl Fn(Token) -> bool,
-    ) -> (u64, u64) {
-        self.inner.sizes.estimate(keyspace, counts)
+    ) -> Estimate {
+        self.inner.sizes.estimate(keyspace, self.inner.env.wall(), counts)
     }
 
     /// Replaces up to `lookups` unverified sizes in the samples with the stored sizes. `round` rotates the stripe that goes
@@ -203,11 +226,15 @@ impl Replica {
             let pending = shard.lock().by_keyspace.get(&keyspace).map(|of| of.unverified(lookups));
             for (revision, key, stored) in pending.unwrap_or_default() {
                 // A damaged record keeps its presumed size, and the scrub reports it.
-                let Ok(length) = self.inner.engine.length(&stored) else { continue };
-                let bytes: Option<u32> =
-                    length.and_then(|length| sizes.describe(&stored, length)).map(|of| of.bytes);
-                shard.lock().update(keyspace, |sample, _| sample.verify(key, revision, bytes));
-                lookups = lookups.saturating_sub(1 + (bytes.unwrap_or(0) / LOOKUP_BYTES) as usize);
+                let Ok(encoded) = self.inner.engine.get(&stored) else { continue };
+                let length: usize = encoded.as_ref().map_or(0, Bytes::len);
+                let found: Option<Measurement> = encoded.and_then(|bytes| {
+                    let end = Record::decode(bytes).map_or(WallTime::MAX, |of| of.live_until());
+                    Some(sizes.describe(&stored, length as u64, Some(end))?.record)
+                });
+                let now: WallTime = self.inner.env.wall();
+                shard.lock().update(keyspace, |sample, _| sample.verify(key, revision, found, now));
+                lookups = lookups.saturating_sub(1 + length / LOOKUP_BYTES);
                 if lookups == 0 {
                     return;
                 }
@@ -227,7 +254,7 @@ impl Replica {
         if let Some(after) = after {
             range.start = [after, &[0]].concat();
         }
-        let (sizes, sequence): (&Samples, u64) = (&self.inner.sizes, self.sequence());
+        let sizes: &Samples = &self.inner.sizes;
         let limit = ScanLimit { entries_max: bytes_max, bytes_max };
         let (entries, has_more) = loop {
             let page =
@@ -239,10 +266,9 @@ impl Replica {
             }
         };
         for (stored, length) in &entries {
-            let Some(size) = sizes.describe(stored, *length) else { continue };
+            let Some(size) = sizes.describe(stored, *length, None) else { continue };
             sizes.update(size, |sample, capacity| {
-                let unverified: Option<&[u8]> = (self.sequence() != sequence).then_some(&**stored);
-                sample.set(size.key, size.bytes, unverified, capacity);
+                sample.set(size.key, size.record, Some(stored), capacity)
             });
         }
         Ok((entries.into_iter().map(|(key, _)| key).collect(), has_more))
@@ -257,19 +283,26 @@ mod tests {
 
     /// A record of 100 bytes in one of 16 partitions.
     fn write(partition: u64) -> (Bytes, Stored) {
-        (StoredKey::before(Token(partition << 60), KEYSPACE).bytes().clone(), Stored::Record(84))
+        (
+            StoredKey::before(Token(partition << 60), KEYSPACE).bytes().clone(),
+            Stored::Record(84, WallTime::MAX),
+        )
     }
 
     #[test]
     fn stripes_have_separate_samples_that_add_up() {
         let samples = Samples::new(1, Partitions::new(16).unwrap(), 4);
         let occupied = || Vec::from_iter(samples.shards.iter().map(|shard| shard.lock().occupied));
+        let estimate = || {
+            let share = samples.estimate(KEYSPACE, WallTime::default(), |_| true).to_share(1);
+            (share.bytes, share.keys)
+        };
         samples.note([1, 5, 14].map(write));
         assert_eq!(occupied(), [0, 1, 1, 0]);
-        assert_eq!(samples.estimate(KEYSPACE, |_| true), (300, 3));
+        assert_eq!(estimate(), (300, 3));
         let Range { start, end } = StoredKey::range((Token(5 << 60), Token(u64::MAX)));
         samples.note_dropped(std::slice::from_ref(&(start.as_slice()..end.as_slice())));
         assert_eq!(occupied(), [0, 1, 0, 0]);
-        assert_eq!(samples.estimate(KEYSPACE, |_| true), (100, 1));
+        assert_eq!(estimate(), (100, 1));
     }
 }

@@ -78,6 +78,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("light-clients-shed", "I57 an overload spares a light client"),
     ("full-link-unnoticed", "I58 an overloaded cluster can be operated"),
     ("quota-refuses-deletes", "I63 a quota stops growth and nothing else"),
+    ("dead-records-fill-quota", "I63 a quota stops growth and nothing else"),
     ("damaged-put-not-forwarded", "I64 an unreadable replica fails no put"),
     ("senders-share-delta-base", "I70 concurrent edits travel as deltas"),
     ("new-leader-skips-count", "I59 dead records are purged after a change of leader"),

@@ -26,6 +26,7 @@ const ENTRY: ProcessId = ProcessId(1);
 /// The size of each value, large enough that metadata adds little. The quota is `QUOTA_VALUES` such values, or 80 kB.
 const VALUE_BYTES: usize = 2_000;
 const QUOTA_VALUES: usize = 40;
+const TTL: Duration = Duration::from_secs(20);
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
 /// How many values may be accepted before the quota refuses one. The lower bound allows for metadata, which adds less than a
@@ -56,7 +57,20 @@ pub(super) fn flood(world: &mut World) -> Option<()> {
     let deleted: usize = write(world, FLOODED, PutBody::Tombstone, written)?;
     require(world, BOUNDED, "a delete is refused", |_| deleted == written)?;
     pause(world);
-    expect_put(world, FLOODED, 1, "deleting does not reopen the keyspace")
+    expect_put(world, FLOODED, 1, "deleting does not reopen the keyspace")?;
+    expire_without_purge(world)
+}
+
+/// Fills the keyspace with values that expire while a replica is down.
+fn expire_without_purge(world: &mut World) -> Option<()> {
+    let expiry = world.exec.now().after(TTL + Duration::from_secs(30));
+    let written: usize = write_expiring(world, FLOODED, PutBody::Value, Some(TTL), ACCEPTED.end)?;
+    require(world, BOUNDED, "values with a TTL do not count", |_| ACCEPTED.contains(&written))?;
+    world.run_until(expiry, |_| false);
+    expect_put(world, FLOODED, 1, "expiry does not reopen the keyspace")?;
+    world.kill_all();
+    pause(world);
+    expect_put(world, FLOODED, 1, "expired values count again after a restart")
 }
 
 fn expect_put(
@@ -71,6 +85,16 @@ fn expect_put(
 
 /// Writes the first `count` keys, and returns how many were accepted before the quota refused one.
 fn write(world: &mut World, keyspace: &'static str, body: PutBody, count: usize) -> Option<usize> {
+    write_expiring(world, keyspace, body, None, count)
+}
+
+fn write_expiring(
+    world: &mut World,
+    keyspace: &'static str,
+    body: PutBody,
+    ttl: Option<Duration>,
+    count: usize,
+) -> Option<usize> {
     let accepted = Arc::new(AtomicUsize::new(0));
     let (next, client) = (accepted.clone(), ProcessId(world.exec.processes()));
     let value: Bytes =
@@ -83,7 +107,7 @@ fn write(world: &mut World, keyspace: &'static str, body: PutBody, count: usize)
                 level: Level::Quorum,
                 context: None,
                 body,
-                ttl: None,
+                ttl,
                 quorum: QuorumKind::Strict,
                 at_least: None,
             });

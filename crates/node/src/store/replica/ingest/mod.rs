@@ -37,8 +37,8 @@ struct Contents {
     places: BTreeSet<(KeyspaceId, Partition)>,
     /// For each Merkle leaf written: one of its tokens, and the earliest time at which it holds a tombstone or an expired value.
     leaves: BTreeMap<(Partition, Leaf), (Token, WallTime)>,
-    /// The leaves in which a keyspace has tombstones or TTLs.
-    purgeable: BTreeSet<(KeyspaceId, Partition, Leaf)>,
+    /// The leaves in which a keyspace has tombstones or TTLs, with the earliest due time.
+    purgeable: BTreeMap<(KeyspaceId, Partition, Leaf), WallTime>,
 }
 
 impl RecordIngest {
@@ -58,16 +58,17 @@ impl RecordIngest {
         let (partitions, contents) = (self.inner.partitions, &mut self.contents);
         let (partition, leaf) = (key.partition(partitions), Leaf::of(key.token(), partitions));
         contents.records += 1;
-        contents
-            .sizes
-            .extend(self.inner.sizes.describe(key.as_bytes(), unpacked.value().len() as u64));
+        let (length, live_until) = (unpacked.value().len() as u64, Some(record.live_until()));
+        contents.sizes.extend(self.inner.sizes.describe(key.as_bytes(), length, live_until));
         contents.places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
         let (_, dead_from) =
             contents.leaves.entry((partition, leaf)).or_insert((key.token(), WallTime::MAX));
         if let Some(at) = deletions::dead_from(&record) {
             *dead_from = at.min(*dead_from);
-            let keyspace: Option<KeyspaceId> = StoredKey::keyspace_in(key.as_bytes());
-            contents.purgeable.extend(keyspace.map(|id| (id, partition, leaf)));
+            if let Some(keyspace) = StoredKey::keyspace_in(key.as_bytes()) {
+                let first = contents.purgeable.entry((keyspace, partition, leaf)).or_insert(at);
+                *first = at.min(*first);
+            }
         }
         Ok(())
     }
@@ -158,8 +159,8 @@ impl Inner {
                 "too many writes arrived during the ingestion".to_owned(),
             ));
         }
-        for &(keyspace, partition, leaf) in &contents.purgeable {
-            self.purge_index.unlist(keyspace, partition, leaf);
+        for (&(keyspace, partition, leaf), &at) in &contents.purgeable {
+            self.purge_index.omit(keyspace, partition, leaf, at, self.env.wall());
         }
         for &(token, dead_from) in
             contents.leaves.values().filter(|_| !seeded_bug(Mutant::IngestLeavesNoMarks))

@@ -84,8 +84,9 @@ impl KeyIndex {
         *total += ENTRY_BYTES + key.len();
         let share = self.bytes_max / self.parts.len();
         if *bytes > share || *total > FULL_KEYSPACES_MAX * share {
-            *total -= *bytes;
-            *indexed = None;
+            let largest =
+                keyspaces.values_mut().max_by_key(|of| of.as_ref().map(|(_, bytes)| *bytes));
+            *total -= largest.and_then(Option::take).map_or(0, |(_, bytes)| bytes);
         }
     }
 
@@ -218,6 +219,43 @@ impl Replica {
     pub(crate) fn unmeasured_partitions(&self) -> BTreeSet<Partition> {
         let parts = self.inner.partitions.iter().zip(&self.inner.key_index.parts);
         parts.filter(|(_, part)| !part.lock().is_complete).map(|(of, _)| of).collect()
+    }
+
+    /// Whether the first pass over the stored keys has ended.
+    pub(crate) fn has_indexed_keys(&self) -> bool {
+        self.inner.sizes.is_complete()
+    }
+
+    /// The keys that `keyspaces` may have in `partition`, in order; `None` unless all of them are indexed.
+    pub(crate) fn indexed_keys(
+        &self,
+        keyspaces: &BTreeSet<KeyspaceId>,
+        partition: Partition,
+    ) -> Option<Vec<Bytes>> {
+        let range: Range<Vec<u8>> = self.stored_range(partition, partition)?;
+        let part = self.inner.key_index.parts.get(partition.0 as usize)?.lock();
+        let mut keys: Vec<Bytes> = part.is_usable().then(Vec::new)?;
+        for (_, indexed) in part.keyspaces.iter().filter(|(id, _)| keyspaces.contains(*id)) {
+            keys.extend(
+                indexed.as_ref()?.0.range(&range.start, &range.end).map(Bytes::copy_from_slice),
+            );
+        }
+        drop(part);
+        keys.sort_unstable();
+        Some(keys)
+    }
+
+    /// Frees the index of erased keyspaces in `partition`, after their records were dropped. Keyspaces that may return must keep
+    /// theirs, because a stripe does not add a key that it has written recently.
+    pub(crate) fn forget_erased(
+        &self,
+        partition: Partition,
+        is_erased: impl Fn(KeyspaceId) -> bool,
+    ) {
+        let Some(part) = self.inner.key_index.parts.get(partition.0 as usize) else { return };
+        let PartitionKeys { keyspaces, bytes, .. } = &mut *part.lock();
+        keyspaces.retain(|id, _| !is_erased(*id));
+        *bytes = keyspaces.values().flatten().map(|(_, bytes)| bytes).sum();
     }
 
     /// Indexes the next page of keys, and returns the position after it. Blocks on disk.

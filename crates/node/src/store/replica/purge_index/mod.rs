@@ -4,22 +4,24 @@
 //! | state of a keyspace in a leaf | cause | a purge reads |
 //! |---|---|---|
 //! | unknown | the leaf was not read since the start, or a read failed | all records of the keyspaces that it purges |
-//! | unlisted | the index was full, files were ingested, or another node led the purge | all records of that keyspace |
+//! | unlisted | an omitted key is due, or another node led the purge | all records of that keyspace |
+//! | partly listed | keys that expire later were omitted, because the index was full or they were ingested | only the keys that are due |
 //! | listed | it was read since then | only the keys that are due |
 //!
 //! Invariants
 //! - In a listed leaf, every record with a tombstone or a TTL has an entry that is due no later than its first cell is dead.
+//! - In a partly listed leaf, that holds for the records that are due before `omitted_from`.
 //! - A key is noted after its write is readable. A reader removes entries before it reads, and then notes what it has found.
 //! - There is one reader at a time.
 
 mod read;
-mod leaf_set;
+mod evict;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::merkle::Leaf;
@@ -28,8 +30,7 @@ use atoll_protocol::token::{Partition, Partitions};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Inner, StoredKey};
-use leaf_set::LeafSet;
+use super::{Inner, LeafSet, StoredKey};
 
 /// The memory overhead of an entry, excluding its key: 48 bytes in a B-tree that is two thirds full, and an allocation.
 const ENTRY_BYTES: usize = 96;
@@ -43,6 +44,10 @@ pub(crate) struct PurgeIndex {
     parts: Box<[Mutex<PartitionIndex>]>,
     bytes: AtomicUsize,
     bytes_max: usize,
+    /// For each partition, an upper bound of its entries' due times, in microseconds.
+    latest: Box<[AtomicU64]>,
+    /// The greatest of `latest`.
+    latest_of_all: AtomicU64,
 }
 
 #[derive(Default)]
@@ -55,6 +60,10 @@ struct PartitionIndex {
 #[derive(Default)]
 struct Listing {
     unlisted: LeafSet,
+    /// The partly listed leaves.
+    omitted: LeafSet,
+    /// The earliest due time of the keys that were omitted from them.
+    omitted_from: Option<WallTime>,
     /// For each stored key, the earliest time at which it holds a tombstone or an expired value.
     keys: BTreeMap<(Leaf, Bytes), WallTime>,
 }
@@ -66,7 +75,7 @@ struct Candidates {
     unlisted: BTreeMap<KeyspaceId, LeafSet>,
     /// The indexed keys that may have a tombstone or an expired value by now. They can be read without a scan.
     keys: Vec<Bytes>,
-    /// For each leaf, the earliest expiry among the indexed keys that are not due yet.
+    /// For each leaf, the earliest expiry among the keys that are not due yet.
     later: BTreeMap<Leaf, WallTime>,
 }
 
@@ -74,7 +83,7 @@ impl Inner {
     /// Records a write with a tombstone or a TTL. The key is indexed before its leaf is marked as due, so that a purge that sees
     /// the mark also finds the key.
     pub(super) fn note_dead_from(&self, key: &StoredKey, at: WallTime) {
-        self.purge_index.note(key.as_bytes(), at);
+        self.purge_index.note(key.as_bytes(), at, || self.env.wall());
         self.deletions.note(key.token(), at);
     }
 }
@@ -85,19 +94,40 @@ impl PurgeIndex {
             partitions,
             parts: partitions.iter().map(|_| Mutex::default()).collect(),
             bytes: AtomicUsize::new(0),
+            latest: partitions.iter().map(|_| AtomicU64::new(0)).collect(),
+            latest_of_all: AtomicU64::new(0),
             bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
         }
     }
 
-    /// Records that the stored `key` may have a tombstone or an expired value from time `at`.
-    pub(super) fn note(&self, key: &[u8], at: WallTime) {
-        let Some((keyspace, partition, leaf)) = self.locate(key) else { return };
-        let Some(mut part) = self.part(partition).filter(|part| part.known.contains(leaf)) else {
+    /// Records that the stored `key` may have a tombstone or an expired value from time `at`. The clock is read only if the index is
+    /// full.
+    pub(super) fn note(&self, key: &[u8], at: WallTime, now: impl FnOnce() -> WallTime) {
+        if self.try_note(key, at) {
             return;
+        }
+        let now: WallTime = now();
+        while self.evict_for(at, now) {
+            if self.try_note(key, at) {
+                return;
+            }
+        }
+        if let Some((keyspace, partition, leaf)) = self.locate(key) {
+            self.omit(keyspace, partition, leaf, at, now);
+        }
+    }
+
+    /// Returns false if `key` needs an entry, and there is no room.
+    fn try_note(&self, key: &[u8], at: WallTime) -> bool {
+        let Some((keyspace, partition, leaf)) = self.locate(key) else { return true };
+        let Some(mut part) = self.part(partition).filter(|part| part.known.contains(leaf)) else {
+            return true;
         };
         let listing: &mut Listing = part.keyspaces.entry(keyspace).or_default();
-        if listing.unlisted.contains(leaf) {
-            return;
+        if listing.unlisted.contains(leaf)
+            || listing.omitted.contains(leaf) && listing.omitted_from <= Some(at)
+        {
+            return true;
         }
         // Copy the key, so that the index does not keep the whole buffer of a network message alive.
         let entry: (Leaf, Bytes) = (leaf, Bytes::copy_from_slice(key));
@@ -105,15 +135,33 @@ impl PurgeIndex {
         if let Some(due) = listing.keys.get_mut(&entry) {
             *due = at.min(*due);
         } else if self.bytes.load(Ordering::Relaxed) + weight(key) > self.bytes_max - reserve {
-            listing.unlisted.insert(leaf);
+            return false;
         } else {
             self.bytes.fetch_add(weight(key), Ordering::Relaxed);
             listing.keys.insert(entry, at);
+            self.raise_latest(partition, at);
+        }
+        true
+    }
+
+    /// Records that keys of `keyspace` in `leaf` have no entries, and that the first of them is due `at`.
+    pub(super) fn omit(
+        &self,
+        keyspace: KeyspaceId,
+        partition: Partition,
+        leaf: Leaf,
+        at: WallTime,
+        now: WallTime,
+    ) {
+        if at <= now {
+            self.unlist(keyspace, partition, leaf);
+        } else if let Some(mut part) = self.part(partition) {
+            part.keyspaces.entry(keyspace).or_default().omit(leaf, at);
         }
     }
 
     /// Records that any key of `keyspace` in `leaf` may have a tombstone or a TTL.
-    pub(super) fn unlist(&self, keyspace: KeyspaceId, partition: Partition, leaf: Leaf) {
+    fn unlist(&self, keyspace: KeyspaceId, partition: Partition, leaf: Leaf) {
         if let Some(mut part) = self.part(partition) {
             part.keyspaces.entry(keyspace).or_default().unlisted.insert(leaf);
         }
@@ -125,7 +173,7 @@ impl PurgeIndex {
         for (_, listing) in part.keyspaces.iter_mut().filter(|(id, _)| !is_led(**id)) {
             let freed: usize = listing.keys.keys().map(|(_, key)| weight(key)).sum();
             self.bytes.fetch_sub(freed, Ordering::Relaxed);
-            *listing = Listing { unlisted: LeafSet::ALL, keys: BTreeMap::new() };
+            *listing = Listing { unlisted: LeafSet::ALL, ..Listing::default() };
         }
     }
 
@@ -158,7 +206,16 @@ impl PurgeIndex {
             }
         }
         for (id, listing) in part.keyspaces.iter_mut().filter(|(id, _)| keyspaces.contains(*id)) {
+            if listing.omitted_from.take_if(|from| *from <= now).is_some() {
+                std::mem::take(&mut listing.omitted)
+                    .iter()
+                    .for_each(|of| listing.unlisted.insert(of));
+            }
             for leaf in leaves_of(run) {
+                if let Some(from) = listing.omitted_from.filter(|_| listing.omitted.contains(leaf))
+                {
+                    taken.note_later(leaf, from);
+                }
                 if listing.unlisted.contains(leaf) {
                     listing.unlisted.remove(leaf);
                     taken.unlisted.entry(*id).or_default().insert(leaf);
@@ -173,8 +230,7 @@ impl PurgeIndex {
                     removed.push((*leaf, key.clone()));
                     taken.keys.push(key.clone());
                 } else {
-                    let next: &mut WallTime = taken.later.entry(*leaf).or_insert(*due);
-                    *next = (*due).min(*next);
+                    taken.note_later(*leaf, *due);
                 }
             }
             for entry in removed {
@@ -202,7 +258,19 @@ impl PurgeIndex {
     }
 }
 
+impl Listing {
+    fn omit(&mut self, leaf: Leaf, at: WallTime) {
+        self.omitted.insert(leaf);
+        self.omitted_from = Some(self.omitted_from.map_or(at, |from| from.min(at)));
+    }
+}
+
 impl Candidates {
+    fn note_later(&mut self, leaf: Leaf, at: WallTime) {
+        let next: &mut WallTime = self.later.entry(leaf).or_insert(at);
+        *next = at.min(*next);
+    }
+
     fn needs_scan(&self, keyspace: KeyspaceId, leaf: Leaf) -> bool {
         self.unknown.contains(leaf)
             || self.unlisted.get(&keyspace).is_some_and(|leaves| leaves.contains(leaf))

@@ -102,7 +102,7 @@ impl Reader {
             let record: Record =
                 Record::decode(bytes).map_err(|error| ReplicaError::Storage(error.to_string()))?;
             if let Some(at) = deletions::dead_from(&record) {
-                self.inner.purge_index.note(&key, at);
+                self.inner.purge_index.note(&key, at, || self.inner.env.wall());
             }
             records.push((key, record));
         }

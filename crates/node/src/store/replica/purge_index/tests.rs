@@ -68,10 +68,10 @@ fn a_full_index_loses_no_key_and_has_space_for_another_keyspace() {
     let (both, at) = (BTreeSet::from([KEYSPACE, OTHER]), WallTime::from_micros);
     index.take(FIRST, &ALL, &both, at(0));
     let keys = Vec::from_iter((0..200_u8).map(|number| StoredKey::new(KEYSPACE, &[number])));
-    keys.iter().for_each(|key| index.note(key.as_bytes(), at(5)));
+    keys.iter().for_each(|key| index.note(key.as_bytes(), at(5), || at(0)));
     let rare = StoredKey::new(OTHER, b"rare");
-    index.note(rare.as_bytes(), at(7));
-    index.note(rare.as_bytes(), at(9));
+    index.note(rare.as_bytes(), at(7), || at(0));
+    index.note(rare.as_bytes(), at(9), || at(0));
     assert!(index.bytes.load(Ordering::Relaxed) <= index.bytes_max);
 
     let taken: Candidates = index.take(FIRST, &ALL, &both, at(6));
@@ -83,4 +83,29 @@ fn a_full_index_loses_no_key_and_has_space_for_another_keyspace() {
     assert_eq!(Vec::from_iter(taken.later.into_values()), [at(7)]);
     assert_eq!(index.take(FIRST, &ALL, &both, at(7)).keys, [rare.bytes().clone()]);
     assert_eq!(index.bytes.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn early_expiries_displace_distant_ones_which_are_scanned_only_when_due() {
+    let index = PurgeIndex::new(Partitions::new(4).unwrap(), 16_384);
+    let (keyspaces, at) = (BTreeSet::from([KEYSPACE]), WallTime::from_micros);
+    let take = |now| {
+        Vec::from_iter(index.partitions.iter().map(|of| index.take(of, &ALL, &keyspaces, at(now))))
+    };
+    take(0);
+    let keys = Vec::from_iter((0..500_u16).map(|of| StoredKey::new(KEYSPACE, &of.to_be_bytes())));
+    let (early, distant) = keys.split_at(50);
+    distant.iter().for_each(|key| index.note(key.as_bytes(), at(1_000), || at(0)));
+    early.iter().for_each(|key| index.note(key.as_bytes(), at(10), || at(0)));
+    assert!(index.bytes.load(Ordering::Relaxed) <= index.bytes_max);
+
+    let (first, second) = (take(10), take(1_000));
+    assert!(first.iter().all(|taken| taken.unlisted.is_empty()));
+    assert_eq!(first.iter().map(|taken| taken.keys.len()).sum::<usize>(), early.len());
+    for key in distant {
+        let (_, Partition(number), leaf) = index.locate(key.as_bytes()).unwrap();
+        assert_eq!(first[number as usize].later.get(&leaf), Some(&at(1_000)));
+        let taken = &second[number as usize];
+        assert!(taken.keys.contains(key.bytes()) || taken.needs_scan(KEYSPACE, leaf));
+    }
 }

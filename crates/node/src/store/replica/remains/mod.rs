@@ -140,8 +140,9 @@ impl Inner {
         self.writes.add(bytes);
         written.map_err(|error| self.write_failed(&error))?;
         for (key, record) in records {
-            let length: Option<usize> = record.as_ref().map(Record::encoded_len);
-            self.sizes.note([(key.as_bytes(), length.map_or(Stored::Nothing, Stored::Record))]);
+            let stored =
+                record.as_ref().map(|of| Stored::Record(of.encoded_len(), of.live_until()));
+            self.sizes.note([(key.as_bytes(), stored.unwrap_or(Stored::Nothing))]);
             self.marks.mark(key.token());
             if let Some(at) = record.as_ref().and_then(deletions::dead_from) {
                 self.note_dead_from(key, at);

@@ -90,7 +90,7 @@ async fn a_damaged_partition_is_measured_after_its_repair() {
     replica.inner.engine.salvage(&file, &[lost]).unwrap();
     while indexer.advance().await {}
     assert!(replica.unmeasured_partitions().is_empty());
-    assert_eq!(replica.estimate_size(KEYSPACE, |_| true).1, KEYS.len() as u64);
+    assert_eq!(replica.estimate_size(KEYSPACE, |_| true).to_share(1).keys, KEYS.len() as u64);
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ pub(super) struct Image {
     pub(super) is_serial: bool,
     /// The earliest purge time, if the record has a tombstone or a TTL.
     pub(super) dead_from: Option<WallTime>,
+    pub(super) live_until: WallTime,
     pub(super) version: Option<Version>,
 }
 
@@ -48,6 +49,7 @@ impl Image {
             conflict: record.conflict(),
             is_serial: record.is_serial(),
             dead_from: deletions::dead_from(record),
+            live_until: record.live_until(),
             version: Version::of(record, encoded_len),
         }
     }

@@ -189,8 +189,8 @@ impl Stripe {
 
 fn stored_size(Pending { key, write, .. }: &Pending) -> (&[u8], Stored) {
     let stored: Stored = match write {
-        Write::Whole(image) => Stored::Record(image.encoded_len),
-        Write::Operand(image) => Stored::Operand(image.encoded_len),
+        Write::Whole(image) => Stored::Record(image.encoded_len, image.live_until),
+        Write::Operand(image) => Stored::Operand(image.encoded_len, image.live_until),
         Write::Purge => Stored::Nothing,
     };
     (key.as_bytes(), stored)
