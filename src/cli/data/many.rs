@@ -136,6 +136,7 @@ pub(super) async fn delete_prefix(
 ) -> Result<(), Error> {
     let prefix = which.prefix.map(key_bytes).unwrap_or_default();
     let (client, keyspace) = connected(&how).await?;
+    let keyspace = keyspace.bulk();
     let mut scan = keyspace.scan().prefix(&prefix);
     if let Some(level) = how.level {
         scan = scan.level(level);

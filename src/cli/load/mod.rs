@@ -121,7 +121,7 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
             .hash()
             .to_owned(),
     };
-    let keyspace = client.keyspace(definition.name.as_str());
+    let keyspace = client.keyspace(definition.name.as_str()).bulk();
     let (progress, done) = begin_progress(progress, &file, &source, &identity, console)?.unzip();
     let resumed = confirm(done.unwrap_or(0), &source, &keyspace, now(env), console).await?;
     let bar = progress_bar(source.counts().valid)?;

@@ -80,6 +80,7 @@ impl Client {
         let mut extensions = Extensions::NONE;
         extensions.accepts_extensions =
             matches!(request, Request::Records(_) | Request::Typed(TypedRead::Records(_)));
+        extensions.is_bulk = matches!(aim, Aim::Key { .. });
         let limits =
             Limits { attempt_timeout: timeout / 2, ..Limits::begin(&self.profile, timeout) };
         Box::pin(async move {

@@ -125,11 +125,19 @@ pub struct Keyspace {
     profile: Arc<Profile>,
     /// The session that the requests belong to.
     past: Option<Past>,
+    is_bulk: bool,
 }
 
 impl Keyspace {
     pub(crate) fn new(dispatcher: Arc<Dispatcher>, name: &str, profile: Arc<Profile>) -> Self {
-        Self { dispatcher, name: Name::new(name), profile, past: None }
+        Self { dispatcher, name: Name::new(name), profile, past: None, is_bulk: false }
+    }
+
+    /// A handle for bulk work, such as a migration. While a node serves other clients, it delays this handle's requests by up to a
+    /// quarter of their timeout.
+    #[must_use]
+    pub fn bulk(self) -> Self {
+        Self { is_bulk: true, ..self }
     }
 
     /// The deadline of requests that set none. Not a stable interface.
@@ -494,6 +502,7 @@ impl Target {
         let aim = Aim::Key { keyspace, key, token: None, reach };
         let mut extensions = Extensions::traced(self.trace.filter(|trace| trace.is_sampled()));
         extensions.is_step = limits.purpose == Purpose::ReadThenWrite;
+        extensions.is_bulk = self.keyspace.is_bulk;
         extensions.is_renewal = limits.purpose == Purpose::Renewal;
         Ok(Job { request, payload, operation, aim, limits, extensions })
     }

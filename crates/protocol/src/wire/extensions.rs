@@ -43,6 +43,7 @@ const STEP: u16 = 34;
 const OTHER_OPERATIONS: u16 = 35;
 const SESSION: u16 = 36;
 const RENAME_TO: u16 = 37;
+const BULK: u16 = 38;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -95,6 +96,8 @@ pub struct Extensions {
     pub session: Option<Box<[u8]>>,
     /// On a forwarded `Dump`: move the value to this key. A receiver that does not know this extension returns the value instead.
     pub rename_to: Option<Box<[u8]>>,
+    /// On a client's request: it is part of a bulk command, and yields to applications.
+    pub is_bulk: bool,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -148,6 +151,7 @@ impl Extensions {
             other_operations: None,
             session: None,
             rename_to: None,
+            is_bulk: false,
         }
     }
 
@@ -185,6 +189,7 @@ impl Extensions {
             other_operations,
             session,
             rename_to,
+            is_bulk,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
@@ -226,6 +231,7 @@ impl Extensions {
         if let Some(key) = rename_to {
             fields.put(RENAME_TO, key);
         }
+        fields.put_flag(is_bulk.then_some(BULK));
         Ok(())
     }
 
@@ -251,6 +257,7 @@ impl Extensions {
                 EXPECTED_KEYSPACE => extensions.expected_keyspace = Some(codec::decode(value)?),
                 SHED => extensions.shed = NonZeroU32::new(codec::decode(value)?),
                 RENEWAL => extensions.is_renewal = true,
+                BULK => extensions.is_bulk = true,
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

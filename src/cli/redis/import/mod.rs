@@ -105,7 +105,7 @@ pub(super) async fn import(
     }
     let timeout = args.reach.connect.deadline.unwrap_or(TIMEOUT);
     let writer = Writer {
-        keyspace: client.keyspace(keyspace.name.as_str()),
+        keyspace: client.keyspace(keyspace.name.as_str()).bulk(),
         kind: Kind::of(keyspace),
         timeout,
         window: Default::default(),

@@ -28,8 +28,7 @@ impl Writer {
         let sized = entries.iter().map(|entry| (entry.data.len(), entry)).collect();
         let write = |slot, entry| async move { (entry, self.write(slot, entry).await) };
         let mut writes = self.window.run_all(sized, write);
-        loop {
-            let Some((entry, result)) = writes.next().await else { return Ok(()) };
+        while let Some((entry, result)) = writes.next().await {
             match result {
                 Ok(()) => totals.copied += 1,
                 Err(ClientError::ConditionFailed { .. }) => totals.kept += 1,
@@ -48,6 +47,7 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
+        Ok(())
     }
 
     async fn write(&self, mut slot: Slot, entry: &Entry) -> Result<(), ClientError> {

@@ -270,6 +270,16 @@ impl Account {
     }
 }
 
+impl Slot {
+    /// Keeps the request's latency out of admission control, which would take a deliberate pause for a queue.
+    pub(super) fn ignore_latency(&mut self) {
+        self.slow_at = MonoTime::from_nanos(u64::MAX);
+        if let Some(pass) = self.pass.take() {
+            self.account.gates.cancel(&self.account, &pass);
+        }
+    }
+}
+
 impl Drop for Slot {
     fn drop(&mut self) {
         if let Some(pass) = &self.pass {

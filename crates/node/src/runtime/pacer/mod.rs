@@ -56,6 +56,8 @@ pub enum WorkClass {
     Repair,
     /// Purging, indexing, and removing data that has moved.
     Cleanup,
+    /// Starting the requests of loads, restores and imports.
+    Bulk,
 }
 
 impl WorkClass {
@@ -64,6 +66,7 @@ impl WorkClass {
     fn share(self, pressure: Option<usize>) -> u32 {
         let shares: [u32; PRESSURE_MAX + 1] = match self {
             Self::Transfer if !seeded_bug(Mutant::ReliefStarves) => [80, 70, 60, 50, 40],
+            Self::Bulk => [60, 55, 50, 45, 40],
             Self::Scan | Self::Rewrite => [50, 40, 30, 20, 12],
             Self::Transfer | Self::Handoff | Self::Repair | Self::Cleanup => [25, 17, 11, 6, 3],
         };
@@ -73,6 +76,7 @@ impl WorkClass {
     /// The longest pause. It is well below the timeout of the peer or client that waits for the step.
     fn pause_max(self) -> Duration {
         Duration::from_millis(match self {
+            Self::Bulk => 20,
             Self::Scan => 200,
             Self::Transfer => 1_000,
             Self::Repair | Self::Cleanup => 2_000,

@@ -43,6 +43,7 @@ const ALL: Extensions = Extensions {
     other_operations: None,
     session: None,
     rename_to: None,
+    is_bulk: false,
 };
 
 pub(super) fn call() -> Call {

@@ -29,49 +29,47 @@ struct Results<T> {
     parts: Arc<ServiceParts>,
 }
 
+/// The requests of a batch. Each call of `next` starts one, and returns the bytes of its value.
+pub(super) type Starts<'a> = Box<dyn Iterator<Item = usize> + Send + 'a>;
+
 impl ClientService {
-    /// Reads the context of each key.
+    /// Prepares to read the context of each key.
     pub(super) fn contexts(
         &self,
         batch: BatchRequest<Bytes>,
         params: RequestParams,
         reply_to: ReplyTo,
-    ) {
+    ) -> Starts<'_> {
         let BatchRequest { keyspace, level, items } = batch;
         if items.len() > BATCH_KEYS_MAX {
-            return reply_to.fail(malformed());
+            return refuse_malformed(reply_to);
         }
         let results = self.results(items.len(), Reply::Contexts, reply_to);
-        for (index, key) in items.into_iter().enumerate() {
-            self.context_of(
-                &keyspace,
-                key,
-                level,
-                params,
-                results.answer(index, RequestKind::Get(level), params),
-            );
-        }
+        Box::new(items.into_iter().enumerate().map(move |(index, key)| {
+            let answer = results.answer(index, RequestKind::Get(level), params);
+            self.context_of(&keyspace, key, level, params, answer);
+            0
+        }))
     }
 
-    /// Begins each put; `values` has their values in order.
+    /// Prepares each put; `values` has their values in order.
     pub(super) fn put_batch(
         &self,
         batch: BatchRequest<BatchedPut>,
         mut values: Bytes,
         params: RequestParams,
         reply_to: ReplyTo,
-    ) {
+    ) -> Starts<'_> {
         let BatchRequest { keyspace, level, items } = batch;
         if items.len() > BATCH_KEYS_MAX
             || items.iter().try_fold(values.len(), |left, put| left.checked_sub(put.length))
                 != Some(0)
         {
-            return reply_to.fail(malformed());
+            return refuse_malformed(reply_to);
         }
-        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let results = self.results(items.len(), Reply::Puts, reply_to);
-        for (index, BatchedPut { key, context, body, ttl, length }) in items.into_iter().enumerate()
-        {
+        Box::new(items.into_iter().enumerate().map(move |(index, put)| {
+            let BatchedPut { key, context, body, ttl, length } = put;
             let (value, answer) =
                 (values.split_to(length), results.answer(index, RequestKind::Put(level), params));
             let put = PutRequest {
@@ -88,7 +86,8 @@ impl ClientService {
                 Ok(()) => self.puts.put(put, value, params, Origin::Client, answer),
                 Err(failure) => answer(Err(failure)),
             }
-        }
+            length
+        }))
     }
 
     fn context_of(
@@ -163,11 +162,9 @@ impl<T> Drop for Results<T> {
     }
 }
 
-fn malformed() -> Failure {
-    Invalid::Message {
-        detail: format!(
-            "a batch has at most {BATCH_KEYS_MAX} keys, and their values fill its payload"
-        ),
-    }
-    .into()
+fn refuse_malformed(reply_to: ReplyTo) -> Starts<'static> {
+    let detail =
+        format!("a batch has at most {BATCH_KEYS_MAX} keys, and their values fill its payload");
+    reply_to.fail(Invalid::Message { detail }.into());
+    Box::new(std::iter::empty())
 }

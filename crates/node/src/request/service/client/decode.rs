@@ -45,8 +45,20 @@ pub(super) struct ClientRequest {
     pub(super) expected: Option<ExpectedKeyspace>,
     pub(super) priority: Priority,
     pub(super) is_step: bool,
+    pub(super) traffic: Traffic,
     /// How many requests for this node the SDK has shed itself since it sent the previous one.
     pub(super) shed: Option<NonZeroU32>,
+}
+
+/// What a request means for the pacer.
+#[derive(Clone, Copy)]
+pub(super) enum Traffic {
+    /// Background work yields to it.
+    Application,
+    /// It yields to applications.
+    Bulk,
+    /// Neither.
+    Other,
 }
 
 /// The operation that a client requests.
@@ -108,7 +120,14 @@ pub(super) fn decode(
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
     let is_renewal = request.extensions.is_renewal
         && matches!(operation, Operation::Serial(..) | Operation::Get { .. });
+    let traffic: Traffic = match operation {
+        Operation::Contexts(_) | Operation::Puts(_) => Traffic::Bulk,
+        _ if operation.key().is_empty() => Traffic::Other,
+        _ if request.extensions.is_bulk && !is_renewal => Traffic::Bulk,
+        _ => Traffic::Application,
+    };
     Ok(ClientRequest {
+        traffic,
         priority: if is_renewal { Priority::Exempt } else { Priority::Normal },
         is_step: request.extensions.is_step,
         shed: request.extensions.shed,

@@ -91,7 +91,6 @@ impl ClientService {
             self.parts.features().require(Feature::Keyspaces, &[])?;
         }
         let RequestParams { local, deadline, arrival, .. } = params;
-        self.parts.deps.replica.pacer().note_request(arrival.at);
         check_key(&get.key)?;
         let target = Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key.clone())?;
         let at_least = check_session(&target, get.at_least.as_ref())?;

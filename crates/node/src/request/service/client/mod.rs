@@ -1,5 +1,6 @@
 //! The entry for every client request: limits, authorization and draining, and then puts.
 
+mod bulk;
 mod batch;
 mod channels;
 mod flush;
@@ -36,7 +37,7 @@ use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
-use decode::{ClientRequest, Operation, decode, level_of_change};
+use decode::{ClientRequest, Operation, Traffic, decode, level_of_change};
 use get::KeyRead;
 use load::KeyRequest;
 
@@ -55,6 +56,8 @@ pub(super) struct ClientService {
     pubsub: Arc<PubSub>,
     stopping: Stopping,
     feed_checks: Arc<QuorumChecks>,
+    /// Held by the bulk request that is being started.
+    bulk_turn: tokio::sync::Mutex<()>,
 }
 
 impl ClientService {
@@ -65,8 +68,8 @@ impl ClientService {
         replies: Arc<ReplyContext>,
         pubsub: Arc<PubSub>,
     ) -> Self {
-        let (stopping, feed_checks) = Default::default();
-        Self { parts, admin, puts, replies, pubsub, stopping, feed_checks }
+        let (stopping, feed_checks, bulk_turn) = Default::default();
+        Self { parts, admin, puts, replies, pubsub, stopping, feed_checks, bulk_turn }
     }
 
     /// Starts gets and puts on the task that received the frame, and spawns a task for other requests.
@@ -77,11 +80,19 @@ impl ClientService {
             return reply_to.fail(overloaded(limit));
         }
         let view = self.parts.deps.cluster.view();
-        let ClientRequest { operation, mut requirements, trace, expected, priority, is_step, shed } =
-            match decode(&frame, &view, &mut reply_to) {
-                Ok(request) => request,
-                Err(failure) => return reply_to.fail(failure),
-            };
+        let ClientRequest {
+            operation,
+            mut requirements,
+            trace,
+            expected,
+            priority,
+            is_step,
+            traffic,
+            shed,
+        } = match decode(&frame, &view, &mut reply_to) {
+            Ok(request) => request,
+            Err(failure) => return reply_to.fail(failure),
+        };
         let params =
             RequestParams { expected, ..RequestParams::new(&self.parts.deps, &frame, trace) };
         requirements.keys = operation
@@ -99,7 +110,7 @@ impl ClientService {
         ) {
             Ok(slot) => {
                 reply_to.slot = slot;
-                return self.execute(operation, frame.payload, params, reply_to);
+                return self.begin(traffic, operation, frame.payload, params, reply_to);
             }
             Err(NotAdmitted::Stopping) => return self.refuse_late(reply_to),
             Err(obstacle) => self.refusal(obstacle, params.arrival.at),
@@ -120,13 +131,34 @@ impl ClientService {
             {
                 Ok(slot) => {
                     reply_to.slot = slot;
-                    service.execute(operation, frame.payload, params, reply_to);
+                    service.begin(traffic, operation, frame.payload, params, reply_to);
                 }
                 Err(failure) => {
                     service.refuse(&operation, &requirements, failure, params.deadline, reply_to)
                 }
             }
         });
+    }
+
+    /// Starts an admitted request.
+    #[inline]
+    fn begin(
+        self: &Arc<Self>,
+        traffic: Traffic,
+        operation: Operation,
+        payload: Bytes,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        let (pacer, now) = (self.parts.deps.replica.pacer(), params.arrival.at);
+        match traffic {
+            Traffic::Application => pacer.note_request(now),
+            Traffic::Bulk if pacer.has_clients(now) => {
+                return self.clone().execute_paced(operation, payload, params, reply_to);
+            }
+            Traffic::Bulk | Traffic::Other => {}
+        }
+        self.execute(operation, payload, params, reply_to);
     }
 
     fn execute(
@@ -141,8 +173,10 @@ impl ClientService {
                 self.get(KeyRead { get, touch, form, params }, reply_to)
             }
             Operation::Put(put) => self.put_for(put, payload, params, reply_to),
-            Operation::Contexts(batch) => self.contexts(batch, params, reply_to),
-            Operation::Puts(batch) => self.put_batch(batch, payload, params, reply_to),
+            Operation::Contexts(batch) => self.contexts(batch, params, reply_to).for_each(drop),
+            Operation::Puts(batch) => {
+                self.put_batch(batch, payload, params, reply_to).for_each(drop)
+            }
             Operation::Serial(serial, session) => {
                 self.change(serial, payload, params, session, reply_to)
             }
@@ -171,7 +205,6 @@ impl ClientService {
         {
             return reply_to.fail(unsupported.into());
         }
-        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let level = level_of_change(&self.parts.deps.cluster.view(), &request);
         let asked = RequestKind::Put(level);
         self.puts.change(
@@ -204,7 +237,6 @@ impl ClientService {
         if let Err(failure) = self.check_body(put.body) {
             return reply_to.fail(failure);
         }
-        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let (asked, begun) = (RequestKind::Put(put.level), params.arrival.at);
         self.puts.put(put, value, params, Origin::Client, move |result| {
             reply_to.record_latency(asked, begun, result.as_ref().err());

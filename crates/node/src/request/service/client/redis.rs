@@ -206,6 +206,7 @@ impl RedisService {
         });
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
         let params = RequestParams { expected, ..params };
+        self.0.parts.deps.replica.pacer().note_request(params.arrival.at);
         let result: Result<Vec<Reply>, Failure> = run(request, operations, params).await;
         if let Some(slot) = slot {
             let now = || self.0.parts.deps.env.mono();
@@ -417,7 +418,6 @@ impl ClientService {
             Ok(call) => call,
             Err(invalid) => return answer(Err(invalid.into())),
         };
-        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let (asked, parts) = (kind_of(right, call.level), self.parts.clone());
         let answer = move |result: Result<_, _>| {
             parts.record_latency(asked, params.arrival.at, result.as_ref().err());
@@ -444,7 +444,6 @@ impl ClientService {
             return Ok(vec![Reply::Error(format!("OOM {failure}"))]);
         }
         let (level, at) = (call.level, params.arrival.at);
-        self.parts.deps.replica.pacer().note_request(at);
         let decided = answer_of(|answer| self.parts.coordinator.edits().rename(call, to, answer));
         let result = decided.await.unwrap_or_else(|_| Err(Failure::nothing_acked(level)));
         self.parts.record_latency(RequestKind::Put(level), at, result.as_ref().err());
@@ -468,7 +467,6 @@ impl ClientService {
             Ok(target) => target,
             Err(invalid) => return answer(Err(invalid.into())),
         };
-        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let level: Level = level.unwrap_or_else(|| target.kind().level());
         let parts = self.parts.clone();
         self.puts.edit(
