@@ -33,6 +33,16 @@ async fn no_command_uses_keys_after_a_refused_select() {
         redis.check("PING => +PONG\nSELECT 0 => +OK\nGET k => $kept").await;
     }
     redis.check("SELECT 5 => -ERR…\nRESET => +RESET\nGET k => $kept").await;
+
+    // The connection recovers in the requested database, and only there.
+    redis.check("SELECT 40 => +OK\nSELECT 5 => -ERR…\nMULTI => +OK\nDEL k => -ERR…").await;
+    atoll(&cluster.cli(), "redis create 5 late").await;
+    let mut late = gateways.database(5).await;
+    redis.check("EXEC => -EXECABORT…").await;
+    redis.becomes("SET k new", "+OK").await;
+    late.check("GET k => $new\nSUBSCRIBE a => *…").await;
+    redis.check("PUBLISH a x => :1\nSELECT 40 => +OK\nEXISTS k => :0").await;
+    redis.check("SELECT 0 => +OK\nGET k => $kept").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

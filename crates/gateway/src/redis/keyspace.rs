@@ -59,7 +59,7 @@ pub(super) fn flushdb(redis: &mut Redis, context: &mut Context, args: &[Bytes]) 
 pub(super) fn flushall(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     check_flush_mode(args)?;
     // Like every command on keys, it fails after a refused `SELECT`.
-    redis.database.number()?;
+    redis.database.confirm(context)?;
     let (writable, others): (Vec<_>, Vec<_>) =
         context.databases().into_iter().partition(|database| database.open.right >= Right::Write);
     others.first().filter(|_| writable.is_empty()).map_or(Ok(()), Database::require_flush)?;

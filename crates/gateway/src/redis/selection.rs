@@ -17,7 +17,9 @@ pub(super) enum Selection {
     #[default]
     Initial,
     Selected(u16),
-    /// With the number that it asked for, if that was valid.
+    /// Refused because the database or the grant was missing. Each command checks again.
+    Awaited(u16),
+    /// Refused for another reason, so it is unclear which database the client means. Has the requested number, if that was valid.
     Refused(Option<u16>),
 }
 
@@ -26,24 +28,32 @@ impl Selection {
     pub(super) fn number(self) -> Result<u16, Reply> {
         match self {
             Self::Initial => Ok(0),
-            Self::Selected(number) => Ok(number),
-            Self::Refused(wanted) => Err(Reply::error(format_args!(
-                "no database is selected, because SELECT{} was refused; select a database that `atoll redis list` shows, and that this client has a grant for",
-                wanted.map(|number| format!(" {number}")).unwrap_or_default()
-            ))),
+            Self::Selected(number) | Self::Awaited(number) => Ok(number),
+            Self::Refused(wanted) => Err(not_selected(wanted)),
         }
+    }
+
+    /// Like [`number`](Self::number), but fails while an awaited database is still unavailable.
+    pub(super) fn confirm(self, context: &mut Context) -> Result<u16, Reply> {
+        if let Self::Awaited(number) = self {
+            context.database(number).map_err(|_| not_selected(Some(number)))?;
+        }
+        self.number()
     }
 
     /// The database for commands on keys.
     pub(super) fn open(self, context: &mut Context) -> Result<Arc<Database>, Reply> {
-        context.database(self.number()?)
+        let number: u16 = self.confirm(context)?;
+        context.database(number)
     }
 
     /// The number of the database for channels. Some libraries select none for them, and select 0 for their own probes.
-    pub(super) fn for_channels(self, context: &Context) -> Result<u16, Reply> {
+    pub(super) fn for_channels(self, context: &mut Context) -> Result<u16, Reply> {
         match self {
-            Self::Initial | Self::Refused(Some(0)) => Ok(default_for_channels(context)),
-            Self::Selected(_) | Self::Refused(_) => self.number(),
+            Self::Initial | Self::Awaited(0) | Self::Refused(Some(0)) => {
+                Ok(default_for_channels(context))
+            }
+            Self::Selected(_) | Self::Awaited(_) | Self::Refused(_) => self.confirm(context),
         }
     }
 
@@ -60,6 +70,13 @@ impl Selection {
 pub(super) fn parse_number(args: &[Bytes]) -> Result<u16, Reply> {
     let [text] = args else { return Err(Reply::wrong_arity("select")) };
     u16::try_from(number::integer(text)?).map_err(|_| Reply::error("DB index is out of range"))
+}
+
+fn not_selected(wanted: Option<u16>) -> Reply {
+    Reply::error(format_args!(
+        "no database is selected, because SELECT{} was refused; select a database that `atoll redis list` shows, and that this client has a grant for",
+        wanted.map(|number| format!(" {number}")).unwrap_or_default()
+    ))
 }
 
 /// The client's only database, or else 0.

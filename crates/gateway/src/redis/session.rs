@@ -71,9 +71,14 @@ pub(super) fn auth(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
 
 pub(super) fn select(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let number = parse_number(args)?;
-    context.database(number)?;
-    redis.database = Selection::Selected(number);
-    Plan::barrier(ready(Ok(Reply::OK)))
+    let reply: Result<Reply, Reply> = context.database(number).map(|_| Reply::OK);
+    if reply.is_ok() {
+        redis.database = Selection::Selected(number);
+    } else if redis.database.number() != Ok(number) {
+        redis.database = Selection::Awaited(number);
+    }
+    // A refusal is a barrier too, because the next command may already find the database.
+    Plan::barrier(ready(reply))
 }
 
 /// Also `ECHO`.
