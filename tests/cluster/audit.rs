@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use atoll_client::{Change, Client, KeyspaceEdit, Right, Role};
+use atoll_client::{Change, Client, KeyspaceEdit, Level, Right, Role};
+use atoll_protocol::wire::Request;
+use bytes::Bytes;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -88,6 +91,30 @@ async fn actions_and_refusals_name_their_caller_and_no_secret() {
     }
     assert!(records(&admin, "--until 2020-01-01").await.is_empty());
     run(&admin, "audit --since soon").await.expect_code(2).expect_words(&["such as 2h"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn polls_of_the_catalog_are_recorded_once_and_every_backup_is() {
+    let cluster = Cluster::single().await;
+    let cli: Cli = cluster.cli();
+    let follower: Client = connect(&cluster.profile(), Role::Admin).await;
+    let records_after_polls = async || {
+        for _ in 0..3 {
+            let request = Request::Catalog { keyspace: None, level: Level::Quorum };
+            follower.send_raw(request, Bytes::new(), Duration::from_secs(30)).await.unwrap();
+        }
+        records(&cli, "--action backup.catalog --outcome ok").await.len()
+    };
+    assert_eq!(records_after_polls().await, 1);
+    run(&cli, "password create shop").await.expect_code(0);
+    assert_eq!(records_after_polls().await, 2, "a new hash was revealed");
+    let backups: PathBuf = cluster.path("backups");
+    for expected in [3, 4] {
+        cli.ok(&["backup", "create", backups.to_str().unwrap(), "--no-encryption"]).await;
+        assert_eq!(records_after_polls().await, expected);
+    }
+    follower.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

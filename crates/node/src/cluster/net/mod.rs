@@ -55,6 +55,7 @@ use crate::runtime::env::BoxFuture;
 use crate::telemetry::audit::AuditLog;
 
 pub use backpressure::takes;
+pub(crate) use clients::CatalogRead;
 pub use clients::{ClientLink, Question, RequestPermit};
 pub use duplicate_node::Admission;
 pub use faults::{EmulatedLinks, FaultPolicy, Faults, Peer as EmulatedPeer};

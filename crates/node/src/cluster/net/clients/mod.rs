@@ -28,6 +28,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Role;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX, Limit};
 use atoll_protocol::sharing::may_hold;
+use atoll_protocol::topology::PasswordHash;
 use parking_lot::Mutex;
 
 use super::Link;
@@ -76,9 +77,18 @@ struct Holdings {
     questions: AtomicUsize,
 }
 
+/// What a read of the backup catalog has revealed.
+#[derive(PartialEq, Eq)]
+pub(crate) enum CatalogRead {
+    Failed,
+    Revealed(Vec<PasswordHash>),
+}
+
 /// A client connection and its resource usage.
 pub struct ClientLink {
     pub(crate) long_polls: LongPolls,
+    /// Its last read of the catalog that is in the audit log.
+    pub(crate) audited_catalog: Mutex<Option<CatalogRead>>,
     reader: OnceLock<Arc<Reader>>,
     link: Arc<dyn Link>,
     requests_max: usize,
@@ -116,6 +126,7 @@ impl Clients {
         holdings.links.fetch_add(1, Ordering::Relaxed);
         Arc::new(ClientLink {
             long_polls: LongPolls::default(),
+            audited_catalog: Mutex::default(),
             reader: OnceLock::new(),
             holdings,
             link,

@@ -19,6 +19,7 @@ use super::AdminRequest;
 use super::action_details::{
     describe_edit, describe_fault, describe_keyspace_edit, keyspace_name, weight,
 };
+use super::catalog::CATALOG_ACTION;
 use crate::cluster::state::View;
 use crate::control::pki::issue::hex;
 use crate::request::reports::Report;
@@ -39,7 +40,7 @@ impl AdminRequest {
                 Action::new("fault.set").on(joined(nodes)).with("fault", describe_fault(*fault))
             }
             // Audit this request although it changes nothing, because it reveals the password hashes.
-            Self::Catalog { keyspace: None, .. } => Action::new("backup.catalog"),
+            Self::Catalog { keyspace: None, .. } => Action::new(CATALOG_ACTION),
             Self::Call(_)
             | Self::Fault(FaultCommand::Show)
             | Self::Catalog { .. }

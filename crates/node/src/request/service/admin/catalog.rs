@@ -1,6 +1,8 @@
 //! The catalog for a backup: keyspaces, grants and password hashes.
 //!
-//! Invariant: a node that is cut off or behind refuses, because it could omit a keyspace or report a revoked grant.
+//! Invariants
+//! - A node that is cut off or behind refuses, because it could omit a keyspace or report a revoked grant.
+//! - A connection first receives a password hash only after that read is in the audit log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,9 +17,15 @@ use atoll_protocol::wire::{Catalog, Failure, Invalid, Reply};
 
 use super::alterations::report;
 use super::{AdminService, late};
+use crate::cluster::net::{CatalogRead, ClientLink};
 use crate::deps::Deps;
 use crate::request::grants::right_to;
+use crate::request::service::audited::{caller_of, outcome_of};
 use crate::request::service::reply::ReplyTo;
+use crate::telemetry::audit::{Action, Caller};
+
+/// The audit log's name for a read of the whole catalog.
+pub(super) const CATALOG_ACTION: &str = "backup.catalog";
 
 impl AdminService {
     pub(super) fn send_catalog(
@@ -27,12 +35,17 @@ impl AdminService {
         deadline: MonoTime,
         reply_to: ReplyTo,
     ) {
-        let (service, client) = (self.clone(), reply_to.client().clone());
+        let (service, connection) = (self.clone(), reply_to.connection().clone());
+        let is_audited: bool = keyspace.is_none() && self.reports.audit.is_stored();
         let ask = async move {
             let synchronized = service.synchronize(level, deadline).await;
-            synchronized
-                .and_then(|()| service.catalog(keyspace, &client))
-                .map_or_else(Reply::Failed, Reply::Catalog)
+            let reply: Reply = synchronized
+                .and_then(|()| service.catalog(keyspace, connection.link().identity()))
+                .map_or_else(Reply::Failed, Reply::Catalog);
+            if is_audited {
+                service.audit_catalog(&connection, &reply).await;
+            }
+            reply
         };
         reply_to.ask_all(ask, deadline, late());
     }
@@ -64,6 +77,22 @@ impl AdminService {
             return Err(self.parts.not_serving("it is fetching a newer topology"));
         }
         Ok(())
+    }
+
+    /// Records a read, unless it repeats the connection's last one. A follower polls on one connection, and each backup opens its own.
+    async fn audit_catalog(&self, connection: &ClientLink, reply: &Reply) {
+        let read: CatalogRead = match reply {
+            Reply::Catalog(catalog) => {
+                CatalogRead::Revealed(catalog.passwords.iter().map(|stored| stored.hash).collect())
+            }
+            _ => CatalogRead::Failed,
+        };
+        if connection.audited_catalog.lock().as_ref() == Some(&read) {
+            return;
+        }
+        let caller: Caller = caller_of(&**connection.link());
+        self.reports.audit.record(&caller, Action::new(CATALOG_ACTION), outcome_of(reply)).await;
+        *connection.audited_catalog.lock() = Some(read);
     }
 
     fn catalog(&self, only: Option<Name>, client: &Identity) -> Result<Catalog, Failure> {

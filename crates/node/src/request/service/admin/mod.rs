@@ -65,7 +65,8 @@ pub(super) struct AdminService {
 }
 
 impl AdminService {
-    /// Executes a request that has been admitted. This is where every administrative action enters the audit log.
+    /// Executes a request that has been admitted. Every administrative action enters the audit log here, except that `catalog.rs`
+    /// records reads of the catalog by their result.
     pub(super) fn execute(
         self: &Arc<Self>,
         request: AdminRequest,
@@ -76,7 +77,9 @@ impl AdminService {
         let action = request.action(&view);
         // Commands check the releases of all nodes, so a node that has just joined must first wait to learn them.
         let must_wait = action.is_some() && self.parts.directory.negotiation().is_pending();
-        let action = action.filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));
+        let action = action
+            .filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view))
+            .filter(|_| !matches!(request, AdminRequest::Catalog { .. }));
         if action.is_none() && !must_wait {
             return self.dispatch(request, deadline, to);
         }
