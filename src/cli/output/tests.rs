@@ -17,6 +17,8 @@ fn a_table_has_aligned_columns_and_no_spaces_at_the_end() {
 fn control_characters_are_escaped() {
     assert_eq!(escape("a\u{1b}[31mb\tc"), "a\\u{1b}[31mb\\tc");
     assert_eq!(escape("ünï"), "ünï");
+    assert_eq!(escape("a\u{202e}b\u{2067}\u{200f}"), r"a\u{202e}b\u{2067}\u{200f}");
+    assert_eq!(escape("\u{645}\u{200c}\u{62e}"), "\u{645}\u{200c}\u{62e}");
 }
 
 #[test]
