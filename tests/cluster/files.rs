@@ -30,6 +30,14 @@ async fn a_load_counts_all_rows_and_an_expired_one_changes_nothing() {
     let file = cluster.write("users.csv", "id,name\n7,Ada\n");
     cli.ok(&["load", file.to_str().unwrap(), "--whole-row"]).await;
     assert_eq!(cli.ok(&["get", "7", "-o", "raw"]).await.text(), r#"{"id":"7","name":"Ada"}"#);
+
+    cli.ok(&["keyspace", "create", "orders", "--group-by", ":"]).await;
+    let file = cluster.write("orders.csv", "id,order,value\nada,1,a\nbob,1,b\nada,2,c\n");
+    let words = ["load", file.to_str().unwrap(), "-k", "orders", "--key-field", "id"];
+    cli.ok(&words).await.expect_words(&["1 row replaced", "`ada` at line 4, leaving 2 keys"]);
+    cli.run(&[&words[..], &["--key-separator", "/"]].concat()).await.expect_code(2);
+    cli.ok(&[&words[..], &["--key-field", "order"]].concat()).await;
+    assert_eq!(cli.ok(&["get", "ada:1", "-k", "orders", "-o", "raw"]).await.text(), "a");
     client.close().await;
 }
 

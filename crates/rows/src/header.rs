@@ -6,7 +6,7 @@
 
 use crate::error::Stop;
 use crate::export::REST;
-use crate::options::{Format, Header, Options, position};
+use crate::options::{Format, Header, LoadOptions, position};
 use crate::records::{Dialect, Quoting, Record, Records};
 use crate::table::{Spacing, Start, TableLayout};
 
@@ -21,7 +21,7 @@ const KEY_NAMES: [&str; 5] = ["key", "id", "_id", "pk", "uuid"];
 const VALUE_NAMES: [&str; 3] = ["value", "name", "data"];
 
 /// The layout of CSV or TSV. The delimiter is the one that yields the wanted columns.
-pub(crate) fn of_csv(head: &[u8], options: &Options) -> Result<TableLayout, Stop> {
+pub(crate) fn of_csv(head: &[u8], options: &LoadOptions) -> Result<TableLayout, Stop> {
     let delimiters = if options.format == Some(Format::Tsv) { b"\t,;|" } else { b",;\t|" };
     let mut widest = Record::default();
     for &delimiter in delimiters {
@@ -46,7 +46,7 @@ pub(crate) fn of_csv(head: &[u8], options: &Options) -> Result<TableLayout, Stop
 /// The layout of `COPY` output, which has no titles and an optional header.
 pub(crate) fn of_copy(
     head: &[u8],
-    options: &Options,
+    options: &LoadOptions,
     dialect: Dialect,
 ) -> Result<TableLayout, Stop> {
     let records = records(head, dialect);
@@ -85,7 +85,7 @@ fn layout(
     names: Vec<String>,
     start: Start,
     dialect: Dialect,
-    options: &Options,
+    options: &LoadOptions,
 ) -> Option<TableLayout> {
     let all = names.iter().map(String::as_str);
     let selection = options.select(all.clone()).ok()?;
@@ -95,7 +95,7 @@ fn layout(
 }
 
 /// Finds the header among the first records.
-fn by_name(records: &[Record], dialect: Dialect, options: &Options) -> Option<TableLayout> {
+fn by_name(records: &[Record], dialect: Dialect, options: &LoadOptions) -> Option<TableLayout> {
     for (index, record) in records.iter().enumerate() {
         let texts = record.texts();
         if let Some(mut layout) = layout(texts.clone(), Start::Header(index), dialect, options) {
@@ -115,7 +115,7 @@ fn by_name(records: &[Record], dialect: Dialect, options: &Options) -> Option<Ta
 fn by_position(
     records: &[Record],
     dialect: Dialect,
-    options: &Options,
+    options: &LoadOptions,
 ) -> Result<Option<TableLayout>, Stop> {
     let Some(names) = column_names(options) else { return Ok(None) };
     let index = records.iter().position(|record| !record.is_blank()).unwrap_or(0);
@@ -148,9 +148,11 @@ fn by_position(
 }
 
 /// The columns of a table without a header.
-fn column_names(options: &Options) -> Option<Vec<String>> {
-    let default = |value: &str| vec![options.key_name().to_owned(), value.to_owned()];
-    options.columns.clone().or_else(|| options.value_name().map(default))
+fn column_names(options: &LoadOptions) -> Option<Vec<String>> {
+    options.columns.clone().or_else(|| {
+        let value: &str = options.value_name()?;
+        Some(options.key_names().chain([value]).map(str::to_owned).collect())
+    })
 }
 
 fn is_column_name(text: &str) -> bool {
@@ -178,9 +180,9 @@ fn show(record: &Record) -> String {
     format!("line {} is `{}`", record.line.max(1), shown.escape_debug())
 }
 
-fn no_header(first: &Record, options: &Options) -> Stop {
+fn no_header(first: &Record, options: &LoadOptions) -> Stop {
     let value = options.value_name().map(|name| format!(" and `{name}`")).unwrap_or_default();
-    let wanted = format!("`{}`{value}", options.key_name());
+    let wanted = format!("`{}`{value}", Vec::from_iter(options.key_names()).join("`, `"));
     if let Some(names) = &options.columns {
         let fix = format!(
             "--columns lists {} column(s); list all of them, including {wanted}",

@@ -9,7 +9,7 @@ use encoding_rs::Encoding;
 use crate::error::Stop;
 use crate::json::{self, Shape};
 use crate::ledger::Survey;
-use crate::options::{Format, Options};
+use crate::options::{Format, LoadOptions};
 use crate::records::{Dialect, Quoting};
 use crate::table::TableLayout;
 use crate::{header, redis};
@@ -38,12 +38,16 @@ impl Layout {
 }
 
 /// True if an input that starts with the undecoded bytes `head` must not be converted to UTF-8.
-pub(crate) fn is_binary(head: &[u8], options: &Options, path: &Path) -> bool {
+pub(crate) fn is_binary(head: &[u8], options: &LoadOptions, path: &Path) -> bool {
     format_of(head, options, path) == Format::Redis && Encoding::for_bom(head).is_none()
 }
 
 /// The possible layouts of a text that starts with `head`, in order of preference.
-pub(crate) fn candidates(head: &[u8], options: &Options, path: &Path) -> Result<Vec<Layout>, Stop> {
+pub(crate) fn candidates(
+    head: &[u8],
+    options: &LoadOptions,
+    path: &Path,
+) -> Result<Vec<Layout>, Stop> {
     if head.trim_ascii().is_empty() && !head.contains(&b'\t') {
         // The export of an empty keyspace. This reader rejects any other text that may follow.
         return Ok(vec![Layout::Json(Shape::Lines)]);
@@ -74,7 +78,7 @@ pub(crate) fn candidates(head: &[u8], options: &Options, path: &Path) -> Result<
     })
 }
 
-fn format_of(head: &[u8], options: &Options, path: &Path) -> Format {
+fn format_of(head: &[u8], options: &LoadOptions, path: &Path) -> Format {
     if let Some(format) = options.format {
         return format;
     }
@@ -99,7 +103,7 @@ fn format_of(head: &[u8], options: &Options, path: &Path) -> Format {
 }
 
 /// Refuses an option that `format` would ignore.
-fn check_options(format: Format, options: &Options) -> Result<(), Stop> {
+fn check_options(format: Format, options: &LoadOptions) -> Result<(), Stop> {
     let is_table =
         matches!(format, Format::Csv | Format::Tsv | Format::Postgres | Format::Cassandra);
     let has_fields = !matches!(format, Format::Redis | Format::Map);
@@ -107,9 +111,10 @@ fn check_options(format: Format, options: &Options) -> Result<(), Stop> {
         ("--columns", options.columns.is_some() && !is_table),
         ("--header", options.header.is_some() && !is_table),
         ("--null", options.null.is_some() && !is_table),
-        ("--key-field", options.key_name() != "key" && !has_fields),
+        ("--key-field", options.key_names().ne(["key"]) && !has_fields),
         ("--whole-row", options.value_name().is_none() && !has_fields),
         ("--value-field", options.value_name() != Some("value") && !has_fields),
+        ("--rows-at", options.rows_at.is_some() && (is_table || !has_fields)),
         ("--redis-db", options.redis_db.is_some() && format != Format::Redis),
     ];
     let Some((option, _)) = unusable.iter().find(|(_, is_unusable)| *is_unusable) else {

@@ -2,13 +2,16 @@
 //!
 //! Invariants
 //! - A row that passes validation also passes when it is written, because both passes use this code.
+//! - Different fields give different compound keys, because only the last field may contain the separator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
+
 use crate::error::Stop;
-use crate::options::{Limits, Options};
+use crate::options::{Limits, LoadOptions};
 use crate::row::{Arena, Row};
 use crate::target::Target;
 
@@ -56,6 +59,8 @@ pub(crate) struct Survey {
     pub(crate) ignored: BTreeSet<String>,
     /// Notices for the user.
     pub(crate) notes: BTreeSet<&'static str>,
+    /// Another way to read the input, which the user may have meant.
+    pub(crate) suggestion: Option<String>,
     /// Correctly quoted fields in delimited text.
     pub(crate) quoted: u64,
     /// Valid rows with more than one value.
@@ -81,7 +86,7 @@ pub(crate) type Sink<'a> = dyn FnMut(Result<Row, Reject<'_>>) -> ControlFlow<()>
 
 /// The state of one pass.
 pub(crate) struct Ledger<'a> {
-    pub(crate) options: &'a Options,
+    pub(crate) options: &'a LoadOptions,
     pub(crate) limits: Limits,
     pub(crate) target: Target,
     pub(crate) survey: Survey,
@@ -122,7 +127,7 @@ impl fmt::Display for Counts {
 
 impl<'a> Ledger<'a> {
     pub(crate) fn new(
-        options: &'a Options,
+        options: &'a LoadOptions,
         limits: Limits,
         target: Target,
         sink: &'a mut Sink<'a>,
@@ -132,14 +137,41 @@ impl<'a> Ledger<'a> {
 
     /// Builds a row from its fields, decoding them as the options say.
     pub(crate) fn row(&mut self, line: u64, key: &[u8], value: &[u8]) -> Result<Row, String> {
-        let (mut key, mut value) = (self.arena.keep(key), self.arena.keep(value));
-        if let Some(encoding) = self.options.key_encoding {
-            key = encoding.decode(key).map_err(|name| format!("the key is not {name}"))?;
-        }
+        let (key, mut value) = (self.key_field(key)?, self.arena.keep(value));
         if let Some(encoding) = self.options.value_encoding {
             value = encoding.decode(value).map_err(|name| format!("the value is not {name}"))?;
         }
         Ok(Row { line, key, value, more: None })
+    }
+
+    /// Appends the other `fields` of a compound key, if there are any, to the key of `row`.
+    pub(crate) fn extend_key<T: AsRef<[u8]>>(
+        &mut self,
+        row: Row,
+        fields: impl ExactSizeIterator<Item = Result<T, String>>,
+    ) -> Result<Row, String> {
+        if fields.len() == 0 {
+            return Ok(row);
+        }
+        let options: &LoadOptions = self.options;
+        // A leading separator would not end the key's group.
+        if row.key.is_empty() {
+            return Err(format!("the first key field, `{}`, is empty", options.key_name()));
+        }
+        let mut key: Vec<u8> = row.key.to_vec();
+        let mut previous: Bytes = row.key.clone();
+        for (previous_name, field) in options.key_names().zip(fields) {
+            if previous.contains(&options.key_separator) {
+                return Err(format!(
+                    "the key field `{previous_name}` contains the separator `{}`; make it the last --key-field, or pass another --key-separator",
+                    char::from(options.key_separator)
+                ));
+            }
+            previous = self.key_field(field?.as_ref())?;
+            key.push(options.key_separator);
+            key.extend_from_slice(&previous);
+        }
+        Ok(Row { key: self.arena.keep(&key), ..row })
     }
 
     /// Counts a row as valid or rejected, and passes it on. `text` is called only for a rejected row.
@@ -191,6 +223,13 @@ impl<'a> Ledger<'a> {
         if ignored.len() < IGNORED_MAX && !ignored.contains(name) && !name.trim().is_empty() {
             ignored.insert(name.to_owned());
         }
+    }
+
+    /// Decodes one field of a key.
+    fn key_field(&mut self, field: &[u8]) -> Result<Bytes, String> {
+        let field: Bytes = self.arena.keep(field);
+        let Some(encoding) = self.options.key_encoding else { return Ok(field) };
+        encoding.decode(field).map_err(|name| format!("the key is not {name}"))
     }
 }
 

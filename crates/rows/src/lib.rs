@@ -39,7 +39,9 @@ pub use error::Error;
 pub use export::{AtomicFile, ExportFormat, Exporter, readable};
 pub use input::{Input, Lasting};
 pub use ledger::{Counts, Skip};
-pub use options::{Charset, Extra, FieldEncoding, Format, Header, Limits, Options, ValueField};
+pub use options::{
+    Charset, Extra, FieldEncoding, Format, Header, Limits, LoadOptions, Options, ValueField,
+};
 pub use row::{ExpiringValue, More, Row};
 pub use source::Source;
 pub use target::Target;

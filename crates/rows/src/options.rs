@@ -1,5 +1,8 @@
 //! The options and limits of a load. An option that is `None` is detected or has a default.
 
+use std::fmt;
+use std::iter::once;
+use std::ops::Deref;
 use std::path::PathBuf;
 
 use base64::Engine;
@@ -37,6 +40,20 @@ pub struct Options {
     pub extra: Extra,
     /// The file for invalid rows. Without it, an invalid row fails the load.
     pub rejects: Option<PathBuf>,
+}
+
+/// [`Options`] with compound keys and nested rows.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LoadOptions {
+    /// The other options.
+    pub base: Options,
+    /// The fields that follow [`Options::key_field`] in a compound key.
+    pub more_key_fields: Vec<String>,
+    /// The byte between the fields of a compound key; `/` by default.
+    pub key_separator: u8,
+    /// The path of the JSON array that holds the rows, with dots between field names.
+    pub rows_at: Option<String>,
 }
 
 /// The sizes that a row may have.
@@ -130,14 +147,45 @@ pub enum Extra {
 }
 
 /// The positions of the fields that are loaded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Selection {
     pub(crate) key: usize,
+    /// The other fields of a compound key.
+    pub(crate) more_keys: Vec<usize>,
     /// `None` for the whole row.
     pub(crate) value: Option<usize>,
 }
 
-impl Options {
+impl From<Options> for LoadOptions {
+    fn from(base: Options) -> Self {
+        Self { base, more_key_fields: Vec::new(), key_separator: b'/', rows_at: None }
+    }
+}
+
+impl Deref for LoadOptions {
+    type Target = Options;
+
+    fn deref(&self) -> &Options {
+        &self.base
+    }
+}
+
+impl LoadOptions {
+    /// The options that determine the valid rows. Unused additions are omitted, so that checkpoints of earlier releases stay valid.
+    pub(crate) fn describe(&self) -> String {
+        let Self { base, more_key_fields, key_separator, rows_at } = self;
+        let base = Options { rejects: None, extra: Extra::Ignored, ..base.clone() };
+        if more_key_fields.is_empty() && rows_at.is_none() {
+            return format!("{base:?}");
+        }
+        format!("{base:?} {more_key_fields:?} {key_separator} {rows_at:?}")
+    }
+
+    /// The names of all fields of the key.
+    pub(crate) fn key_names(&self) -> impl Iterator<Item = &str> {
+        once(self.key_name()).chain(self.more_key_fields.iter().map(String::as_str))
+    }
+
     pub(crate) fn key_name(&self) -> &str {
         self.key_field.as_deref().unwrap_or("key")
     }
@@ -163,21 +211,35 @@ impl Options {
         };
         let key = keys.iter().find_map(|name| position(name, names.clone()));
         let key = key.ok_or((self.key_name(), "--key-field"))?;
+        let mut more_keys: Vec<usize> = Vec::new();
+        for name in &self.more_key_fields {
+            more_keys.push(position(name, names.clone()).ok_or((name.as_str(), "--key-field"))?);
+        }
         let find =
             |name| position(name, names).filter(|at| *at != key).ok_or((name, "--value-field"));
-        Ok(Selection { key, value: self.value_name().map(find).transpose()? })
+        Ok(Selection { key, more_keys, value: self.value_name().map(find).transpose()? })
+    }
+}
+
+/// Checkpoints hash this text. It omits `more_keys`, which follows from the options.
+impl fmt::Debug for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Selection").field("key", &self.key).field("value", &self.value).finish()
     }
 }
 
 impl Selection {
     /// Whether the field at `index` is stored.
-    pub(crate) fn includes(self, index: usize) -> bool {
-        index == self.key || self.value.is_none_or(|value| value == index)
+    pub(crate) fn includes(&self, index: usize) -> bool {
+        index == self.key
+            || self.more_keys.contains(&index)
+            || self.value.is_none_or(|value| value == index)
     }
 
     /// False if options select something other than the fields `key` and `value` among `names`.
-    pub(crate) fn is_default<'a>(self, names: impl Iterator<Item = &'a str> + Clone) -> bool {
-        position("key", names.clone()).is_none_or(|at| at == self.key)
+    pub(crate) fn is_default<'a>(&self, names: impl Iterator<Item = &'a str> + Clone) -> bool {
+        self.more_keys.is_empty()
+            && position("key", names.clone()).is_none_or(|at| at == self.key)
             && self.value.is_some_and(|value| position("value", names).is_none_or(|at| at == value))
     }
 }

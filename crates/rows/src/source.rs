@@ -17,9 +17,10 @@ use atoll_protocol::types::Kind;
 
 use crate::error::{Error, Stop, refused, refused_for};
 use crate::input::Input;
+use crate::json::Shape;
 use crate::layout::{self, Layout};
 use crate::ledger::{Counts, Ledger, Sink, Survey};
-use crate::options::{Charset, Extra, Limits, Options};
+use crate::options::{Charset, Extra, Limits, LoadOptions, Options};
 use crate::row::Row;
 use crate::target::Target;
 use crate::text::Text;
@@ -40,7 +41,7 @@ pub struct Source {
 #[derive(Debug)]
 struct Reader {
     text: Text,
-    options: Options,
+    options: LoadOptions,
     limits: Limits,
     target: Target,
     now: SystemTime,
@@ -67,6 +68,20 @@ impl Source {
     pub fn prepare_for(
         input: Input,
         options: Options,
+        limits: Limits,
+        target: Target,
+        now: SystemTime,
+    ) -> Result<Self, Error> {
+        Self::prepare_with(input, options.into(), limits, target, now)
+    }
+
+    /// Like [`prepare_for`](Self::prepare_for), with all options.
+    ///
+    /// # Errors
+    /// As for [`prepare`](Self::prepare).
+    pub fn prepare_with(
+        input: Input,
+        options: LoadOptions,
         limits: Limits,
         target: Target,
         now: SystemTime,
@@ -123,10 +138,10 @@ impl Source {
     /// Describes everything besides the content that determines the valid rows.
     pub fn settings(&self) -> String {
         let Reader { text, options, limits, target, .. } = &self.reader;
-        let options = Options { rejects: None, extra: Extra::Ignored, ..options.clone() };
+        let options = options.describe();
         let target =
             if self.survey.has_collections { format!(" {target:?}") } else { String::new() };
-        format!("{} {:?} {options:?} {limits:?}{target}", text.charset(), self.layout)
+        format!("{} {:?} {options} {limits:?}{target}", text.charset(), self.layout)
     }
 
     /// Notices and warnings for the user. They may contain control characters from the input.
@@ -134,6 +149,7 @@ impl Source {
         let encoding = self.reader.text.notice.iter().map(|notice| format!("warning: {notice}"));
         let notes = self.survey.notes.iter().map(|note| (*note).to_owned());
         let mut remarks: Vec<String> = encoding.chain(notes).collect();
+        remarks.extend(self.survey.suggestion.clone());
         remarks.extend(self.ignored().map(|names| format!("not loaded: {names}")));
         if let count @ 1.. = self.survey.with_field_ttls {
             remarks.push(format!(
@@ -188,7 +204,11 @@ impl Reader {
         let mut head = Vec::new();
         self.text.open()?.take(HEAD_BYTES).read_to_end(&mut head)?;
         for layout in layout::candidates(&head, &self.options, self.text.input().path())? {
-            let (survey, result) = self.pass(&layout, &mut |_| Continue(()));
+            let (mut survey, result) = self.pass(&layout, &mut |_| Continue(()));
+            let nested: Option<String> = overlooked_rows(&head, &layout, &survey);
+            survey.suggestion = nested.as_ref().map(|path| {
+                format!("if the rows are the elements of `{path}`, pass --rows-at {path:?}")
+            });
             match result {
                 Err(Stop::Mismatch) => continue,
                 Ok(()) if survey.counts.rejected == 0 => return Ok((layout, survey)),
@@ -199,6 +219,14 @@ impl Reader {
                     self.pass(&fallback, &mut |row| row.map_or(Break(()), |_| Continue(())))
             {
                 return Ok((fallback, survey));
+            }
+            if nested.as_deref() == Some("features")
+                && memchr::memmem::find(&head, b"\"Feature").is_some()
+            {
+                return Err(Stop::refused(
+                    "is GeoJSON, which has its rows inside the field `features`",
+                    "pass --rows-at features --whole-row; if they have no `id`, add --key-field properties.NAME",
+                ));
             }
             return result.map(|()| (layout, survey));
         }
@@ -226,6 +254,16 @@ impl Reader {
     }
 }
 
+/// The path of a nested array of objects, if the JSON document around it has yielded no rows or was taken for a map.
+fn overlooked_rows(head: &[u8], layout: &Layout, survey: &Survey) -> Option<String> {
+    match (layout, survey.counts.valid) {
+        (Layout::Json(Shape::DetectedMap), _) | (Layout::Json(Shape::Lines | Shape::Stream), 0) => {
+            json::nested_rows(head)
+        }
+        _ => None,
+    }
+}
+
 /// Fails with a list of the rejected rows, if there are any.
 fn refuse_rejected(path: &Path, survey: &Survey) -> Result<(), Error> {
     let rejected = survey.counts.rejected;
@@ -236,6 +274,7 @@ fn refuse_rejected(path: &Path, survey: &Survey) -> Result<(), Error> {
     if let unlisted @ 1.. = rejected - fixes.len() as u64 {
         fixes.push(format!("and {unlisted} more"));
     }
+    fixes.extend(survey.suggestion.clone());
     fixes.push("--rejects FILE writes such rows to a file, and loads the others".to_owned());
     Err(refused_for(path, &format!("has {rejected} malformed row(s)"), fixes))
 }

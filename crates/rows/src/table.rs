@@ -13,7 +13,7 @@ use serde::Serializer;
 use crate::error::Stop;
 use crate::export::{REST, Rest};
 use crate::ledger::{Ledger, Skip};
-use crate::options::{Options, Selection};
+use crate::options::{LoadOptions, Selection};
 use crate::records::{Dialect, Quoting, Record, Records};
 use crate::row::Row;
 
@@ -149,6 +149,8 @@ impl TableLayout {
             None => Cow::Owned(self.object(record, options)?),
         };
         let row = ledger.row(record.line, key, &value)?;
+        let more_keys = self.selection.more_keys.iter().map(|index| required(*index, "key"));
+        let row = ledger.extend_key(row, more_keys)?;
         let Some(rest) = self.rest else {
             return self.check_foreign(key, &value, ledger).map(|()| row);
         };
@@ -167,7 +169,7 @@ impl TableLayout {
         &self,
         record: &'a Record,
         index: usize,
-        options: &Options,
+        options: &LoadOptions,
     ) -> Result<Option<&'a [u8]>, String> {
         let Some(mut field) = record.field(index) else {
             return Err(format!("{} field(s), expected {}", record.len(), self.names.len()));
@@ -186,7 +188,7 @@ impl TableLayout {
     }
 
     /// The record as a JSON object of strings and nulls.
-    fn object(&self, record: &Record, options: &Options) -> Result<Vec<u8>, String> {
+    fn object(&self, record: &Record, options: &LoadOptions) -> Result<Vec<u8>, String> {
         let mut fields = Vec::new();
         for (index, name) in self.names.iter().enumerate() {
             if !name.is_empty() {

@@ -8,7 +8,7 @@
 //! 1. Connect, and learn the keyspace's limits.
 //! 2. Read everything once. If a row cannot be stored, say which and why, and load nothing.
 //! 3. Find out whether an earlier run of the same load got somewhere.
-//! 4. Read it again, and write every row that is not done.
+//! 4. Read it again, and write every row that is not done. Count the rows that repeat a key (`repeats`).
 //!
 //! Invariants
 //! - Nothing is written unless every row can be, or the others go to a file.
@@ -17,6 +17,7 @@
 mod order;
 mod progress;
 mod reading;
+mod repeats;
 mod write;
 
 use std::ops::ControlFlow;
@@ -31,10 +32,11 @@ use atoll_client::{
 use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, SIBLINGS_MAX};
+use atoll_protocol::token::Grouping;
 use atoll_protocol::types::Kind;
 use atoll_protocol::units::parse_positive_span;
 use atoll_protocol::wire::{Feature, Reply, Request};
-use atoll_rows::{Input, Lasting, Limits, Skip, Source, Target};
+use atoll_rows::{Input, Lasting, Limits, LoadOptions, Skip, Source, Target};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::task::block_in_place;
@@ -98,8 +100,9 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     let client = connect_for(&how, &keyspace.keyspace).await?;
     let (cluster, definition) = find_keyspace(&client, &keyspace.keyspace).await?;
     let target = find_target(&client, &definition).await?;
+    let options: LoadOptions = options_for(reading, &definition, console)?;
     let source =
-        Arc::new(block_in_place(|| prepare(&file, reading, &definition, target, now(env)))?);
+        Arc::new(block_in_place(|| prepare(&file, options, &definition, target, now(env)))?);
     for remark in source.remarks() {
         console.talk(escape(&remark));
     }
@@ -130,13 +133,16 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
         matches!(features, Ok((Reply::Features(features), _)) if features.has(Feature::Bulk));
     let (concurrency, window) = (usize::from(concurrency), Default::default());
     let loader = Loader { has_batches, env, keyspace, ttl, level, concurrency, window, timeout };
-    let batches = read_ahead(Arc::clone(&source), resumed.rows);
+    let (batches, reader) = read_ahead(Arc::clone(&source), resumed.rows, now(env));
     let totals = loader.run(batches, resumed.rows, progress.as_ref(), &bar).await;
     bar.finish_and_clear();
     client.close().await;
     let totals = totals?;
     progress.map_or(Ok(()), ProgressFile::finish)?;
     report(&definition.name, &source, resumed, totals, bar.elapsed(), console);
+    if let Some(warning) = reader.join().ok().and_then(|repeats| repeats.warning()) {
+        console.talk(warning);
+    }
     Ok(())
 }
 
@@ -152,10 +158,29 @@ impl From<atoll_rows::Error> for Error {
     }
 }
 
+/// Warns if the first field of a compound key will not be its group.
+fn options_for(
+    reading: ReadingArgs,
+    keyspace: &KeyspaceDefinition,
+    console: &mut Console,
+) -> Result<LoadOptions, Error> {
+    let grouping: Grouping = keyspace.id.grouping().unwrap_or_default();
+    let options: LoadOptions = reading.options(grouping)?;
+    if let Grouping::Before(separator) = grouping
+        && separator != options.key_separator
+    {
+        console.talk(format!(
+            "warning: keyspace `{}` groups keys by `{}`, so with this --key-separator the first key field is not the group",
+            keyspace.name, separator.escape_ascii()
+        ));
+    }
+    Ok(options)
+}
+
 /// Opens the input, and validates all rows against the limits of `keyspace`.
 fn prepare(
     file: &Path,
-    reading: ReadingArgs,
+    options: LoadOptions,
     keyspace: &KeyspaceDefinition,
     target: Target,
     now: SystemTime,
@@ -168,7 +193,7 @@ fn prepare(
         text_bytes: ROW_TEXT_BYTES_MAX,
     };
     let source = Input::begin(file)
-        .and_then(|input| Source::prepare_for(input, reading.into(), limits, target, now));
+        .and_then(|input| Source::prepare_with(input, options, limits, target, now));
     source.map_err(|mut error| {
         if let atoll_rows::Error::Refused { fixes, .. } = &mut error {
             fixes.push("nothing was loaded".to_owned());

@@ -2,8 +2,11 @@
 
 use std::path::PathBuf;
 
-use atoll_rows::{Charset, Extra, FieldEncoding, Format, Header, Options, ValueField};
+use atoll_protocol::token::Grouping;
+use atoll_rows::{Charset, Extra, FieldEncoding, Format, Header, LoadOptions, Options, ValueField};
 use clap::{Args, ValueEnum};
+
+use crate::cli::exit::Error;
 
 /// How the input is read.
 #[derive(Debug, Args)]
@@ -15,6 +18,9 @@ pub(super) struct ReadingArgs {
     /// Text encoding, such as windows-1252, or `bytes` to load values unchanged [default: detected from the content]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Charset>,
+    /// Path of the JSON array that contains the rows, such as features or data.items
+    #[arg(long, value_name = "PATH")]
+    rows_at: Option<String>,
     #[command(flatten)]
     fields: FieldArgs,
     /// Column names for a file without a header, such as key,value
@@ -40,9 +46,12 @@ pub(super) struct ReadingArgs {
 /// Where key and value are in a row.
 #[derive(Debug, Args)]
 struct FieldArgs {
-    /// Column or field that contains the key [default: key]
+    /// Column or field that contains the key; repeat it to join several [default: key]
     #[arg(long, value_name = "NAME")]
-    key_field: Option<String>,
+    key_field: Vec<String>,
+    /// Character between several key fields [default: the keyspace's --group-by, or /]
+    #[arg(long, value_name = "CHAR", value_parser = parse_separator)]
+    key_separator: Option<u8>,
     /// Column or field that contains the value [default: value]
     #[arg(long, value_name = "NAME")]
     value_field: Option<String>,
@@ -99,9 +108,11 @@ enum EncodingArg {
     Base64,
 }
 
-impl From<ReadingArgs> for Options {
-    fn from(args: ReadingArgs) -> Self {
-        let ReadingArgs {
+impl ReadingArgs {
+    /// The options for a keyspace with this `grouping`.
+    pub(super) fn options(self, grouping: Grouping) -> Result<LoadOptions, Error> {
+        let Self {
+            rows_at,
             format,
             encoding,
             fields,
@@ -111,12 +122,26 @@ impl From<ReadingArgs> for Options {
             redis_db,
             strict,
             rejects,
-        } = args;
-        let FieldArgs { key_field, value_field, whole_row, key_encoding, value_encoding } = fields;
-        Self {
+        } = self;
+        let FieldArgs {
+            key_field,
+            key_separator,
+            value_field,
+            whole_row,
+            key_encoding,
+            value_encoding,
+        } = fields;
+        if key_separator.is_some() && key_field.len() < 2 {
+            return Err(Error::usage(
+                "--key-separator needs several key fields",
+                "repeat --key-field, as in --key-field user --key-field order",
+            ));
+        }
+        let mut key_fields = key_field.into_iter();
+        let mut options = LoadOptions::from(Options {
             format: format.map(Format::from),
             charset: encoding,
-            key_field,
+            key_field: key_fields.next(),
             value_field: value_field
                 .map(ValueField::Named)
                 .or(whole_row.then_some(ValueField::WholeRow)),
@@ -131,7 +156,16 @@ impl From<ReadingArgs> for Options {
             redis_db,
             extra: if strict { Extra::Refused } else { Extra::Ignored },
             rejects,
+        });
+        options.more_key_fields = key_fields.collect();
+        if let (Some(separator), _) | (None, Grouping::Before(separator)) =
+            (key_separator, grouping)
+        {
+            options.key_separator = separator;
         }
+        // jq writes a path with a leading dot.
+        options.rows_at = rows_at.map(|path| path.strip_prefix('.').unwrap_or(&path).to_owned());
+        Ok(options)
     }
 }
 
@@ -160,5 +194,12 @@ impl From<EncodingArg> for FieldEncoding {
             EncodingArg::Hex => Self::Hex,
             EncodingArg::Base64 => Self::Base64,
         }
+    }
+}
+
+fn parse_separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        [separator] => Ok(*separator),
+        _ => Err("expected one ASCII character, such as / or :"),
     }
 }

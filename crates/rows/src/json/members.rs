@@ -7,7 +7,7 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use smallvec::SmallVec;
 
-use crate::options::FIELDS_MAX;
+use crate::options::{FIELDS_MAX, position};
 
 /// One member; its name is borrowed unless it has escapes.
 type Member<'a> = (Cow<'a, str>, &'a RawValue);
@@ -31,6 +31,25 @@ impl<'a> Members<'a> {
     /// The value of `wanted`.
     pub(super) fn get(&self, wanted: &str) -> Option<&'a RawValue> {
         self.0.iter().find(|(name, _)| name == wanted).map(|(_, value)| *value)
+    }
+
+    /// Adds the value at a path such as `properties.code` as a member, unless one has that name.
+    pub(super) fn lift(&mut self, path: &str) {
+        if path.contains('.')
+            && position(path, self.names()).is_none()
+            && let Some(value) = self.at_path(path)
+        {
+            self.0.push((Cow::Owned(path.to_owned()), value));
+        }
+    }
+
+    fn at_path(&self, path: &str) -> Option<&'a RawValue> {
+        if let Some(index) = position(path, self.names()) {
+            return Some(self.at(index));
+        }
+        let (outer, rest) = path.split_once('.')?;
+        let inner: Self = parse(self.at_path(outer)?.get().as_bytes()).ok()?;
+        inner.repeated().is_none().then(|| inner.at_path(rest))?
     }
 
     /// The value at `index`, which is a position among [`Self::names`].

@@ -27,7 +27,7 @@ mod members;
 mod compact;
 
 use rows::Rows;
-pub(crate) use shape::{Shape, shapes, starts_validly};
+pub(crate) use shape::{Shape, nested_rows, shapes, starts_validly};
 
 /// Reports every row of `text` to `ledger`.
 pub(crate) fn read(text: impl BufRead, shape: Shape, ledger: &mut Ledger<'_>) -> Result<(), Stop> {
@@ -50,6 +50,8 @@ pub(crate) fn read(text: impl BufRead, shape: Shape, ledger: &mut Ledger<'_>) ->
                 result => result,
             }
         }
-        Shape::Stream | Shape::Scan | Shape::Map => stream::read(text, shape, Rows::new(ledger)),
+        Shape::Stream | Shape::Scan | Shape::Nested | Shape::Map => {
+            stream::read(text, shape, Rows::new(ledger))
+        }
     }
 }

@@ -14,11 +14,11 @@ use super::members::{Members, parse};
 use crate::error::Stop;
 use crate::export::{REST, Rest};
 use crate::ledger::{Ledger, Skip};
-use crate::options::{Format, Selection};
+use crate::options::{Format, LoadOptions, Selection};
 use crate::row::Row;
 
 /// Field names that an error lists: one line.
-const LISTED_MAX: usize = 8;
+pub(super) const LISTED_MAX: usize = 8;
 
 /// Longest array of column names, as for CSV. `--whole-row` repeats the names in every value.
 const HEADER_BYTES_MAX: usize = 64 * 1_024;
@@ -89,11 +89,14 @@ impl<'a, 'b> Rows<'a, 'b> {
         if let Some(twice) = members.repeated() {
             return Err(format!("`{twice}` is there twice; keep one of them"));
         }
-        let selection = self.ledger.options.select(members.names()).map_err(|(name, option)| {
+        let options: &LoadOptions = self.ledger.options;
+        let own_members: usize = members.0.len();
+        options.key_names().chain(options.value_name()).for_each(|path| members.lift(path));
+        let selection = options.select(members.names()).map_err(|(name, option)| {
             let names: Vec<&str> = members.names().take(LISTED_MAX).collect();
             format!("no field `{name}` among [{}]; select another with {option}", names.join(", "))
         })?;
-        let origin = self.origin(line, &members, selection);
+        let origin = self.origin(line, &members, &selection);
         let rest = members
             .get(REST)
             .filter(|_| origin == Origin::Any && selection.is_default(members.names()));
@@ -107,13 +110,18 @@ impl<'a, 'b> Rows<'a, 'b> {
         if let Some(note) = exports::note(origin) {
             self.ledger.note(note);
         }
-        let key = key_bytes(exports::plain(origin, members.at(selection.key))?)?;
+        let key_at = |index: usize| exports::plain(origin, members.at(index)).and_then(key_bytes);
+        let key = key_at(selection.key)?;
         let value = match selection.value {
             Some(index) => exports::value(origin, members.at(index))?,
-            None if origin == Origin::DynamoDb => exports::untyped_item(&members)?.into(),
+            None if origin == Origin::DynamoDb => {
+                let own = Members(members.0.iter().take(own_members).cloned().collect());
+                exports::untyped_item(&own)?.into()
+            }
             None => compact::compact(text),
         };
         let row = self.ledger.row(line, &key, &value)?;
+        let row = self.ledger.extend_key(row, selection.more_keys.iter().copied().map(key_at))?;
         match rest {
             Some(rest) => rest.restore(row),
             None => Ok(row),
@@ -121,7 +129,7 @@ impl<'a, 'b> Rows<'a, 'b> {
     }
 
     /// Decides whose conventions apply to an object.
-    fn origin(&mut self, line: u64, members: &Members<'_>, selection: Selection) -> Origin {
+    fn origin(&mut self, line: u64, members: &Members<'_>, selection: &Selection) -> Origin {
         let options = self.ledger.options;
         let may_be_consul = options.value_encoding.is_none()
             && exports::has_consul_fields(members)
@@ -135,6 +143,9 @@ impl<'a, 'b> Rows<'a, 'b> {
             // A key with a type wrapper has no literal reading, so it is unambiguous.
             _ if exports::is_dynamodb(members) => Origin::DynamoDb,
             _ if is_mongodb && is_wrapped(selection.key) => Origin::MongoDb,
+            _ if is_mongodb && selection.more_keys.iter().copied().any(is_wrapped) => {
+                Origin::MongoDb
+            }
             Some(_) => {
                 if may_be_consul {
                     self.ledger.note(UNDECODED_CONSUL);
@@ -192,13 +203,16 @@ impl<'a, 'b> Rows<'a, 'b> {
             return Err(wrong_length());
         }
         let field = |index: usize| fields.get(index).copied().ok_or_else(wrong_length);
-        let key = key_bytes(Plain::Json(field(selection.key)?))?;
-        if let Some(index) = selection.value {
-            return self.ledger.row(line, &key, &compact::stored(field(index)?)?);
-        }
-        let mut json = serde_json::Serializer::new(Vec::new());
-        json.collect_map(names.iter().zip(&fields)).map_err(|error| error.to_string())?;
-        self.ledger.row(line, &key, &compact::compact(&json.into_inner()))
+        let key_at = |index: usize| field(index).map(Plain::Json).and_then(key_bytes);
+        let key = key_at(selection.key)?;
+        let row: Row = if let Some(index) = selection.value {
+            self.ledger.row(line, &key, &compact::stored(field(index)?)?)?
+        } else {
+            let mut json = serde_json::Serializer::new(Vec::new());
+            json.collect_map(names.iter().zip(&fields)).map_err(|error| error.to_string())?;
+            self.ledger.row(line, &key, &compact::compact(&json.into_inner()))?
+        };
+        self.ledger.extend_key(row, selection.more_keys.iter().copied().map(key_at))
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
 
-use crate::options::{Format, Options};
+use crate::options::{Format, LoadOptions};
 
 /// The field of a DynamoDB scan that holds the rows.
 pub(super) const ITEMS: &str = "Items";
@@ -16,6 +16,9 @@ pub(super) const CONTINUATIONS: [&str; 2] = ["LastEvaluatedKey", "NextToken"];
 const STATISTICS: [&str; 5] =
     ["Count", "ScannedCount", "ConsumedCapacity", "ResponseMetadata", "$metadata"];
 
+/// Levels of objects that are searched for an array of rows. API responses use two or three.
+const WRAPPERS_MAX: usize = 4;
+
 /// Where the rows are in a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
@@ -25,6 +28,8 @@ pub(crate) enum Shape {
     Stream,
     /// In the `Items` of concatenated DynamoDB scan results.
     Scan,
+    /// In the array that `--rows-at` names, in each object.
+    Nested,
     /// Each field of each object is a row.
     Map,
     /// A map, provided that the document is a single object that does not look like a row.
@@ -32,9 +37,12 @@ pub(crate) enum Shape {
 }
 
 /// The possible shapes of a document that starts with `head`, in order of preference.
-pub(crate) fn shapes(head: &[u8], options: &Options) -> Vec<Shape> {
+pub(crate) fn shapes(head: &[u8], options: &LoadOptions) -> Vec<Shape> {
     if options.format == Some(Format::Map) {
         return vec![Shape::Map];
+    }
+    if options.rows_at.is_some() {
+        return vec![Shape::Nested];
     }
     let mut shapes = Vec::new();
     let names = field_names(head);
@@ -58,6 +66,11 @@ pub(crate) fn shapes(head: &[u8], options: &Options) -> Vec<Shape> {
 pub(crate) fn starts_validly(head: &[u8]) -> bool {
     let first = serde_json::Deserializer::from_slice(head).into_iter::<IgnoredAny>().next();
     first.is_some_and(|first| first.err().is_none_or(|error| error.is_eof()))
+}
+
+/// The path of the first array of objects in the object that `head` starts with.
+pub(crate) fn nested_rows(head: &[u8]) -> Option<String> {
+    find_array(head, WRAPPERS_MAX)
 }
 
 pub(super) fn is_scan_metadata(name: &str) -> bool {
@@ -90,6 +103,29 @@ pub(super) fn field_names(text: &[u8]) -> Vec<String> {
     names
 }
 
+fn find_array(text: &[u8], levels: usize) -> Option<String> {
+    let levels: usize = levels.checked_sub(1)?;
+    let mut fields: &[u8] = text.trim_ascii_start().strip_prefix(b"{")?;
+    loop {
+        let (name, rest) = split_value::<String>(fields)?;
+        let value: &[u8] = rest.strip_prefix(b":")?.trim_ascii_start();
+        if value.strip_prefix(b"[").is_some_and(|it| it.trim_ascii_start().starts_with(b"{")) {
+            return Some(name);
+        }
+        if let Some(inner) = find_array(value, levels) {
+            return Some(format!("{name}.{inner}"));
+        }
+        fields = split_value::<IgnoredAny>(value)?.1.strip_prefix(b",")?;
+    }
+}
+
+/// The first value of `text`, and what follows it.
+fn split_value<T: DeserializeOwned>(text: &[u8]) -> Option<(T, &[u8])> {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<T>();
+    let value: T = values.next()?.ok()?;
+    Some((value, text.get(values.byte_offset()..)?.trim_ascii_start()))
+}
+
 /// False if the first line has several values, or one that continues on the second line.
 fn is_line_by_line(head: &[u8]) -> bool {
     let mut lines =
@@ -98,10 +134,11 @@ fn is_line_by_line(head: &[u8]) -> bool {
     let mut values = serde_json::Deserializer::from_slice(first).into_iter::<IgnoredAny>();
     match values.next() {
         Some(Ok(_)) => !matches!(values.next(), Some(Ok(_))),
-        // A line that was cut off is followed by another row.
+        // A line that was cut off is followed by other rows. The second of them is a syntax error, because no comma precedes it.
         Some(Err(error)) if error.is_eof() => {
             !first.ends_with(b"[")
                 && lines.next().is_none_or(|second| matches!(second.first(), Some(b'{' | b'[')))
+                && (lines.next().is_none() || !starts_validly(head))
         }
         _ => true,
     }

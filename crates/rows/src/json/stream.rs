@@ -10,12 +10,15 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Seq
 use serde_json::value::RawValue;
 
 use super::members::describe;
-use super::rows::Rows;
+use super::rows::{LISTED_MAX, Rows};
 use super::shape::{CONTINUATIONS, ITEMS, Shape, field_names, is_scan_metadata};
 use crate::error::Stop;
 use crate::lines::line_feeds;
+use crate::options::LoadOptions;
 
 const INCOMPLETE: &str = "warning: the DynamoDB scan has more pages, which are not in this input";
+
+const ROWS_AT_FIX: &str = "pass the path of an array to --rows-at, such as data.items";
 
 /// The position of the parser.
 #[derive(Default)]
@@ -48,12 +51,14 @@ struct Walk<'a, 'b> {
 /// Visits an array of rows.
 struct Array<'w, 'a, 'b>(&'w mut Walk<'a, 'b>);
 
-/// Visits a scan result, a map, or an array of either.
-struct Container<'w, 'a, 'b>(&'w mut Walk<'a, 'b>);
+/// Visits a scan result, a map, an object with nested rows, or an array of those. Has the rest of the path to the nested rows.
+struct Container<'w, 'a, 'b>(&'w mut Walk<'a, 'b>, &'w str);
 
 /// Reads top-level values until the end of `source`.
 pub(super) fn read(source: impl BufRead, shape: Shape, rows: Rows<'_, '_>) -> Result<(), Stop> {
     let (meter, bytes_max) = (&Meter::default(), rows.ledger.limits.text_bytes);
+    let options: &LoadOptions = rows.ledger.options;
+    let path: &str = options.rows_at.as_deref().unwrap_or_default();
     let mut source = Metered { source, meter, bytes_max };
     let mut walk = Walk { rows, meter, shape, maps: 0, has_next_page: false, stop: None };
     while let Some(first) = source.skip_whitespace()? {
@@ -65,7 +70,7 @@ pub(super) fn read(source: impl BufRead, shape: Shape, rows: Rows<'_, '_>) -> Re
             (b'{', Shape::Stream) => {
                 Box::<RawValue>::deserialize(parser).and_then(|row| walk.element(&row))
             }
-            (b'{' | b'[', _) => Container(&mut walk).deserialize(parser),
+            (b'{' | b'[', _) => Container(&mut walk, path).deserialize(parser),
             _ => {
                 return Err(Stop::syntax(
                     meter.line_feeds.get() + 1,
@@ -77,6 +82,13 @@ pub(super) fn read(source: impl BufRead, shape: Shape, rows: Rows<'_, '_>) -> Re
             Some(stop) => stop,
             None if meter.bytes.get() > bytes_max => Stop::too_long(meter.line.get(), bytes_max),
             None if error.is_io() => Stop::Io(error.into()),
+            None if error.is_data() && shape == Shape::Nested => {
+                let (line, problem) = (meter.line.get(), describe(&error));
+                Stop::refused(
+                    format!("has no array `{path}` at line {line}: {problem}"),
+                    ROWS_AT_FIX,
+                )
+            }
             None => Stop::syntax(meter.line.get(), describe(&error)),
         })?;
     }
@@ -150,11 +162,44 @@ impl Walk<'_, '_> {
                 );
                 return Err(self.abort(Stop::refused(
                     what,
-                    "extract the rows with `jq .Items`, or pass --format map",
+                    "pass --rows-at Items to load its rows, or --format map",
                 )));
             }
         }
         Ok(())
+    }
+
+    /// Reads the array at `path`, and skips all other fields.
+    fn nested<'de, A: MapAccess<'de>>(
+        &mut self,
+        mut fields: A,
+        path: &str,
+    ) -> Result<(), A::Error> {
+        let mut others: Vec<String> = Vec::new();
+        let mut is_found: bool = false;
+        self.has_next_page = false;
+        while let Some(name) = fields.next_key::<String>()? {
+            let inner: Option<&str> =
+                path.strip_prefix(name.as_str()).and_then(|it| it.strip_prefix('.'));
+            is_found |= name == path || inner.is_some();
+            if name == path {
+                fields.next_value_seed(Array(self))?;
+            } else if let Some(inner) = inner {
+                fields.next_value_seed(Container(self, inner))?;
+            } else {
+                let value: Option<de::IgnoredAny> = fields.next_value()?;
+                self.has_next_page |=
+                    path == ITEMS && value.is_some() && CONTINUATIONS.contains(&name.as_str());
+                self.meter.bytes.set(0);
+                if others.len() < LISTED_MAX {
+                    others.push(name);
+                }
+            }
+        }
+        if is_found {
+            return Ok(());
+        }
+        Err(de::Error::custom(format!("no field `{path}` among [{}]", others.join(", "))))
     }
 
     fn map<'de, A: MapAccess<'de>>(&mut self, mut fields: A) -> Result<(), A::Error> {
@@ -180,7 +225,7 @@ impl Walk<'_, '_> {
         }
         let Some(name) = wrapper else { return Ok(()) };
         let fix = format!(
-            "extract them with `jq '.{name:?}'`, or pass --format map to load each top-level field as a row"
+            "pass --rows-at {name:?} to load them, or --format map to load each top-level field as a row"
         );
         Err(self.abort(Stop::refused(format!("has its rows inside the field `{name}`"), fix)))
     }
@@ -225,12 +270,16 @@ impl<'de> Visitor<'de> for Container<'_, '_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut objects: A) -> Result<(), A::Error> {
-        while objects.next_element_seed(Container(self.0))?.is_some() {}
+        while objects.next_element_seed(Container(self.0, self.1))?.is_some() {}
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<(), A::Error> {
-        if self.0.shape == Shape::Scan { self.0.scan(fields) } else { self.0.map(fields) }
+        match self.0.shape {
+            Shape::Scan => self.0.scan(fields),
+            Shape::Nested => self.0.nested(fields, self.1),
+            _ => self.0.map(fields),
+        }
     }
 }
 

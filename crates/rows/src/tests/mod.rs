@@ -14,6 +14,7 @@ mod accounting;
 mod collections;
 mod detection;
 mod export;
+mod fields;
 mod redis;
 mod stores;
 
@@ -26,7 +27,7 @@ const LIMITS: Limits = Limits {
 };
 
 /// The options for the command line `words`.
-fn options(words: &[&str]) -> Options {
+fn options(words: &[&str]) -> LoadOptions {
     use Format::{
         Cassandra, Consul, Csv, DynamoDb, Json, Jsonl, Map, MongoDb, Postgres, Redis, Tsv,
     };
@@ -36,26 +37,33 @@ fn options(words: &[&str]) -> Options {
     let formats =
         [Cassandra, Consul, Csv, DynamoDb, Json, Jsonl, Map, MongoDb, Postgres, Redis, Tsv];
     let encodings = [FieldEncoding::Text, FieldEncoding::Hex, FieldEncoding::Base64];
-    let (mut options, mut words) = (Options::default(), words.iter().copied());
+    let (mut options, mut words) = (LoadOptions::from(Options::default()), words.iter().copied());
     while let Some(option) = words.next() {
         let mut value = || words.next().unwrap();
         match option {
-            "--format" => options.format = named(&formats, value()),
-            "--encoding" => options.charset = Some(value().parse().unwrap()),
-            "--key-field" => options.key_field = Some(value().into()),
-            "--value-field" => options.value_field = Some(ValueField::Named(value().into())),
-            "--whole-row" => options.value_field = Some(ValueField::WholeRow),
-            "--key-encoding" => options.key_encoding = named(&encodings, value()),
-            "--value-encoding" => options.value_encoding = named(&encodings, value()),
-            "--columns" => options.columns = Some(value().split(',').map(str::to_owned).collect()),
+            "--format" => options.base.format = named(&formats, value()),
+            "--encoding" => options.base.charset = Some(value().parse().unwrap()),
+            "--rows-at" => options.rows_at = Some(value().into()),
+            "--key-separator" => options.key_separator = value().as_bytes()[0],
+            "--key-field" if options.key_field.is_some() => {
+                options.more_key_fields.push(value().into())
+            }
+            "--key-field" => options.base.key_field = Some(value().into()),
+            "--value-field" => options.base.value_field = Some(ValueField::Named(value().into())),
+            "--whole-row" => options.base.value_field = Some(ValueField::WholeRow),
+            "--key-encoding" => options.base.key_encoding = named(&encodings, value()),
+            "--value-encoding" => options.base.value_encoding = named(&encodings, value()),
+            "--columns" => {
+                options.base.columns = Some(value().split(',').map(str::to_owned).collect())
+            }
             "--header" => {
-                options.header =
+                options.base.header =
                     Some(if value() == "yes" { Header::Present } else { Header::Absent })
             }
-            "--null" => options.null = Some(value().into()),
-            "--redis-db" => options.redis_db = value().parse().ok(),
-            "--strict" => options.extra = Extra::Refused,
-            "--rejects" => options.rejects = Some(value().into()),
+            "--null" => options.base.null = Some(value().into()),
+            "--redis-db" => options.base.redis_db = value().parse().ok(),
+            "--strict" => options.base.extra = Extra::Refused,
+            "--rejects" => options.base.rejects = Some(value().into()),
             _ => panic!("unknown option {option}"),
         }
     }
@@ -63,7 +71,9 @@ fn options(words: &[&str]) -> Options {
 }
 
 fn prepare(input: Result<Input, Error>, words: &[&str]) -> Result<Source, String> {
-    let source = input.and_then(|input| Source::prepare(input, options(words), LIMITS, UNIX_EPOCH));
+    let target = Target::Keyspace(atoll_protocol::types::Kind::Serial);
+    let source = input
+        .and_then(|input| Source::prepare_with(input, options(words), LIMITS, target, UNIX_EPOCH));
     source.map_err(|error| error.to_string())
 }
 
