@@ -20,12 +20,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_profile(&file, Role::Client)?.connect().await?;
     println!("connected to `{}`; LOCAL means `{}`", file.cluster, client.dc());
 
-    let notes = client.keyspace("default");
+    let notes = client.keyspace("default").text().newest();
     let written = notes.set("hello", "world").await?;
     println!("written to {} replicas", written.acked());
 
-    match notes.get("hello").await?.single()? {
-        Some(value) => println!("read: {}", value.as_str()?),
+    match notes.get("hello").await? {
+        Some(value) => println!("read: {value}"),
         None => println!("there is no value"),
     }
 

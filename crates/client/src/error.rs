@@ -19,6 +19,10 @@ use atoll_quic::{BindError, ConnectError, CredentialsError};
 
 const NOT_WRITTEN: &str = "; nothing was written";
 
+/// Any error of an update's closure or a [`Codec`](crate::Codec). `?` converts errors to it, and
+/// `.into()` converts a message.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Whether a request is a read or a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -72,6 +76,8 @@ pub enum ErrorKind {
     Closed,
     /// A precondition or counter bound was not met, or a lease is held. Nothing was written.
     ConditionFailed,
+    /// The closure of an update returned an error. Nothing was written.
+    Aborted,
 }
 
 /// A failed connection attempt, listed in [`Error::Unreachable`].
@@ -218,6 +224,26 @@ pub enum Error {
         /// The label of its holder.
         holder: String,
     },
+    /// The closure of a [`TryUpdate`](crate::TryUpdate) returned an error. Nothing was written.
+    #[error("the update was aborted: {cause}; nothing was written")]
+    Aborted {
+        /// The closure's error. `downcast_ref` recovers its type.
+        cause: Arc<dyn std::error::Error + Send + Sync>,
+    },
+    /// A [`Codec`](crate::Codec) could not encode or decode a value. Nothing was written.
+    #[error("the value does not match the handle's codec: {cause}")]
+    Codec {
+        /// The codec's error.
+        cause: Arc<dyn std::error::Error + Send + Sync>,
+    },
+    /// A [`Typed`](crate::Typed) handle without a rule for siblings read several values.
+    #[error(
+        "the key has {count} values that were written concurrently; choose a rule with `newest` or `merge_with` on the handle"
+    )]
+    Siblings {
+        /// The number of values.
+        count: usize,
+    },
 }
 
 impl Error {
@@ -234,10 +260,11 @@ impl Error {
             Self::Deadline { outcome: Outcome::Unknown, .. } => ErrorKind::Unknown,
             Self::Deadline { outcome: Outcome::NotApplied, .. } => ErrorKind::Deadline,
             Self::Backlog { .. } => ErrorKind::Overloaded,
-            Self::Conflict { .. } => ErrorKind::Conflict,
+            Self::Conflict { .. } | Self::Siblings { .. } => ErrorKind::Conflict,
+            Self::Aborted { .. } => ErrorKind::Aborted,
             Self::Socket(_) | Self::Malformed { .. } => ErrorKind::Internal,
             Self::Rejected(Rejection { reason: Reason::Undecided, .. }) => ErrorKind::Unknown,
-            Self::Rejected(_) | Self::NotAnInteger => ErrorKind::Invalid,
+            Self::Rejected(_) | Self::NotAnInteger | Self::Codec { .. } => ErrorKind::Invalid,
             Self::Closed => ErrorKind::Closed,
             Self::ConditionFailed { .. } | Self::OutOfBounds { .. } | Self::LeaseHeld { .. } => {
                 ErrorKind::ConditionFailed
@@ -277,6 +304,9 @@ impl Error {
             | Self::OutOfBounds { .. }
             | Self::LeaseHeld { .. }
             | Self::NotAnInteger
+            | Self::Aborted { .. }
+            | Self::Codec { .. }
+            | Self::Siblings { .. }
             | Self::Closed => false,
         }
     }
@@ -289,7 +319,10 @@ impl Error {
 
     /// The code of the node's failure, if it has one.
     pub fn code(&self) -> Option<ErrorCode> {
-        self.failure()?.code()
+        match self {
+            Self::Invalid(invalid) => Failure::Invalid(invalid.clone()).code(),
+            _ => self.failure()?.code(),
+        }
     }
 
     /// Returns `true` if a read failed because the key holds a Redis collection. Use
@@ -322,6 +355,9 @@ impl Error {
             | Self::OutOfBounds { .. }
             | Self::LeaseHeld { .. }
             | Self::NotAnInteger
+            | Self::Aborted { .. }
+            | Self::Codec { .. }
+            | Self::Siblings { .. }
             | Self::Closed => false,
         }
     }
@@ -356,6 +392,14 @@ impl Error {
     /// An error for an invalid name or a request that cannot be encoded.
     pub(crate) fn message(problem: &impl fmt::Display) -> Self {
         Self::Invalid(Invalid::Message { detail: problem.to_string() })
+    }
+
+    pub(crate) fn aborted(cause: BoxError) -> Self {
+        Self::Aborted { cause: Arc::from(cause) }
+    }
+
+    pub(crate) fn codec(cause: BoxError) -> Self {
+        Self::Codec { cause: Arc::from(cause) }
     }
 
     /// A failed dial of `node`.

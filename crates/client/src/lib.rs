@@ -5,16 +5,14 @@
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! use atoll_client::{Client, ProfileFile, Role, find_profile};
+//! use atoll_client::Client;
 //!
-//! let file = ProfileFile::load(&find_profile(None)?)?; // `atoll dev` wrote it
-//! let client = Client::from_profile(&file, Role::Client)?.connect().await?;
-//! let users = client.keyspace("default");
+//! let client = Client::from_env()?.connect().await?; // finds the profile of `atoll dev`
+//! let users = client.keyspace("default").text().newest();
 //!
 //! users.set("u:42", "Ada").await?;
-//! match users.get("u:42").await?.single()? {
-//!     Some(value) => println!("{}", value.as_str()?),
-//!     None => println!("no value"),
+//! if let Some(name) = users.get("u:42").await? {
+//!     println!("{name}");
 //! }
 //! # Ok(())
 //! # }
@@ -62,6 +60,7 @@ mod session;
 mod versions;
 mod collection;
 mod context;
+mod codec;
 #[doc(hidden)]
 pub mod window;
 mod error;
@@ -85,23 +84,27 @@ pub use atoll_protocol::types::RequestIdError;
 #[doc(hidden)]
 pub use atoll_protocol::units;
 pub use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
-pub use atoll_quic::CredentialPaths;
+pub use atoll_quic::{CredentialPaths, CredentialPem};
 
 pub use client::{Client, ClientBuilder, Session};
+pub use codec::{Codec, Json, Text};
 pub use collection::Collection;
 pub use context::{Context, ContextParseError};
 pub use dispatch::Counters;
-pub use error::{Error, ErrorKind, Operation, Outcome, Tried};
+pub use error::{BoxError, Error, ErrorKind, Operation, Outcome, Tried};
 pub use profile::{
     AdminFiles, DcFailover, Profile, ProfileError, ProfileFile, ProfileProblem, Role, find_profile,
 };
 #[doc(hidden)]
 pub use request::Overwrite;
+#[doc(hidden)]
+pub use request::PartValue;
 pub use request::{
     Acquire, Add, Added, Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor,
-    CursorParseError, Delete, Edit, Edited, Feed, FeedCursor, FeedPage, Get, GetMany, Item, Items,
-    KeyState, Keyspace, Lease, LoadMirror, Mark, Mirror, MirrorError, OfMap, OfSet, OfSortedSet,
-    Page, Put, RequestFuture, Resolution, Scan, Set, States, Touch, Update, Updated,
+    CursorParseError, Decision, Delete, Edit, Edited, Feed, FeedCursor, FeedPage, Get, GetMany,
+    Item, Items, KeyState, Keyspace, Lease, LoadMirror, Lookup, Mark, Mirror, MirrorError, OfMap,
+    OfSet, OfSortedSet, Page, Put, RequestFuture, Resolution, Scan, Set, States, Touch, TryUpdate,
+    Typed, TypedGet, Update, Updated,
 };
 pub use request_id::RequestId;
 pub use session::{SessionParseError, SessionToken};

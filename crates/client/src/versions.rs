@@ -208,10 +208,16 @@ impl Versions {
         }
     }
 
+    /// Returns the value that was written last, by the coordinators' clocks, or `None` if the key
+    /// has no value. Of siblings with the same time, it returns the last.
+    pub fn newest(&self) -> Option<&Value> {
+        self.values().iter().max_by_key(|value| value.written_at())
+    }
+
     /// Returns the bytes of the key's only value.
     ///
-    /// Returns `None` both for a missing key and for siblings. Use [`single`](Self::single) to
-    /// distinguish them.
+    /// Returns `None` both for a missing key and for siblings. Prefer [`single`](Self::single) or
+    /// [`newest`](Self::newest), which distinguish them.
     pub fn bytes(&self) -> Option<&Bytes> {
         match self {
             Self::One { value, .. } => Some(value.bytes()),

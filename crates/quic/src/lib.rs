@@ -65,8 +65,8 @@ pub use congestion::Profile;
 pub use connect::{CONNECT_DEADLINE, ConnectError, ExpectedPeer};
 pub use connection::{Connection, SendError};
 pub use credentials::{
-    CredentialFile, CredentialParts, CredentialPaths, Credentials, CredentialsError, NODE_CA_FILE,
-    REVOKED_FILE, Stamp, is_private,
+    CredentialFile, CredentialParts, CredentialPaths, CredentialPem, Credentials, CredentialsError,
+    NODE_CA_FILE, REVOKED_FILE, Stamp, is_private,
 };
 pub use crypto::{fingerprint, provider as crypto_provider, random_secret};
 pub use emulator::{Blocked, LinkCounts, LinkEmulator, LinkRule};

@@ -10,7 +10,9 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::units::is_host_and_port;
-use atoll_quic::{CredentialPaths, Credentials, Endpoint, EndpointConfig, Offload, Stamp};
+use atoll_quic::{
+    CredentialPaths, CredentialPem, Credentials, Endpoint, EndpointConfig, Offload, Stamp,
+};
 
 use super::Client;
 use crate::connection::Connection;
@@ -56,12 +58,19 @@ pub struct ClientBuilder {
     seeds: Vec<String>,
     cluster: Option<String>,
     dc: Option<String>,
-    credentials: Option<CredentialPaths>,
+    credentials: Option<Source>,
     profile: Profile,
     retry_budget_percent: u32,
     trace_share: f64,
     connect_timeout: Duration,
     offload: Offload,
+}
+
+/// Where the credentials come from.
+#[derive(Clone, Debug)]
+enum Source {
+    Files(CredentialPaths),
+    Memory(CredentialPem),
 }
 
 impl ClientBuilder {
@@ -84,7 +93,7 @@ impl ClientBuilder {
     /// # Errors
     /// Returns [`ProfileError::NoAdmin`] if `role` is admin and the file has no admin certificate.
     pub fn from_profile(mut self, file: &ProfileFile, role: Role) -> Result<Self, ProfileError> {
-        self.credentials = Some(file.credentials(role)?);
+        self.credentials = Some(Source::Files(file.credentials(role)?));
         self.seeds.clone_from(&file.seeds);
         self.cluster = Some(file.cluster.to_string());
         self.dc = file.dc.as_ref().map(Name::to_string);
@@ -113,7 +122,14 @@ impl ClientBuilder {
     /// Sets the paths of the client certificate, its private key and the trusted CA certificate.
     /// Changed files are reloaded before a new connection is opened.
     pub fn credentials(mut self, paths: CredentialPaths) -> Self {
-        self.credentials = Some(paths);
+        self.credentials = Some(Source::Files(paths));
+        self
+    }
+
+    /// Sets credentials that are in memory, for example from a secret manager. They are never
+    /// reloaded, so connect a new client before the certificate expires.
+    pub fn credentials_pem(mut self, pem: CredentialPem) -> Self {
+        self.credentials = Some(Source::Memory(pem));
         self
     }
 
@@ -218,13 +234,20 @@ impl ClientBuilder {
     /// - [`Error::Auth`] if either side rejects the other's certificate.
     /// - [`Error::Unreachable`] lists each seed and why it could not be reached.
     pub async fn connect(self) -> Result<Client, Error> {
-        let (paths, cluster, dc) = self.check()?;
-        let stamp = Stamp::of(&paths);
-        let credentials = Credentials::load(&paths, runtime::wall())
-            .map_err(|error| Error::Credentials(Arc::new(error)))?;
+        let (source, cluster, dc) = self.check()?;
+        let (loaded, renewal, path) = match source {
+            Source::Files(paths) => {
+                let renewal = Renewal::new(paths.clone(), Stamp::of(&paths));
+                let path: String = paths.certificate.display().to_string();
+                (Credentials::load(&paths, runtime::wall()), Some(renewal), path)
+            }
+            Source::Memory(pem) => {
+                (Credentials::from_pem(&pem, runtime::wall()), None, "in memory".to_owned())
+            }
+        };
+        let credentials = loaded.map_err(|error| Error::Credentials(Arc::new(error)))?;
         let named = credentials.identity().cluster.clone();
         if let Some(cluster) = cluster.filter(|cluster| *cluster != named) {
-            let path = paths.certificate.display();
             let problem =
                 format!("cluster: `{cluster}`, but the certificate {path} is for `{named}`");
             return Err(Error::Configuration { problems: vec![problem] });
@@ -233,7 +256,7 @@ impl ClientBuilder {
         let endpoint =
             Endpoint::bind(EndpointConfig { segmentation_offload: self.offload, ..config })
                 .map_err(|error| Error::Socket(Arc::new(error)))?;
-        let dialer = QuicDialer::new(endpoint, named, Renewal::new(paths, stamp));
+        let dialer = QuicDialer::new(endpoint, named, renewal);
         self.start(Dialer::Quic(dialer), dc).await
     }
 
@@ -291,7 +314,7 @@ impl ClientBuilder {
         problems
     }
 
-    fn check(&self) -> Result<(CredentialPaths, Option<Name>, Option<Name>), Error> {
+    fn check(&self) -> Result<(Source, Option<Name>, Option<Name>), Error> {
         let mut problems = Vec::new();
         let mut name = |setting: &str, text: Option<&String>| {
             let checked = text.map(|text| Name::new(text)).transpose();
@@ -307,7 +330,7 @@ impl ClientBuilder {
         }
         problems.extend(self.request_problems());
         match &self.credentials {
-            Some(paths) if problems.is_empty() => Ok((paths.clone(), cluster, dc)),
+            Some(source) if problems.is_empty() => Ok((source.clone(), cluster, dc)),
             Some(_) => Err(Error::Configuration { problems }),
             None => {
                 let fix = "credentials: none; every connection needs a certificate (`atoll cert`)";

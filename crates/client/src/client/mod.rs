@@ -14,6 +14,7 @@ use crate::profile::{Profile, ProfileError, ProfileFile, Role};
 use crate::request::Keyspace;
 use crate::runtime;
 
+mod environment;
 mod admin;
 mod builder;
 mod change;
@@ -33,10 +34,7 @@ const RELEASES_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-/// use atoll_client::{Client, ProfileFile, Role, find_profile};
-///
-/// let file = ProfileFile::load(&find_profile(None)?)?;
-/// let client = Client::from_profile(&file, Role::Client)?.connect().await?;
+/// let client = atoll_client::Client::from_env()?.connect().await?;
 /// let users = client.keyspace("default");
 /// let written = users.put("u:42", "Ada").await?;
 /// users.put("u:42", "Ada L.").after(written.context()).await?;

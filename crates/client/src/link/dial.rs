@@ -29,7 +29,8 @@ pub(crate) enum Dialer {
 pub(crate) struct QuicDialer {
     endpoint: Endpoint,
     cluster: Name,
-    renewal: Renewal,
+    /// `None` for credentials from memory.
+    renewal: Option<Renewal>,
     local: Arc<ArcSwap<LocalAddresses>>,
 }
 
@@ -109,7 +110,7 @@ fn if_open(link: &Arc<Link>) -> Result<Arc<Link>, Error> {
 
 impl QuicDialer {
     /// Dials from `endpoint` to nodes of `cluster`.
-    pub(crate) fn new(endpoint: Endpoint, cluster: Name, renewal: Renewal) -> Self {
+    pub(crate) fn new(endpoint: Endpoint, cluster: Name, renewal: Option<Renewal>) -> Self {
         Self { endpoint, cluster, renewal, local: Arc::default() }
     }
 
@@ -152,7 +153,9 @@ impl QuicDialer {
         addresses: &[SocketAddr],
         expected: &ExpectedPeer,
     ) -> Result<Arc<Link>, Error> {
-        self.renewal.look(&self.endpoint);
+        if let Some(renewal) = &self.renewal {
+            renewal.look(&self.endpoint);
+        }
         let dialed = self.endpoint.connect_any(addresses, Alpn::Client, expected).await;
         let connection = dialed.map_err(|errors| {
             let errors = errors.into_iter().map(|error| Error::from_connect(label, error));

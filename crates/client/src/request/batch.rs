@@ -3,16 +3,18 @@
 //! Invariants
 //! - Each request is routed and retried independently.
 //! - A [`Window`] limits the requests in flight.
+//! - An addition or edit that may have been applied is sent again only with its request ID.
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::quorum::Level;
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-use super::{Delete, Get, Keyspace, Put, Set, Target, Touch};
+use super::{Add, Added, Delete, Edit, Edited, Get, Keyspace, Put, Set, Target, Touch};
 use crate::error::Error;
 use crate::versions::{Deleted, Versions, Written};
 use crate::window::{Slot, Window, feedback_of_error};
@@ -58,6 +60,10 @@ pub enum BatchRequest {
     Delete(Delete),
     /// A TTL extension.
     Touch(Touch),
+    /// An addition to a counter.
+    Add(Add),
+    /// An edit of a collection of any type.
+    Edit(Edit<()>),
 }
 
 /// The result of a successful request in a [`Batch`].
@@ -72,6 +78,10 @@ pub enum BatchResult {
     Deleted(Deleted),
     /// The result of a touch.
     Touched(Versions),
+    /// The result of an addition.
+    Added(Added),
+    /// The result of an edit.
+    Edited(Edited),
 }
 
 /// The results of a [`Batch`], one per request, in request order.
@@ -96,7 +106,7 @@ impl Batch {
         Self { keyspace, requests: Vec::new() }
     }
 
-    /// Adds a configured request, such as `users.put(key, value).resolves(&found)`.
+    /// Adds a configured request, such as `users.set(key, value).if_absent()` or an [`Edit`].
     pub fn with(mut self, request: impl Into<BatchRequest>) -> Self {
         self.requests.push(request.into());
         self
@@ -124,6 +134,12 @@ impl Batch {
     pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
         let delete = self.keyspace.delete(key);
         self.with(delete)
+    }
+
+    /// Adds an [`Add`] with default options.
+    pub fn add(self, key: impl AsRef<[u8]>, amount: i64) -> Self {
+        let add = self.keyspace.add(key, amount);
+        self.with(add)
     }
 
     /// Returns the number of requests in the batch.
@@ -165,8 +181,23 @@ impl BatchRequest {
             Self::Set(Set { target, write, .. }) | Self::Put(Put { target, write, .. }) => {
                 target.keyspace.window_bytes(write.value.len(), Some(target.level))
             }
-            Self::Get(_) | Self::Delete(_) | Self::Touch(_) => 0,
+            Self::Edit(edit) => {
+                edit.target.keyspace.window_bytes(edit.size(), Some(edit.target.level))
+            }
+            Self::Get(_) | Self::Delete(_) | Self::Touch(_) | Self::Add(_) => 0,
         }
+    }
+
+    /// The request for a retry after `error`. If it could apply twice, it only repeats the error.
+    fn retry_of(mut self, error: &Error) -> Self {
+        if error.may_have_applied() && self.lacks_request_id() {
+            self.target().refusal = Some(Arc::new(error.clone()));
+        }
+        self
+    }
+
+    fn lacks_request_id(&self) -> bool {
+        matches!(self, Self::Add(Add { once: None, .. }) | Self::Edit(Edit { once: None, .. }))
     }
 
     fn target(&mut self) -> &mut Target {
@@ -175,6 +206,8 @@ impl BatchRequest {
             | Self::Set(Set { target, .. })
             | Self::Put(Put { target, .. })
             | Self::Delete(Delete { target, .. })
+            | Self::Add(Add { target, .. })
+            | Self::Edit(Edit { target, .. })
             | Self::Touch(Touch { target, .. }) => target,
         }
     }
@@ -203,6 +236,8 @@ impl BatchRequest {
             Self::Put(put) => put.await.map(BatchResult::Written),
             Self::Delete(delete) => delete.await.map(BatchResult::Deleted),
             Self::Touch(touch) => touch.await.map(BatchResult::Touched),
+            Self::Add(add) => add.await.map(BatchResult::Added),
+            Self::Edit(edit) => edit.await.map(BatchResult::Edited),
         }
     }
 }
@@ -235,8 +270,8 @@ impl BatchResults {
             match result {
                 Ok(result) => done.push(result),
                 Err(error) => {
+                    again.push(request.retry_of(&error));
                     errors.push((place, error));
-                    again.push(request);
                 }
             }
         }
@@ -266,7 +301,8 @@ impl BatchError {
     /// Returns a new batch containing the failed requests, for a retry.
     ///
     /// Check [`Error::may_have_applied`] first: a retried blind put may store its value twice,
-    /// although reads deduplicate equal values.
+    /// although reads deduplicate equal values. An addition or edit that may have been applied is
+    /// sent again only if it has a [request ID](Add::once); otherwise it fails with the same error.
     pub fn into_again(self) -> Batch {
         self.again
     }
@@ -295,7 +331,13 @@ macro_rules! batched {
     };
 }
 
-batched!(Get Set Put Delete Touch);
+batched!(Get Set Put Delete Touch Add);
+
+impl<Of> From<Edit<Of>> for BatchRequest {
+    fn from(edit: Edit<Of>) -> Self {
+        Self::Edit(edit.erased())
+    }
+}
 
 /// A concurrent read of several keys, created by [`Keyspace::get_many`]. Await it to get one result
 /// per key, in input order.

@@ -37,7 +37,7 @@ use crate::dispatch::{Aim, Answer, Dispatcher, Job, Limits, Purpose};
 use crate::error::{Error, Operation};
 use crate::profile::Profile;
 use crate::session::Past;
-use crate::versions::{Value, Versions, Written};
+use crate::versions::{Versions, Written};
 
 /// Options common to single-key requests.
 macro_rules! limits {
@@ -79,6 +79,7 @@ macro_rules! conditions {
     };
 }
 
+mod typed;
 mod feed;
 mod lease;
 mod overwrite;
@@ -87,6 +88,7 @@ mod batch;
 mod delete;
 mod edit;
 mod get;
+mod lookup;
 mod put;
 mod scan;
 mod serial;
@@ -103,12 +105,14 @@ pub use feed::{
 };
 pub use get::Get;
 pub use lease::{Acquire, Lease};
+pub use lookup::{Lookup, PartValue};
 pub use overwrite::Overwrite;
 pub use put::Put;
 pub use scan::{Cursor, CursorParseError, Item, Items, Page, Scan};
 pub use set::Set;
 pub use touch::Touch;
-pub use update::{Resolution, Update, Updated};
+pub use typed::{Typed, TypedGet};
+pub use update::{Decision, Resolution, TryUpdate, Update, Updated};
 
 /// The future that a request builder turns into when awaited.
 pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
@@ -204,18 +208,6 @@ impl Keyspace {
         Delete::new(self.target(key.as_ref(), self.profile.write_level))
     }
 
-    /// Performs a read-modify-write: passes the key's values to `resolve` and writes the result
-    /// with the context of the read. See [`Update`].
-    pub fn update<R: Into<Resolution>>(
-        &self,
-        key: impl AsRef<[u8]>,
-        mut resolve: impl FnMut(&[Value]) -> R + Send + 'static,
-    ) -> Update {
-        let target = self.target(key.as_ref(), self.profile.write_level);
-        let resolve = move |values: &[Value]| resolve(values).into();
-        Update::new(target, self.profile.read_level, Box::new(resolve))
-    }
-
     /// Atomically adds `amount`, which may be negative, to a counter. See [`Add`].
     pub fn add(&self, key: impl AsRef<[u8]>, amount: i64) -> Add {
         Add::new(self.target(key.as_ref(), self.profile.write_level), amount)
@@ -277,7 +269,7 @@ impl Keyspace {
         let key = Bytes::from_owner(SmallVec::<[u8; 48]>::from_slice(key));
         let deadline: Duration = self.profile.deadline;
         let trace = self.dispatcher.sample();
-        Target { keyspace: self.clone(), key, level, deadline, trace }
+        Target { keyspace: self.clone(), key, level, deadline, trace, refusal: None }
     }
 }
 
@@ -295,6 +287,8 @@ struct Target {
     level: Level,
     deadline: Duration,
     trace: Option<TraceContext>,
+    /// The request fails with this error instead of being sent.
+    refusal: Option<Arc<Error>>,
 }
 
 /// What a put carries besides its key.
@@ -316,7 +310,11 @@ impl Target {
         Limits::begin(&self.keyspace.profile, self.deadline)
     }
 
+    /// The keyspace's name, or an error that the builder had to defer. Every job starts here.
     fn name(&self) -> Result<Name, Error> {
+        if let Some(refusal) = &self.refusal {
+            return Err(Error::clone(refusal));
+        }
         self.keyspace.name.clone().map_err(|error| Error::message(&error))
     }
 

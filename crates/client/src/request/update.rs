@@ -9,18 +9,22 @@
 //! Invariants
 //! - A value that the resolver has not seen is never replaced, if the keyspace keeps siblings.
 //! - One deadline covers all rounds.
+//! - In a serial keyspace, a decision not to write rests on a linearizable read.
 
 use std::fmt;
+use std::pin::Pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_protocol::quorum::Level;
+use atoll_protocol::record::ValueType;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::PutBody;
 use bytes::Bytes;
 
-use super::{RequestFuture, Target, Write};
+use super::{Keyspace, Limits, RequestFuture, Target, Write};
 use crate::context::Context;
-use crate::error::Error;
+use crate::error::{BoxError, Error};
 use crate::versions::{Value, Versions};
 
 /// Maximum rounds per update. At two requests of 50 ms each, five rounds use half the default
@@ -36,13 +40,24 @@ pub enum Resolution {
     Delete,
 }
 
-/// A read-modify-write request, created by [`Keyspace::update`](crate::Keyspace::update). Await it
-/// to get [`Updated`].
+/// What a [`TryUpdate`] does with its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Decision<T = Bytes> {
+    /// Replace the values with this one.
+    Put(T),
+    /// Delete the values.
+    Delete,
+    /// Write nothing. The values, including any siblings, keep their TTL.
+    Keep,
+}
+
+/// A read-modify-write request, created by [`Keyspace::try_update`] or
+/// [`Typed::try_update`](crate::Typed::try_update). Await it to get [`Updated`].
 ///
-/// The resolver receives all current values of the key: none for a missing key, several after
-/// concurrent writes. It returns [`Bytes`], a `Vec<u8>`, a `String`, or an `Option` of one of
-/// these, where `None` deletes the key. It is called once per round, and one deadline covers all
-/// rounds.
+/// The closure receives all current values of the key: none for a missing key, several after
+/// concurrent writes. It returns a [`Decision`] or an error, and may borrow from its caller. It is
+/// called once per round, and one deadline covers all rounds.
 ///
 /// In a `siblings` keyspace the merge must be idempotent and independent of order, like a set union
 /// or a maximum. Incrementing a counter is not: if two clients read 4 and write 5, one increment is
@@ -56,128 +71,202 @@ pub enum Resolution {
 /// and retries until it succeeds or the deadline expires.
 ///
 /// The result has the keyspace's default TTL, unless you call [`keep_ttl`](Self::keep_ttl) or
-/// [`ttl`](Self::ttl).
+/// [`ttl`](Self::ttl). It keeps the memcached flags of the newest value.
 ///
 /// ```no_run
-/// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
-/// use std::collections::BTreeSet;
+/// # async fn show(users: atoll_client::Keyspace, score: u64) -> Result<(), atoll_client::Error> {
+/// use atoll_client::Decision;
 ///
-/// let updated = users
-///     .update("u:42:tags", |values| {
-///         let lists = values.iter().filter_map(|value| value.as_str().ok());
-///         let mut tags: BTreeSet<&str> = lists.flat_map(str::lines).collect();
-///         tags.insert("early-adopter");
-///         tags.into_iter().collect::<Vec<_>>().join("\n")
+/// users
+///     .try_update("u:42:best", |values| {
+///         for value in values {
+///             if value.as_str()?.parse::<u64>()? > score {
+///                 return Ok(Decision::Keep);
+///             }
+///         }
+///         Ok(Decision::Put(score.to_string().into()))
 ///     })
 ///     .await?;
-/// println!("after {} round(s)", updated.rounds());
 /// # Ok(())
 /// # }
 /// ```
 ///
 /// # Errors
-/// The same as for [`Get`](crate::Get) and [`Put`](crate::Put). Returns [`Error::Conflict`] if
-/// siblings remain after 5 rounds, or if a request fails after an earlier round was written.
+/// - [`Error::Aborted`] with the closure's error.
+/// - Those of [`Get`](crate::Get) and [`Put`](crate::Put). A collection cannot be updated.
+/// - [`Error::Conflict`] if siblings remain after 5 rounds. It also wraps any other error once a
+///   round has been written.
 #[must_use = "a request does nothing until it is awaited"]
-pub struct Update {
-    target: Target,
-    read_level: Level,
-    resolve: Resolver,
-    ttl: Option<Duration>,
-    keeps_ttl: bool,
+#[non_exhaustive]
+pub struct TryUpdate<'a> {
+    plan: Plan,
+    decide: Decider<'a>,
 }
 
-/// The result of a successful [`Update`].
+/// A read-modify-write request, created by [`Keyspace::update`]. Await it to get [`Updated`].
+///
+/// Prefer [`TryUpdate`], which describes the rounds and errors of both. This request drops memcached
+/// flags, and its resolver cannot fail or keep the value. The resolver returns [`Bytes`], a
+/// `Vec<u8>`, a `String`, or an `Option` of one of these, where **`None` deletes the key**.
+#[must_use = "a request does nothing until it is awaited"]
+pub struct Update {
+    plan: Plan,
+    decide: Decider<'static>,
+}
+
+/// The result of a successful [`TryUpdate`] or [`Update`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Updated {
     context: Context,
     rounds: u32,
+    has_written: bool,
 }
 
-pub(super) type Resolver = Box<dyn FnMut(&[Value]) -> Resolution + Send>;
+type Decider<'a> = Box<dyn FnMut(&[Value]) -> Result<Decision, Error> + Send + 'a>;
+
+/// An update without its closure.
+#[derive(Debug)]
+struct Plan {
+    target: Target,
+    read_level: Level,
+    ttl: Option<Duration>,
+    keeps_ttl: bool,
+    flags: Flags,
+}
+
+/// What happens to memcached flags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flags {
+    Keep,
+    Drop,
+}
+
+/// The options of both kinds of update.
+macro_rules! options {
+    () => {
+        /// Sets the consistency level of both reads and writes. Defaults to the profile's read and
+        /// write levels.
+        pub fn level(mut self, level: Level) -> Self {
+            self.plan.read_level = level;
+            self.plan.target.level = level;
+            self
+        }
+
+        /// Sets the TTL of the result. With [`keep_ttl`](Self::keep_ttl), it applies only to a new key.
+        pub fn ttl(mut self, ttl: Duration) -> Self {
+            self.plan.ttl = Some(ttl);
+            self
+        }
+
+        /// Keeps the expiry time that was read, like `KEEPTTL` in Redis. Of siblings, the latest is kept.
+        ///
+        /// If a value has no expiry, neither has the result, unless the keyspace has a default TTL.
+        pub fn keep_ttl(mut self) -> Self {
+            self.plan.keeps_ttl = true;
+            self
+        }
+
+        /// Sets the total time allowed for all rounds. Defaults to the profile's deadline.
+        pub fn deadline(mut self, deadline: Duration) -> Self {
+            self.plan.target.deadline = deadline;
+            self
+        }
+
+        /// Attaches all rounds to a trace. See [`Get::trace`](crate::Get::trace).
+        pub fn trace(mut self, trace: TraceContext) -> Self {
+            self.plan.target.trace = Some(trace);
+            self
+        }
+    };
+}
+
+impl Keyspace {
+    /// Performs a read-modify-write: passes the key's values to `decide`, which can replace,
+    /// delete or keep them, or fail. See [`TryUpdate`].
+    pub fn try_update<'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut decide: impl FnMut(&[Value]) -> Result<Decision, BoxError> + Send + 'a,
+    ) -> TryUpdate<'a> {
+        let decide = move |values: &[Value]| decide(values).map_err(Error::aborted);
+        TryUpdate::new(self, key.as_ref(), Box::new(decide))
+    }
+
+    /// Like [`try_update`](Self::try_update), but `resolve` can only replace or delete the values.
+    /// See [`Update`].
+    pub fn update<R: Into<Resolution>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut resolve: impl FnMut(&[Value]) -> R + Send + 'static,
+    ) -> Update {
+        let decide = move |values: &[Value]| -> Result<Decision, Error> {
+            let resolution: Resolution = resolve(values).into();
+            Ok(match resolution {
+                Resolution::Put(value) => Decision::Put(value),
+                Resolution::Delete => Decision::Delete,
+            })
+        };
+        Update { plan: Plan::new(self, key.as_ref(), Flags::Drop), decide: Box::new(decide) }
+    }
+}
+
+impl<'a> TryUpdate<'a> {
+    pub(super) fn new(keyspace: &Keyspace, key: &[u8], decide: Decider<'a>) -> Self {
+        Self { plan: Plan::new(keyspace, key, Flags::Keep), decide }
+    }
+
+    options!();
+}
 
 impl Update {
-    pub(super) fn new(target: Target, read_level: Level, resolve: Resolver) -> Self {
-        Self { target, read_level, resolve, ttl: None, keeps_ttl: false }
+    options!();
+}
+
+impl Plan {
+    fn new(keyspace: &Keyspace, key: &[u8], flags: Flags) -> Self {
+        let target: Target = keyspace.target(key, keyspace.profile.write_level);
+        Self { target, read_level: keyspace.profile.read_level, ttl: None, keeps_ttl: false, flags }
     }
 
-    /// Sets the consistency level of both reads and writes. Defaults to the profile's read and
-    /// write levels.
-    pub fn level(mut self, level: Level) -> Self {
-        self.read_level = level;
-        self.target.level = level;
-        self
-    }
-
-    /// Sets the TTL of the result. With [`keep_ttl`](Self::keep_ttl), it applies only to a new key.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = Some(ttl);
-        self
-    }
-
-    /// Keeps the expiry time that was read, like `KEEPTTL` in Redis. Of siblings, the latest is kept.
-    ///
-    /// If a value has no expiry, neither has the result, unless the keyspace has a default TTL.
-    pub fn keep_ttl(mut self) -> Self {
-        self.keeps_ttl = true;
-        self
-    }
-
-    limits!();
-
-    /// The write that replaces `old` with `value`, without a context.
-    fn replacement(&self, old: &[Value], value: Bytes) -> Write {
-        let write = Write::value(value, None);
-        if !self.keeps_ttl || old.is_empty() {
-            return Write { ttl: self.ttl, ..write };
-        }
-        let latest = old.iter().try_fold(Duration::ZERO, |latest, value| {
-            Some(latest.max(value.expires_at()?.duration_since(UNIX_EPOCH).ok()?))
-        });
-        let expiry = latest.map(|since_epoch| WallTime::default().after(since_epoch));
-        Write { body: expiry.map_or(PutBody::Value, PutBody::ValueUntil), ..write }
-    }
-
-    async fn run(mut self) -> Result<Updated, Error> {
+    async fn run(self, mut decide: Decider<'_>) -> Result<Updated, Error> {
         let limits = self.target.begin();
         // Admission checks the write at the level of the read.
         let limits =
             if self.read_level == self.target.level { limits.in_two_steps() } else { limits };
-        let mut found = self.target.get(self.read_level, limits).await?;
+        let mut found = self.read(self.read_level, limits).await?;
         if found.context().version().is_some() {
-            return Box::pin(self.compare_and_set(found, limits)).await;
+            return Box::pin(self.compare_and_set(decide, found, limits)).await;
         }
         let mut rounds: u32 = 1;
         while rounds <= ROUNDS_MAX {
-            let write = match (self.resolve)(found.values()) {
-                Resolution::Put(value) => Write {
-                    context: Some(found.context().clone()),
-                    ..self.replacement(found.values(), value)
-                },
-                Resolution::Delete => match found {
-                    Versions::None { context } => return Ok(Updated { context, rounds }),
-                    Versions::One { context, .. } | Versions::Many { context, .. } => {
-                        Write::tombstone(Some(context))
-                    }
-                },
+            let decision: Decision =
+                decide(found.values()).map_err(|error| after_rounds(rounds - 1, error))?;
+            let context: Context = found.context().clone();
+            // Any value that is left after deleting a partial reply needs a round of its own.
+            let values_max = u16::from(decision != Decision::Delete || !found.may_have_more());
+            let write: Write = match decision {
+                Decision::Put(value) => self.replacement(&found, value),
+                Decision::Delete if !found.is_none() => Write::tombstone(None),
+                Decision::Delete | Decision::Keep => {
+                    return Ok(Updated { context, rounds, has_written: rounds > 1 });
+                }
             };
-            let written = self.target.put(write, limits).await;
+            let written = self.target.put(Write { context: Some(context), ..write }, limits).await;
             if written.as_ref().is_err_and(Error::is_stale_context) {
                 // Nothing was written, so this is not a round. The deadline ends these retries.
-                let again = self.target.get(self.target.level, limits).await;
+                let again = self.read(self.target.level, limits).await;
                 found = again.map_err(|error| after_rounds(rounds - 1, error))?;
                 continue;
             }
             let written = written.map_err(|error| after_rounds(rounds - 1, error))?;
-            let context = written.context().clone();
-            if written.siblings() <= 1 {
-                return Ok(Updated { context, rounds });
+            if written.siblings() <= values_max {
+                return Ok(Updated::after_write(written.context(), rounds));
             }
-            let again = self.target.get(self.read_level, limits).await;
+            let again = self.read(self.read_level, limits).await;
             found = again.map_err(|error| after_rounds(rounds, error))?;
-            if !found.is_conflict() {
+            if found.values().len() <= usize::from(values_max) {
                 // The sibling was a deletion, or another client has merged already.
-                return Ok(Updated { context: found.context().clone(), rounds });
+                return Ok(Updated::after_write(found.context(), rounds));
             }
             rounds += 1;
         }
@@ -185,25 +274,70 @@ impl Update {
     }
 
     async fn compare_and_set(
-        mut self,
+        &self,
+        mut decide: Decider<'_>,
         mut found: Versions,
-        limits: super::Limits,
+        limits: Limits,
     ) -> Result<Updated, Error> {
-        let mut rounds = 0;
+        let mut rounds: u32 = 0;
         loop {
             rounds += 1;
-            let write = match (self.resolve)(found.values()) {
-                Resolution::Put(value) => self.replacement(found.values(), value),
-                Resolution::Delete => Write::tombstone(None),
+            let decision: Result<Decision, Error> = decide(found.values());
+            let may_be_stale: bool =
+                rounds == 1 && matches!(self.read_level, Level::One | Level::LocalOne);
+            if may_be_stale && matches!(decision, Ok(Decision::Keep) | Err(_)) {
+                let current: Versions = self.read(Level::Quorum, limits).await?;
+                if current.version() != found.version() {
+                    found = current;
+                    continue;
+                }
+            }
+            let write: Write = match decision? {
+                Decision::Put(value) => self.replacement(&found, value),
+                Decision::Delete => Write::tombstone(None),
+                Decision::Keep => {
+                    let context: Context = found.context().clone();
+                    return Ok(Updated { context, rounds, has_written: false });
+                }
             };
             let condition = crate::Precondition::unchanged(found.version());
             match self.target.put(Write { condition, ..write }, limits).await {
                 Err(Error::ConditionFailed { .. }) => {
-                    found = self.target.get(Level::Quorum, limits).await?
+                    found = self.read(Level::Quorum, limits).await?
                 }
-                written => return Ok(Updated { context: written?.context().clone(), rounds }),
+                written => return Ok(Updated::after_write(written?.context(), rounds)),
             }
         }
+    }
+
+    /// Reads the key's strings, and fails for a collection.
+    async fn read(&self, level: Level, limits: Limits) -> Result<Versions, Error> {
+        if self.flags == Flags::Drop {
+            return self.target.get(level, limits).await;
+        }
+        let target = Target { level, ..self.target.clone() };
+        loop {
+            let found: Versions = Box::pin(target.get_typed(limits)).await?;
+            if !found.values().iter().any(|value| value.value_type().is_collection()) {
+                return Ok(found);
+            }
+            // The node refuses this with its usual error, unless the key has changed again.
+            target.get(level, limits).await?;
+        }
+    }
+
+    /// The write that replaces `old` with `value`, without a context.
+    fn replacement(&self, old: &Versions, value: Bytes) -> Write {
+        let value_type: ValueType = old.newest().map_or(ValueType::PLAIN, Value::value_type);
+        let write = Write::value(value, None);
+        if !self.keeps_ttl || old.is_none() {
+            return Write { body: PutBody::value(value_type, None), ttl: self.ttl, ..write };
+        }
+        let latest = old.values().iter().try_fold(Duration::ZERO, |latest, value| {
+            Some(latest.max(value.expires_at()?.duration_since(UNIX_EPOCH).ok()?))
+        });
+        let expiry = latest.map(|since_epoch| WallTime::default().after(since_epoch));
+        Write { body: PutBody::value(value_type, expiry), ..write }
     }
 }
 
@@ -225,6 +359,24 @@ impl Updated {
     pub fn rounds(&self) -> u32 {
         self.rounds
     }
+
+    /// Returns `false` if no round wrote anything, for example because of [`Decision::Keep`].
+    pub fn has_written(&self) -> bool {
+        self.has_written
+    }
+
+    fn after_write(context: &Context, rounds: u32) -> Self {
+        Self { context: context.clone(), rounds, has_written: true }
+    }
+}
+
+impl<'a> IntoFuture for TryUpdate<'a> {
+    type Output = Result<Updated, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Result<Updated, Error>> + Send + 'a>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.plan.run(self.decide))
+    }
 }
 
 impl IntoFuture for Update {
@@ -232,7 +384,7 @@ impl IntoFuture for Update {
     type IntoFuture = RequestFuture<Updated>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        Box::pin(self.plan.run(self.decide))
     }
 }
 
@@ -268,10 +420,12 @@ impl<T: Into<Bytes>> From<Option<T>> for Resolution {
 
 impl fmt::Debug for Update {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { target, read_level, .. } = self;
-        f.debug_struct("Update")
-            .field("target", target)
-            .field("read_level", read_level)
-            .finish_non_exhaustive()
+        f.debug_struct("Update").field("plan", &self.plan).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for TryUpdate<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TryUpdate").field("plan", &self.plan).finish_non_exhaustive()
     }
 }

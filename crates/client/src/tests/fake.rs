@@ -272,13 +272,13 @@ impl Shared {
                 return Ok((Reply::Topology, document));
             }
             Request::Call(call) if call.method == "feed.read" => {}
+            Request::Typed(_) => return Ok((Reply::Failed(Failure::unsupported("types")), empty)),
             Request::Change(_)
             | Request::Passwords
             | Request::ConsoleLink(_)
             | Request::Call(_)
             | Request::Catalog { .. }
             | Request::Serial(_)
-            | Request::Typed(_)
             | Request::Databases
             | Request::Contexts(_)
             | Request::Puts(_)

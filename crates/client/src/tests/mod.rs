@@ -7,6 +7,7 @@ mod cluster;
 mod context;
 mod dispatch;
 mod edits;
+mod environment;
 mod extensions;
 mod fake;
 mod feeds;
@@ -17,6 +18,7 @@ mod requests;
 mod scale;
 mod sessions;
 mod traces;
+mod typed;
 
 use std::future::Future;
 use std::time::Duration;

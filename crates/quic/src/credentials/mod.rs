@@ -15,8 +15,7 @@
 //! - Key bytes are neither logged nor printed; `Debug` shows the identity and the expiry only.
 //! - No file is read beyond [`PEM_BYTES_MAX`].
 //!
-//! The simulator has no files: [`Credentials::from_der`] takes the same three parts from memory and checks the same,
-//! except for the mode.
+//! [`Credentials::from_pem`] and [`Credentials::from_der`] take their input from memory and check the same, except for the mode.
 //!
 //! Whether our own leaf chains to the CA file is not checked: during a rotation of roots it need not.
 
@@ -95,6 +94,46 @@ pub struct CredentialParts {
     pub key: Vec<u8>,
 }
 
+/// The contents of the credential files, as PEM text. `Debug` shows none of them.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct CredentialPem {
+    ca: Vec<u8>,
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+    node_ca: Vec<u8>,
+    revoked: Vec<u8>,
+}
+
+impl CredentialPem {
+    /// Takes the trusted roots, the certificate chain (leaf first) and the private key.
+    pub fn new(
+        ca: impl Into<Vec<u8>>,
+        certificate: impl Into<Vec<u8>>,
+        key: impl Into<Vec<u8>>,
+    ) -> Self {
+        Self {
+            ca: ca.into(),
+            certificate: certificate.into(),
+            key: key.into(),
+            node_ca: Vec::new(),
+            revoked: Vec::new(),
+        }
+    }
+
+    /// Sets the contents of `node-ca.crt`: roots that are trusted only for nodes. Empty by default.
+    #[must_use]
+    pub fn node_ca(self, pem: impl Into<Vec<u8>>) -> Self {
+        Self { node_ca: pem.into(), ..self }
+    }
+
+    /// Sets the contents of `revoked.crl`: certificate revocation lists. Empty by default.
+    #[must_use]
+    pub fn revoked(self, pem: impl Into<Vec<u8>>) -> Self {
+        Self { revoked: pem.into(), ..self }
+    }
+}
+
 /// Loaded credentials. Cheap to clone.
 #[derive(Clone)]
 pub struct Credentials {
@@ -122,11 +161,37 @@ impl Credentials {
         let leaf = check_leaf(&paths.certificate, &chain, now)?;
         let key = load_key(&paths.key)?;
         let mut credentials = Self::of((&paths.ca, roots), leaf, (&paths.key, chain, key))?;
-        credentials.trust_for_nodes(&paths.node_ca())?;
+        let path = paths.node_ca();
+        if let Some(more) = if_found(load_certificates(CredentialFile::NodeCa, &path))? {
+            credentials.trust_for_nodes(&path, more)?;
+        }
         let path = paths.revoked();
         let revoked = load_revoked(&path)?;
         let problem = |problem| content(CredentialFile::Revoked, &path, &problem);
         credentials.with_revoked(&revoked).map_err(problem)
+    }
+
+    /// Like [`load`](Self::load), for the contents of the files.
+    ///
+    /// # Errors
+    /// [`CredentialsError`], as if they were files called `(in memory)`.
+    pub fn from_pem(pem: &CredentialPem, now: WallTime) -> Result<Self, CredentialsError> {
+        let nowhere = Path::new(IN_MEMORY);
+        let roots = parse_certificates(CredentialFile::Ca, nowhere, &pem.ca)?;
+        let chain = parse_certificates(CredentialFile::Certificate, nowhere, &pem.certificate)?;
+        let leaf = check_leaf(nowhere, &chain, now)?;
+        let key = parse_key(nowhere, &pem.key)?;
+        let mut credentials = Self::of((nowhere, roots), leaf, (nowhere, chain, key))?;
+        if !pem.node_ca.is_empty() {
+            let more = parse_certificates(CredentialFile::NodeCa, nowhere, &pem.node_ca)?;
+            credentials.trust_for_nodes(nowhere, more)?;
+        }
+        if pem.revoked.is_empty() {
+            return Ok(credentials);
+        }
+        Revoked::from_pem(&pem.revoked)
+            .and_then(|lists| credentials.with_revoked(&lists))
+            .map_err(|problem| content(CredentialFile::Revoked, nowhere, &problem))
     }
 
     /// Validates in-memory credentials. The certificate must be valid at `now`.
@@ -163,11 +228,12 @@ impl Credentials {
         })
     }
 
-    /// Trusts the roots in the file at `path` for nodes, if there is one.
-    fn trust_for_nodes(&mut self, path: &Path) -> Result<(), CredentialsError> {
-        let Some(more) = if_found(load_certificates(CredentialFile::NodeCa, path))? else {
-            return Ok(());
-        };
+    /// Trusts the roots `more`, which came from `path`, for nodes.
+    fn trust_for_nodes(
+        &mut self,
+        path: &Path,
+        more: Vec<CertificateDer<'static>>,
+    ) -> Result<(), CredentialsError> {
         let own = issuer_not_after(&self.certified.cert, &more);
         self.issuer_not_after = self.issuer_not_after.max(own);
         Arc::make_mut(&mut self.authorities).extend(more.iter().cloned());
@@ -305,8 +371,11 @@ fn load_key(path: &Path) -> Result<PrivateKeyDer<'static>, CredentialsError> {
         let mode = metadata.mode() & 0o7777;
         return Err(CredentialsError::KeyMode { path: path.to_path_buf(), mode });
     }
-    let pem = read_bounded(CredentialFile::Key, path, file)?;
-    PrivateKeyDer::from_pem_slice(&pem)
+    parse_key(path, &read_bounded(CredentialFile::Key, path, file)?)
+}
+
+fn parse_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, CredentialsError> {
+    PrivateKeyDer::from_pem_slice(pem)
         .map_err(|problem| content(CredentialFile::Key, path, &crate::pem::describe(&problem)))
 }
 
@@ -323,8 +392,15 @@ fn load_certificates(
     what: CredentialFile,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    let pem = read_bounded(what, path, open(what, path)?)?;
-    let sections = CertificateDer::pem_slice_iter(&pem);
+    parse_certificates(what, path, &read_bounded(what, path, open(what, path)?)?)
+}
+
+fn parse_certificates(
+    what: CredentialFile,
+    path: &Path,
+    pem: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
+    let sections = CertificateDer::pem_slice_iter(pem);
     let certificates: Vec<_> = sections
         .collect::<Result<_, _>>()
         .map_err(|problem| content(what, path, &crate::pem::describe(&problem)))?;
@@ -383,6 +459,12 @@ fn content(file: CredentialFile, path: &Path, problem: &dyn fmt::Display) -> Cre
 impl fmt::Debug for CredentialParts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CredentialParts").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for CredentialPem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CredentialPem").finish_non_exhaustive()
     }
 }
 
