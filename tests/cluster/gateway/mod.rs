@@ -12,6 +12,7 @@ mod proxy;
 mod quotas;
 mod sessions;
 mod types;
+mod updates;
 
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};

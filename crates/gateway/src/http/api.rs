@@ -19,8 +19,9 @@ use hyper::{HeaderMap, Version};
 use super::body;
 use super::hang_up::HangUp;
 use super::origin::Origins;
+use super::preconditions::IDEMPOTENCY_KEY;
 use super::problem::{Code, Problem};
-use super::reply::Reply;
+use super::reply::{IGNORED, Reply};
 use super::session_tokens::SessionTokens;
 use super::sessions::{self, SESSION_PREFIX};
 use crate::connections::Slot;
@@ -55,6 +56,8 @@ pub(super) struct Received {
     pub(super) head: Parts,
     pub(super) body: Body,
     pub(super) started: MonoTime,
+    /// The header that the response reports as ignored. A route that enforces it clears this.
+    pub(super) ignored: Option<&'static str>,
     has_body: bool,
 }
 
@@ -154,12 +157,19 @@ impl Api {
             Err(problem) => Box::pin(self.refusal(problem, &mut request)).await,
         };
         self.meter.record(operation, reply.result, self.host.env().mono().since(request.started));
-        reply.into_response()
+        reply.with(IGNORED, request.ignored.map(str::to_owned)).into_response()
     }
 
     pub(super) fn receive(&self, request: Request) -> Received {
         let (head, body) = request.into_parts();
-        Received { head, has_body: !body.is_end_stream(), body, started: self.host.env().mono() }
+        let ignored = head.headers.contains_key(IDEMPOTENCY_KEY).then_some(IDEMPOTENCY_KEY);
+        Received {
+            head,
+            ignored,
+            has_body: !body.is_end_stream(),
+            body,
+            started: self.host.env().mono(),
+        }
     }
 
     /// The response for `problem`. If the client has too many unread refusals, it has only headers.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::window::{Slot, Window};
-use atoll_client::{Client, Keyspace, ValueType};
+use atoll_client::{Client, Context, Keyspace, Precondition, RequestId, Version, Written};
 use atoll_node::runtime::env::Env;
 use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::time::MonoTime;
@@ -17,10 +17,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::body::parse_object;
+use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, values_of};
 use super::keys::{Outcome, execute, open};
@@ -70,10 +71,31 @@ struct BatchOperation {
     /// For a put: the memcached flags to store with the value. Default: 0.
     #[schemars(range(max = u32::MAX))]
     flags: Option<u32>,
-    /// For a put or touch.
+    /// For a put, touch, add or edit: as the parameter `ttl`.
     ttl: Option<Ttl>,
+    /// For an add or edit: as the parameter `renew_ttl`.
+    renew_ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
     context: Option<String>,
+    /// For a put or delete in a serial keyspace: write only if the key has this version.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schemars(with = "Integer")]
+    if_version: Option<Integer>,
+    /// Instead of `if_version`: write only if the key has no value.
+    if_absent: Option<bool>,
+    /// Instead of `if_version`: write only if the key has a value.
+    if_present: Option<bool>,
+    /// For an add: the amount, which may be negative. Default: 1.
+    by: Option<Integer>,
+    /// For an add: the lowest permitted sum.
+    min: Option<Integer>,
+    /// For an add: the highest permitted sum.
+    max: Option<Integer>,
+    /// For an edit: its changes. Any mistake in them fails only this operation.
+    #[schemars(with = "Option<EditRequest>")]
+    edit: Option<Box<RawValue>>,
+    /// For an add or edit: as `Idempotency-Key`, but refused unless the keyspace is merged.
+    request_id: Option<String>,
 }
 
 /// As the request of the same name. `set` is another name for `put`.
@@ -85,6 +107,19 @@ enum Verb {
     Set,
     Delete,
     Touch,
+    Add,
+    Edit,
+}
+
+/// A 64-bit integer. As a string, it is exact in every language.
+#[derive(Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    expecting = "`by`, `min`, `max` and `if_version` must be 64-bit integers, as numbers or strings"
+)]
+enum Integer {
+    Number(i64),
+    Text(String),
 }
 
 /// Whole seconds, or a number with a unit, such as `30m`.
@@ -120,12 +155,21 @@ struct BatchResult {
     /// The context for the next write of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     context: Option<String>,
-    /// In a serial keyspace: the version of the value, for `If-Match`.
+    /// In a serial keyspace: the version of the value, for `if_version` or `If-Match`.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u64>,
     /// For a put: the number of values that the key has now.
     #[serde(skip_serializing_if = "Option::is_none")]
     siblings: Option<u16>,
+    /// For an add: the sum, as decimal text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sum: Option<String>,
+    /// For an add: whether the replicas had already counted the `request_id`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeated: Option<bool>,
+    /// For an edit: its sums.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edit: Option<EditResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<Problem>,
 }
@@ -250,65 +294,101 @@ impl BatchOperation {
             Verb::Put | Verb::Set => Operation::Put,
             Verb::Delete => Operation::Delete,
             Verb::Touch => Operation::Touch,
+            Verb::Add => Operation::Add,
+            Verb::Edit => Operation::Edit,
         };
-        let takes = |param| operation.params().contains(&param);
-        let unexpected = [
-            ("ttl", self.ttl.is_some() && !takes(Param::Ttl)),
-            ("flags", self.flags.is_some() && !takes(Param::Flags)),
-            ("context", self.context.is_some() && !takes(Param::Context)),
-            (
-                "value",
-                (self.value.is_some() || self.value_base64.is_some())
-                    && operation != Operation::Put,
-            ),
-        ];
-        if let Some((member, _)) = unexpected.iter().find(|(_, is_unexpected)| *is_unexpected) {
-            return Err(Problem::invalid(format!("a {} takes no `{member}`", operation.name())));
-        }
+        self.check_members(operation)?;
+        options.condition = self.condition()?;
         options.set(Param::Key, &bytes_of("key", self.key, self.key_base64)?)?;
-        match self.ttl {
-            Some(Ttl::Seconds(seconds)) => {
-                options.set(Param::Ttl, seconds.to_string().as_bytes())?
+        for (param, text) in [
+            (Param::Ttl, self.ttl.map(Ttl::into_text)),
+            (Param::RenewTtl, self.renew_ttl.map(Ttl::into_text)),
+            (Param::Context, self.context),
+            (Param::Flags, self.flags.map(|flags| flags.to_string())),
+            (Param::By, self.by.as_ref().map(Integer::text)),
+            (Param::Min, self.min.as_ref().map(Integer::text)),
+            (Param::Max, self.max.as_ref().map(Integer::text)),
+        ] {
+            let Some(text) = text else { continue };
+            if !operation.params().contains(&param) {
+                return Err(misplaced(operation, param.name()));
             }
-            Some(Ttl::Text(text)) => options.set(Param::Ttl, text.as_bytes())?,
-            None => {}
+            options.set(param, text.as_bytes())?;
         }
-        if let Some(context) = self.context {
-            options.set(Param::Context, context.as_bytes())?;
-        }
-        options.value_type = self.flags.map(ValueType::String);
-        let value = match operation {
-            Operation::Put => bytes_of("value", self.value, self.value_base64)?.into(),
+        let once = self.request_id.map(|text| text.parse::<RequestId>()).transpose();
+        options.once = once.map_err(|error| Problem::invalid(format!("`request_id`: {error}")))?;
+        let value: Bytes = match (operation, self.edit) {
+            (Operation::Put, _) => bytes_of("value", self.value, self.value_base64)?.into(),
+            (Operation::Edit, Some(edit)) => Bytes::copy_from_slice(edit.get().as_bytes()),
+            (Operation::Edit, None) => {
+                return Err(Problem::invalid(
+                    r#"an edit needs `edit`, such as {"type": "set", "insert": ["a"]}"#,
+                ));
+            }
             _ => Bytes::new(),
         };
         Ok(Step { index, operation, options, value })
+    }
+
+    /// Refuses the members of other operations, except those that are parameters.
+    fn check_members(&self, operation: Operation) -> Result<(), Problem> {
+        let has_value: bool = self.value.is_some() || self.value_base64.is_some();
+        let takes_condition: bool = matches!(operation, Operation::Put | Operation::Delete);
+        for (member, is_given, is_taken) in [
+            ("value", has_value, operation == Operation::Put),
+            ("edit", self.edit.is_some(), operation == Operation::Edit),
+            ("request_id", self.request_id.is_some(), operation.takes_request_id()),
+            ("if_version", self.if_version.is_some(), takes_condition),
+            ("if_absent", self.if_absent == Some(true), takes_condition),
+            ("if_present", self.if_present == Some(true), takes_condition),
+        ] {
+            if is_given && !is_taken {
+                return Err(misplaced(operation, member));
+            }
+        }
+        Ok(())
+    }
+
+    fn condition(&self) -> Result<Precondition, Problem> {
+        match (&self.if_version, self.if_absent == Some(true), self.if_present == Some(true)) {
+            (None, false, false) => Ok(Precondition::Always),
+            (None, true, false) => Ok(Precondition::Absent),
+            (None, false, true) => Ok(Precondition::Present),
+            (Some(version), false, false) => {
+                let parsed = version.text().parse::<Version>().map(Precondition::Version);
+                parsed.map_err(|error| Problem::invalid(format!("`if_version`: {error}")))
+            }
+            _ => {
+                Err(Problem::invalid("give only one of `if_version`, `if_absent` and `if_present`"))
+            }
+        }
+    }
+}
+
+impl Ttl {
+    fn into_text(self) -> String {
+        match self {
+            Self::Seconds(seconds) => seconds.to_string(),
+            Self::Text(text) => text,
+        }
+    }
+}
+
+impl Integer {
+    fn text(&self) -> String {
+        match self {
+            Self::Number(number) => number.to_string(),
+            Self::Text(text) => text.clone(),
+        }
     }
 }
 
 impl Collected<'_> {
     /// Fails only for reads, if their values do not fit.
     fn add(&mut self, index: usize, outcome: Outcome) -> Result<(), Problem> {
-        let (context, values, siblings) = match &outcome {
-            Outcome::Found(found) => (found.context(), Some(values_of(found)), None),
-            Outcome::Written(written) => (written.context(), None, Some(written.siblings())),
-            Outcome::Added(added) => (added.written().context(), None, None),
-            Outcome::Edited(written, _) => (written.context(), None, None),
-            Outcome::Deleted(context) => (context, None, None),
-        };
-        let version = match &outcome {
-            Outcome::Found(found) => found.version(),
-            Outcome::Written(_) | Outcome::Added(_) | Outcome::Edited(..) => context.version(),
-            Outcome::Deleted(_) => None,
-        };
-        let result = BatchResult {
-            values,
-            context: Some(context.to_base64url()),
-            version: version.map(|version| version.0),
-            siblings,
-            error: None,
-        }
-        .encode();
-        if let Outcome::Found(_) = outcome {
+        let is_read: bool = matches!(outcome, Outcome::Found(_));
+        let result = BatchResult::of(outcome).encode();
+        if is_read {
             let bytes = result.get().len();
             if self.read_bytes + bytes > READ_BYTES_MAX {
                 let detail = format!(
@@ -331,9 +411,42 @@ impl Collected<'_> {
 }
 
 impl BatchResult {
-    fn encode(&self) -> Box<RawValue> {
-        to_raw_value(self).expect("a result contains no map")
+    fn of(outcome: Outcome) -> Self {
+        let at = |context: &Context, version: Option<Version>| Self {
+            context: Some(context.to_base64url()),
+            version: version.map(|version| version.0),
+            ..Self::default()
+        };
+        let after = |written: &Written| at(written.context(), written.version());
+        match outcome {
+            Outcome::Found(found) => {
+                Self { values: Some(values_of(&found)), ..at(found.context(), found.version()) }
+            }
+            Outcome::Written(written) => {
+                Self { siblings: Some(written.siblings()), ..after(&written) }
+            }
+            Outcome::Added(added) => Self {
+                sum: Some(added.sum().to_string()),
+                repeated: Some(added.is_repeat()),
+                ..after(added.written())
+            },
+            Outcome::Edited(written, result) => Self { edit: Some(result), ..after(&written) },
+            Outcome::Deleted(context) => at(&context, None),
+        }
     }
+
+    fn encode(&self) -> Box<RawValue> {
+        to_raw_value(self).expect("all maps in a result have text keys")
+    }
+}
+
+fn misplaced(operation: Operation, member: &str) -> Problem {
+    Problem::invalid(format!("`{}` takes no `{member}`", operation.name()))
+}
+
+/// Refuses `null`, which would make a write unconditional if a read had returned no version.
+fn not_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Integer>, D::Error> {
+    Integer::deserialize(from).map(Some)
 }
 
 fn bytes_of(

@@ -1,11 +1,12 @@
 //! Generates the OpenAPI document from the endpoint table, the error codes and the JSON types.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::limits::NAME_BYTES_MAX;
 use hyper::Method;
-use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
+use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use super::batch::{Batch, BatchResults};
@@ -34,21 +35,24 @@ struct Described {
 
 pub(super) fn document(routes: &[Route]) -> Value {
     let settings = SchemaSettings::draft2020_12()
-        .with(|settings| settings.definitions_path = "/components/schemas".into());
+        .with(|settings| settings.definitions_path = "/components/schemas".into())
+        .with_transform(RecursiveTransform(remove_default));
     // In a reply, a member that may be null is still required.
     let mut replies = settings.clone().for_serialize().into_generator();
     let mut schemas = settings.into_generator();
-    let errors = error_responses(&mut schemas);
+    let errors = json!({"Error": error_response(&mut schemas)});
     let mut paths = BTreeMap::<_, BTreeMap<_, _>>::new();
     let mut all = Vec::from(ENDPOINTS.map(|endpoint| of_endpoint(endpoint, &mut schemas)));
     all.extend(of_sessions(&mut schemas));
     all.extend(routes.iter().map(|route| of_route(route, &mut schemas, &mut replies)));
+    let tags: BTreeSet<&str> = all.iter().map(|described| tag_of(described.path)).collect();
+    let tags: Vec<Value> = tags.into_iter().map(|name| json!({"name": name})).collect();
     for Described { method, path, id, summary, parameters, body, success } in all {
-        let reference =
-            |status: &u16| (*status, json!({"$ref": format!("#/components/responses/{status}")}));
-        let responses = errors.keys().map(reference).chain([success]);
+        let error = json!({"$ref": "#/components/responses/Error"});
+        let responses = [(success.0.to_string(), success.1), ("default".to_owned(), error)];
         let mut described = BTreeMap::from([
             ("operationId", json!(id)),
+            ("tags", json!([tag_of(path)])),
             ("summary", json!(summary)),
             ("parameters", json!(parameters)),
             ("responses", json!(BTreeMap::from_iter(responses))),
@@ -67,6 +71,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
             "description": "The HTTP API of Atoll, a geo-replicated key-value store.",
         },
         "security": [{"password": []}],
+        "tags": tags,
         "paths": paths,
         "components": {
             "securitySchemes": {"password": password},
@@ -187,7 +192,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
         all.push(json!({
             "name": IDEMPOTENCY_KEY,
             "in": "header",
-            "description": "Merged keyspaces: a version 7 UUID from the last ten minutes. Additions with the same one count once. In a serial keyspace, `add` ignores it and `edit` refuses it.",
+            "description": "Merged keyspaces: a version 7 UUID from the last ten minutes. Additions with the same one count once. In a serial keyspace, `edit` refuses it, and `add` ignores it and responds with `Atoll-Ignored: idempotency-key`.",
             "schema": {"type": "string", "format": "uuid"},
         }));
     }
@@ -266,7 +271,18 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
                 json!({"description": "The write has met its consistency level.", "headers": headers}),
             );
         }
-        Operation::Add => schemas.subschema_for::<i64>(),
+        Operation::Add => {
+            let headers = json!({
+                "atoll-sum": header("The sum as text, since some JSON parsers round above 2^53."),
+                "atoll-repeated": header("Whether the `Idempotency-Key` was already counted."),
+            });
+            let content = json!({JSON: {"schema": schemas.subschema_for::<i64>()}});
+            return (
+                200,
+                json!({"description": "The sum.", "headers": headers, "content": content}),
+            );
+        }
+        Operation::Lookup => schemas.subschema_for::<super::lookup::LookupResult>(),
         Operation::Edit => schemas.subschema_for::<EditResult>(),
         Operation::Batch => schemas.subschema_for::<BatchResults>(),
         Operation::Scan => schemas.subschema_for::<Page>(),
@@ -282,19 +298,31 @@ fn json_success(schema: Value) -> (u16, Value) {
     (200, json!({"description": "Success.", "content": {JSON: {"schema": schema}}}))
 }
 
-fn error_responses(schemas: &mut SchemaGenerator) -> BTreeMap<u16, Value> {
-    let mut codes = BTreeMap::<_, Vec<_>>::new();
-    for code in Code::ALL {
-        codes.entry(code.status().as_u16()).or_default().push(code.name());
-    }
+/// The response that all operations share for their errors.
+fn error_response(schemas: &mut SchemaGenerator) -> Value {
+    let codes =
+        Code::ALL.iter().map(|code| format!("{} ({})", code.name(), code.status().as_u16()));
+    let description: String = format!(
+        "An error. Codes and their statuses: {}. Status 431 has no body: the URL and headers exceed 32 KiB.",
+        Vec::from_iter(codes).join(", ")
+    );
     let content = json!({PROBLEM: {"schema": schemas.subschema_for::<Problem>()}});
     let headers = json!({"retry-after": header("Seconds to wait, if a retry can help.")});
-    let describe = |(status, names): (u16, Vec<&str>)| {
-        let description = format!("Error codes: {}.", names.join(", "));
-        (status, json!({"description": description, "headers": headers, "content": content}))
-    };
-    let too_long = (431, json!({"description": "The URL and headers exceed 32 KiB."}));
-    codes.into_iter().map(describe).chain([too_long]).collect()
+    json!({"description": description, "headers": headers, "content": content})
+}
+
+/// Some generators make a member with a default required.
+fn remove_default(schema: &mut Schema) {
+    schema.remove("default");
+}
+
+/// The group of a route, by which generators split or filter their output.
+fn tag_of(path: &str) -> &str {
+    match path.split('/').nth(2) {
+        _ if path.starts_with("/v1/keyspaces/{keyspace}/") => "data",
+        Some("keyspaces" | "status") | None => "cluster",
+        Some(group) => group,
+    }
 }
 
 fn header(description: &str) -> Value {
@@ -303,4 +331,25 @@ fn header(description: &str) -> Value {
 
 fn binary() -> BTreeMap<&'static str, Value> {
     BTreeMap::from([(BINARY, json!({"schema": {"type": "string", "format": "binary"}}))])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_document_suits_code_generators() {
+        let document: Value = document(&[]);
+        let paths = document["paths"].as_object().unwrap().values();
+        for operation in paths.flat_map(|methods| methods.as_object().unwrap().values()) {
+            let tag = json!({"name": operation["tags"][0]});
+            assert!(document["tags"].as_array().unwrap().contains(&tag), "{operation}");
+            assert_eq!(operation["responses"].as_object().unwrap().len(), 2);
+            let error: &str = operation["responses"]["default"]["$ref"].as_str().unwrap();
+            assert!(document.pointer(error.trim_start_matches('#')).is_some());
+        }
+        let schemas: &Value = &document["components"]["schemas"];
+        assert!(!schemas.to_string().contains(r#""default":"#));
+        assert_eq!(schemas["BatchOperation"]["required"], json!(["op"]));
+    }
 }

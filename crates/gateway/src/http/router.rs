@@ -74,7 +74,10 @@ impl Api {
     }
 
     async fn answer(&self, endpoint: Endpoint, request: &mut Received) -> Result<Reply, Problem> {
-        let Received { head, body, started, .. } = request;
+        let Received { head, body, started, ignored, .. } = request;
+        // Whether the header has an effect here depends on the keyspace.
+        let undecided: Option<&'static str> =
+            ignored.take_if(|_| endpoint.operation.takes_request_id());
         let peer = Peer::of(head);
         let role = self.authenticate(head, *started).await?;
         let (keyspace, mut options) = parse(endpoint, head)?;
@@ -82,6 +85,9 @@ impl Api {
         options.once = preconditions::request_id(operation, &head.headers, || {
             self.host.has_data_types(&role, &Name::new(keyspace).ok()?)
         })?;
+        if options.once.is_none() {
+            *ignored = ignored.or(undecided);
+        }
         let mut memory = self.reserve(&role)?;
         let body = match body.is_end_stream() {
             true => Bytes::new(),
@@ -125,6 +131,7 @@ impl Api {
             | Operation::Put
             | Operation::Delete
             | Operation::Touch
+            | Operation::Lookup
             | Operation::Add
             | Operation::Edit => {
                 keys::serve(&self.tokens, client, keyspace, operation, options, body).await

@@ -42,7 +42,8 @@ pub struct RequestId(pub(super) u128);
 /// An error from parsing a request ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the request ID is not a version 7 UUID; generate one, in the form 019b76da-a800-7c3e-9d41-5f0a2b6c8e17"
+    "the request ID is not a version 7 UUID, such as 019b76da-a800-7c3e-9d41-5f0a2b6c8e17. A random (version 4) UUID \
+     lacks the creation time from which an ID expires; generate one with an Atoll SDK, or with the v7 function of a UUID library"
 )]
 #[non_exhaustive]
 pub struct RequestIdError;

@@ -1,0 +1,119 @@
+//! Read-modify-write: conditions, additions and edits in batches, and the SDK's `try_update`.
+
+use std::time::Duration;
+
+use atoll_client::{Decision, Keyspace, RequestId, ValueType};
+use serde_json::{Value, json};
+
+use super::{Gateway, atoll};
+use crate::harness::Cluster;
+use crate::openapi::OpenApi;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn batches_and_updates_apply_conditionally_and_once() {
+    let mut cluster = Cluster::single().await;
+    atoll(&cluster.cli(), "keyspace create shop --kind merged").await;
+    atoll(&cluster.cli(), "keyspace create exact --kind serial").await;
+    let gateway = Gateway::enable(&mut cluster, "").await;
+    conditions_are_enforced(&gateway).await;
+    additions_count_once(&gateway).await;
+    misplaced_members_are_refused(&gateway).await;
+    an_ignored_header_is_reported(&gateway).await;
+    let client = cluster.client().await;
+    for keyspace in ["shop", "exact"] {
+        updates_keep_flags_and_collections(&client.keyspace(keyspace)).await;
+    }
+}
+
+/// The results, which must match the OpenAPI document.
+async fn batch(gateway: &Gateway, keyspace: &str, operations: Value) -> Value {
+    let request: String = format!("POST /v1/keyspaces/{keyspace}/batch?timeout=30s");
+    let body: String = json!({"operations": operations}).to_string();
+    let reply: Value = gateway.send(&request, body).await.is(200).json();
+    let openapi = OpenApi(gateway.get("/v1/openapi.json").await.json());
+    openapi.check("post", "/v1/keyspaces/{keyspace}/batch", &reply).unwrap();
+    reply["results"].clone()
+}
+
+fn codes(results: &Value) -> Vec<&str> {
+    let results = results.as_array().unwrap().iter();
+    results.map(|result| result["error"]["code"].as_str().unwrap_or("ok")).collect()
+}
+
+async fn conditions_are_enforced(gateway: &Gateway) {
+    let create = json!({"op": "put", "key": "k", "value": "1", "if_absent": true});
+    let results: Value = batch(gateway, "exact", json!([create, create])).await;
+    assert_eq!(codes(&results), ["ok", "condition-failed"]);
+    let version: &Value = &results[0]["version"];
+    let operations = json!([
+        {"op": "put", "key": "k", "value": "2", "if_version": version.to_string()},
+        {"op": "delete", "key": "k", "if_version": version},
+        {"op": "add", "key": "k", "by": -3, "min": 0},
+        {"op": "delete", "key": "k", "if_present": true},
+    ]);
+    let results: Value = batch(gateway, "exact", operations).await;
+    assert_eq!(codes(&results), ["ok", "condition-failed", "out-of-bounds", "ok"]);
+    assert_ne!(codes(&batch(gateway, "default", json!([create])).await), ["ok"]);
+}
+
+async fn additions_count_once(gateway: &Gateway) {
+    let id: String = RequestId::new().to_string();
+    let add = json!({"op": "add", "key": "n", "by": "9007199254740993", "request_id": id});
+    let changes = json!({"type": "hash", "add": {"apples": 2}});
+    let edit = json!({"op": "edit", "key": "cart", "edit": changes, "request_id": id});
+    for repeated in [false, true] {
+        let results: Value = batch(gateway, "shop", json!([add, edit])).await;
+        assert_eq!(results[0]["sum"], "9007199254740993");
+        assert_eq!(results[0]["repeated"], repeated);
+        assert_eq!(results[1]["edit"], json!({"sums": {"apples": "2"}, "repeated": repeated}));
+    }
+    let results: Value = batch(gateway, "exact", json!([add, edit])).await;
+    assert_eq!(codes(&results), ["needs-data-types"; 2]);
+}
+
+async fn misplaced_members_are_refused(gateway: &Gateway) {
+    let operations = json!([
+        {"op": "add", "key": "bad", "request_id": "9b1deb4d-3b7d-4bad-9bdd-2b0d7b3dcb6d"},
+        {"op": "add", "key": "bad", "if_absent": true},
+        {"op": "add", "key": "bad", "by": "1.5"},
+        {"op": "edit", "key": "bad"},
+        {"op": "put", "key": "bad", "value": "", "renew_ttl": 1},
+        {"op": "put", "key": "bad", "value": "", "if_absent": true, "if_version": 1},
+    ]);
+    let results: Value = batch(gateway, "exact", operations).await;
+    assert_eq!(codes(&results), ["invalid-request"; 6]);
+    assert!(results[0]["error"]["detail"].as_str().unwrap().contains("version 4"));
+    gateway.get("/v1/keyspaces/exact/keys/bad").await.is(404);
+}
+
+async fn an_ignored_header_is_reported(gateway: &Gateway) {
+    for (request, expected) in [
+        ("POST /v1/keyspaces/shop/add/views", ""),
+        ("POST /v1/keyspaces/exact/add/views", "idempotency-key"),
+        ("PUT /v1/keyspaces/shop/keys/k", "idempotency-key"),
+        ("POST /v1/keyspaces/shop/batch", "idempotency-key"),
+        ("POST /v1/admin/repair/start", "idempotency-key"),
+    ] {
+        let with_id: String = format!("{request}\nIdempotency-Key: {}", RequestId::new());
+        assert_eq!(gateway.send(&with_id, "").await.header("atoll-ignored"), expected, "{request}");
+        assert_eq!(gateway.send(request, "").await.header("atoll-ignored"), "", "{request}");
+    }
+}
+
+async fn updates_keep_flags_and_collections(keyspace: &Keyspace) {
+    let flagged = keyspace.set("flagged", "1").value_type(ValueType::String(2));
+    flagged.ttl(Duration::from_secs(3_600)).await.unwrap();
+    let numbers = keyspace.json::<u64>();
+    numbers.try_update("flagged", |old| Ok(Decision::Put(old[0] + 1))).keep_ttl().await.unwrap();
+    assert!(!numbers.try_update("flagged", |_| Ok(Decision::Keep)).await.unwrap().has_written());
+    let found = keyspace.get("flagged").with_types().await.unwrap();
+    let value = found.single().unwrap().unwrap();
+    assert_eq!((value.as_str().unwrap(), value.value_type()), ("2", ValueType::String(2)));
+    assert!(value.expires_at().is_some());
+
+    let insert = keyspace.edit_set("tags").insert("a");
+    keyspace.batch().add("count", 1).with(insert).await.into_result().unwrap();
+    let error = keyspace.try_update("tags", |_| Ok(Decision::Delete)).await.unwrap_err();
+    assert!(error.is_typed_value(), "{error}");
+}
