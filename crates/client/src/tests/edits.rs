@@ -1,5 +1,6 @@
 //! Edits, request IDs, and overwrites of keys with data types.
 
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::{EditAction, FieldEdit};
 use atoll_protocol::version;
 use atoll_protocol::wire::Request;
@@ -37,6 +38,10 @@ async fn changes_are_sent_in_order() {
     let (cluster, client) = start().await;
     let edit = client.keyspace("default").edit_sorted_set("k");
     let edited = edit.set("b", 1e300).remove("a").add("b", -0.5).ttl(PATIENCE).await.unwrap();
+    assert_eq!(
+        (edited.sum("b"), edited.sum_float("b"), edited.sum("a")),
+        (Some(7), Some(7.0), None)
+    );
     assert_eq!(edited.sums(), ["7"]);
     let fields = vec![
         (Bytes::from("b"), FieldEdit::Set(Bytes::from("1e300"))),
@@ -125,9 +130,19 @@ async fn a_session_removes_nothing_before_it_has_read_its_own_writes() {
     let (cluster, client) = start().await;
     let shop = client.session().keyspace("default");
     shop.set("k", "1").await.unwrap();
-    // The fake nodes refuse typed reads.
+    // This fails the read, which must come first.
+    cluster.script([refuse(ErrorCode::WrongType)]);
     shop.edit_map("k").remove("f").await.unwrap_err();
     assert!(cluster.shared.edits.lock().is_empty());
     shop.edit_map("k").add("f", 1).await.unwrap();
     shop.edit_map("unseen").remove("f").await.unwrap();
+}
+
+#[tokio::test]
+async fn an_older_node_is_sent_no_renewal() {
+    let cluster = FakeCluster::three();
+    *cluster.shared.features.lock() = Some(ClusterVersion::V5.features());
+    let shop = cluster.client().await.keyspace("default");
+    assert!(shop.add("k", 1).renew_ttl(PATIENCE).await.unwrap_err().is_not_understood());
+    assert!(cluster.shared.edits.lock().is_empty());
 }
