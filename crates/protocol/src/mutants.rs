@@ -98,6 +98,11 @@ atoll_seeded_bug::mutants! {
     LoneKeyLeftOut = "lone-key-left-out", "scans minio#14635", "P3", Cluster,
         "a scan returns only the keys that every queried replica has";
 
+    /// A reverse scan omits the key at which a replica stopped listing (`protocol::scan`).
+    /// Circumstance: a reverse scan of several pages.
+    ReversePageDropsLastKey = "reverse-page-drops-last-key", "Atoll 2027-01", "P3", Cluster,
+        "a reverse scan loses the key between two pages";
+
     /// A replica that refused a put, or whose link broke, counts as having acknowledged it (`protocol/put`).
     /// Circumstance: a link lost, or a send refused, while a put is in flight.
     LostReplicaCountsAsAck = "lost-replica-counts-as-ack", "D1 scylla#5252", "P1", Cluster,
@@ -764,6 +769,11 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: it is concurrent with a deletion.
     SketchReassigned = "sketch-reassigned", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_6::a_deletion_wins"),
         "deleted elements return";
+
+    /// An edit that renews a TTL replaces a later expiry (`types/edit`).
+    /// Circumstance: writers renew one key with different TTLs.
+    RenewalShortens = "renewal-shortens", "Atoll 2027-01", "P1", Tests("atoll_protocol", "data_types::renewals"),
+        "a key expires before its acknowledged TTL";
 
     /// A refusal does not shrink the window of a batch (`dispatch/window`).
     /// Circumstance: a node accepts fewer requests than the window holds.

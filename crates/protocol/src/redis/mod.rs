@@ -4,6 +4,7 @@
 //! - An operation has no effect outside its [`Key`], so a proposer can run it again.
 //! - An operation keeps the promise of Redis 7.0, or is refused before it changes anything.
 
+mod part;
 mod payload;
 mod operation;
 mod script;
@@ -25,6 +26,7 @@ mod tests;
 
 pub use command::{Command, KeyPositions, accepts_count};
 pub use operation::{Operation, Step};
+pub use part::{Part, RankOrder};
 pub use payload::{decode_operations, encode_operations};
 pub use scan::{ScanOptions, glob_matches};
 pub use script::{NoScripts, Script, ScriptEngine};

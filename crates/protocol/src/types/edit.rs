@@ -2,6 +2,7 @@
 //!
 //! Invariant: an edit that fails has no effect.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,12 +12,19 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::reply::Outcome;
 use super::{Key, Kind, Reply, RequestId, default_ttl, number};
 use crate::codec;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{Acknowledged, ErrorCode, Failure, Invalid};
 use crate::record::{Field, Range, ValueType};
 use crate::time::WallTime;
 
 /// The shortest TTL. Operations see expiries in milliseconds, and would delete a key that expires in the current one.
 const TTL_MIN: Duration = Duration::from_millis(1);
+
+/// The bounds of an addition that has none.
+const UNBOUNDED: RangeInclusive<i64> = i64::MIN..=i64::MAX;
+
+/// Precedes the counter's value in the failure of a bounded addition. Clients match this text, so it must not change.
+const OUT_OF_BOUNDS: &str = "the sum would be out of bounds; the counter is ";
 
 /// An atomic edit of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +50,10 @@ pub enum EditAction {
     Touch(Duration),
     /// Deletes the cells of a key that shows no value, so that they can be purged.
     Sweep,
+    /// `Add` and `Touch` in one, with bounds for the sum. Only for nodes with `Feature::Version6`.
+    RenewingAdd(i64, RangeInclusive<i64>, Duration),
+    /// `Fields` and `Touch` in one. Only for nodes with `Feature::Version6`.
+    RenewingFields(ValueType, Vec<(Bytes, FieldEdit)>, Duration),
 }
 
 /// An edit of one field or member.
@@ -79,6 +91,20 @@ impl KeyEdit {
         Self { action, ttl: None, request: None }
     }
 
+    /// The TTL that the edit renews while it changes the value. A new key gets it too.
+    pub fn renewal(&self) -> Option<Duration> {
+        match self.action {
+            EditAction::RenewingAdd(.., ttl) | EditAction::RenewingFields(.., ttl) => Some(ttl),
+            _ => None,
+        }
+    }
+
+    /// The counter's value, if `failure` says that an addition would have violated its bounds.
+    pub fn out_of_bounds(failure: &Failure) -> Option<i64> {
+        let Failure::Invalid(Invalid::Keyspace { detail }) = failure else { return None };
+        detail.split_once(OUT_OF_BOUNDS)?.1.parse().ok()
+    }
+
     /// An upper bound for its encoded size.
     pub fn size(&self) -> usize {
         let sizes = self.fields().iter().map(|(name, edit)| match edit {
@@ -96,6 +122,12 @@ impl KeyEdit {
         if let Some(detail) = self.flaw() {
             return Err(Invalid::Message { detail }.into());
         }
+        if kind != Kind::Serial
+            && matches!(&self.action, EditAction::RenewingAdd(_, bounds, _) if *bounds != UNBOUNDED)
+        {
+            let detail = "bounds need a serial keyspace; create one with `atoll keyspace create NAME --kind serial`";
+            return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
+        }
         let detail: &str = match kind {
             Kind::DataTypes => return Ok(()),
             Kind::Serial if self.request.is_none() => return Ok(()),
@@ -110,7 +142,7 @@ impl KeyEdit {
     }
 
     pub(crate) fn may_grow(&self) -> bool {
-        matches!(self.action, EditAction::Add(_))
+        matches!(self.action, EditAction::Add(_) | EditAction::RenewingAdd(..))
             || self.fields().iter().any(|(_, edit)| *edit != FieldEdit::Remove)
     }
 
@@ -119,7 +151,10 @@ impl KeyEdit {
     }
 
     fn fields(&self) -> &[(Bytes, FieldEdit)] {
-        if let EditAction::Fields(_, fields) = &self.action { fields } else { &[] }
+        match &self.action {
+            EditAction::Fields(_, fields) | EditAction::RenewingFields(_, fields, _) => fields,
+            _ => &[],
+        }
     }
 
     /// Why the edit is malformed.
@@ -127,7 +162,9 @@ impl KeyEdit {
         let only_adds: bool = self.may_grow()
             && self.fields().iter().all(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
         match &self.action {
-            EditAction::Fields(_, fields) if !(1..=Self::FIELDS_MAX).contains(&fields.len()) => {
+            EditAction::Fields(_, fields) | EditAction::RenewingFields(_, fields, _)
+                if !(1..=Self::FIELDS_MAX).contains(&fields.len()) =>
+            {
                 Some(format!(
                     "the edit has {} changes; send 1 to {}",
                     fields.len(),
@@ -138,7 +175,8 @@ impl KeyEdit {
                 "a request ID applies only to additions; send the other changes in a separate edit"
                     .to_owned(),
             ),
-            EditAction::Fields(value_type, fields) => {
+            EditAction::Fields(value_type, fields)
+            | EditAction::RenewingFields(value_type, fields, _) => {
                 fields.iter().find_map(|(_, edit)| edit.flaw(*value_type)).map(str::to_owned)
             }
             _ => None,
@@ -152,8 +190,10 @@ impl KeyEdit {
             xxh3_64_with_seed(&amount.to_le_bytes(), xxh3_64(&value_type.tagged(name)))
         };
         let sum: u64 = match &self.action {
-            EditAction::Add(amount) => hash(ValueType::PLAIN, &[], amount.to_string().as_bytes()),
-            EditAction::Fields(of, fields) => {
+            EditAction::Add(amount) | EditAction::RenewingAdd(amount, ..) => {
+                hash(ValueType::PLAIN, &[], amount.to_string().as_bytes())
+            }
+            EditAction::Fields(of, fields) | EditAction::RenewingFields(of, fields, _) => {
                 fields.iter().fold(0, |sum, (name, edit)| match edit {
                     FieldEdit::Add(amount) => sum.wrapping_add(hash(*of, name, amount)),
                     FieldEdit::Set(_) | FieldEdit::Remove => sum,
@@ -195,11 +235,13 @@ impl KeyEdit {
         let existed: bool = key.exists();
         let mut sums: Vec<Bytes> = Vec::new();
         match self.action {
-            EditAction::Add(amount) => {
+            EditAction::Add(amount) | EditAction::RenewingAdd(amount, ..) => {
                 check_type(key, ValueType::PLAIN)?;
+                self.check_bounds(key)?;
                 sums.push(add(key, Field::STRING, amount.to_string().as_bytes())?);
             }
-            EditAction::Fields(value_type, ref fields) => {
+            EditAction::Fields(value_type, ref fields)
+            | EditAction::RenewingFields(value_type, ref fields, _) => {
                 check_type(key, value_type)?;
                 let (expires_at, mut was_emptied) = (key.expires_at(), false);
                 for (name, edit) in fields {
@@ -211,18 +253,33 @@ impl KeyEdit {
                     key.restore_expiry(expires_at);
                 }
             }
-            EditAction::Touch(ttl) => {
-                if key.expires_at().is_some_and(|at| at < key.now.after(ttl)) {
-                    set_ttl(key, ttl);
-                }
-            }
+            EditAction::Touch(ttl) => extend_ttl(key, ttl),
             EditAction::Sweep if existed => {}
             EditAction::Sweep => _ = key.delete(),
         }
-        if let Some(ttl) = self.ttl.filter(|_| !existed && key.exists()) {
+        if let Some(ttl) = self.ttl.max(self.renewal()).filter(|_| !existed && key.exists()) {
             set_ttl(key, ttl);
+        } else if let Some(ttl) = self.renewal() {
+            extend_ttl(key, ttl);
         }
         Ok(sums)
+    }
+
+    /// Refuses a sum that violates the bounds of a serial addition, or overflows.
+    fn check_bounds(&self, key: &Key) -> Result<(), Failure> {
+        let (EditAction::RenewingAdd(amount, bounds, _), Kind::Serial) =
+            (&self.action, key.rules.kind)
+        else {
+            return Ok(());
+        };
+        let current: Option<i64> =
+            key.field(&Field::STRING).map_or(Some(0), |text| number::parse(text.trim_ascii()));
+        match current {
+            Some(old) if old.checked_add(*amount).is_none_or(|sum| !bounds.contains(&sum)) => {
+                Err(Failure::coded(ErrorCode::OutOfRange, format_args!("{OUT_OF_BOUNDS}{old}")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The numbers in the fields that the edit adds to.
@@ -235,7 +292,8 @@ impl KeyEdit {
             key.field(&field).filter(is_number).unwrap_or(Bytes::from_static(b"0"))
         };
         match &self.action {
-            EditAction::Fields(value_type, fields) => {
+            EditAction::Fields(value_type, fields)
+            | EditAction::RenewingFields(value_type, fields, _) => {
                 fields.iter().map(|(name, _)| value(Field::new(*value_type, name))).collect()
             }
             _ => vec![value(Field::STRING)],
@@ -363,6 +421,14 @@ fn add(key: &mut Key, field: Field, amount: &[u8]) -> Result<Bytes, Failure> {
 
 fn exceeded_limit(key: &mut Key) -> Failure {
     *key.exceeded.take().expect("only a limit refuses a write of the right type")
+}
+
+/// Raises the key's TTL, if it has one, to at least `ttl`.
+fn extend_ttl(key: &mut Key, ttl: Duration) {
+    let until: WallTime = key.now.after(ttl);
+    if key.expires_at().is_some_and(|at| at < until || seeded_bug(Mutant::RenewalShortens)) {
+        set_ttl(key, ttl);
+    }
 }
 
 fn set_ttl(key: &mut Key, ttl: Duration) {

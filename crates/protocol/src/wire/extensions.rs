@@ -18,6 +18,7 @@ use crate::frame::Frame;
 use crate::ids::{DcIndex, Epoch, NodeIndex, OperationId};
 use crate::keyspace::ExpectedKeyspace;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::scan::Order;
 use crate::tagged::{self, CRITICAL, Reader, Writer};
 use crate::topology::difference::KnownTopology;
 use crate::trace::TraceContext;
@@ -44,6 +45,8 @@ const OTHER_OPERATIONS: u16 = 35;
 const SESSION: u16 = 36;
 const RENAME_TO: u16 = 37;
 const BULK: u16 = 38;
+const REVERSE: u16 = 39 | CRITICAL;
+const LOOKUP: u16 = 41 | CRITICAL;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -98,6 +101,12 @@ pub struct Extensions {
     pub rename_to: Option<Box<[u8]>>,
     /// On a client's request: it is part of a bulk command, and yields to applications.
     pub is_bulk: bool,
+    /// On a scan, and on its requests to replicas: the order of the keys. A receiver that does not know this extension refuses a
+    /// reverse scan.
+    pub order: Order,
+    /// On a typed get: the payload is a [`Part`](crate::redis::Part), and the reply has only that part, as a list. A receiver that
+    /// does not know this extension refuses the message.
+    pub is_lookup: bool,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -152,6 +161,8 @@ impl Extensions {
             session: None,
             rename_to: None,
             is_bulk: false,
+            order: Order::Forward,
+            is_lookup: false,
         }
     }
 
@@ -162,7 +173,10 @@ impl Extensions {
 
     /// Whether ignoring these extensions would change the meaning of the message.
     pub const fn has_critical(&self) -> bool {
-        self.expected_epoch.is_some() || self.is_delta
+        self.expected_epoch.is_some()
+            || self.is_delta
+            || matches!(self.order, Order::Reverse)
+            || self.is_lookup
     }
 
     fn write(&self, fields: &mut Writer) -> Result<(), CodecError> {
@@ -190,15 +204,15 @@ impl Extensions {
             session,
             rename_to,
             is_bulk,
+            order,
+            is_lookup,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
         if let Some(code) = error_code {
             fields.put(ERROR_CODE, &(*code as u16).to_le_bytes());
         }
-        if let Some(epoch) = expected_epoch {
-            fields.put(EXPECTED_EPOCH, &epoch.0.to_le_bytes());
-        }
+        put_encoded(fields, EXPECTED_EPOCH, expected_epoch.as_ref())?;
         fields.put_flag(is_asynchronous.then_some(ASYNCHRONOUS));
         fields.put_flag(is_delta.then_some(DELTA));
         put_encoded(fields, REPLICAS, replicas.as_ref())?;
@@ -232,6 +246,8 @@ impl Extensions {
             fields.put(RENAME_TO, key);
         }
         fields.put_flag(is_bulk.then_some(BULK));
+        fields.put_flag((*order == Order::Reverse).then_some(REVERSE));
+        fields.put_flag(is_lookup.then_some(LOOKUP));
         Ok(())
     }
 
@@ -258,6 +274,8 @@ impl Extensions {
                 SHED => extensions.shed = NonZeroU32::new(codec::decode(value)?),
                 RENEWAL => extensions.is_renewal = true,
                 BULK => extensions.is_bulk = true,
+                REVERSE => extensions.order = Order::Reverse,
+                LOOKUP => extensions.is_lookup = true,
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

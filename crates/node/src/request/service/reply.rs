@@ -12,6 +12,7 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::Limit;
+use atoll_protocol::redis::Part;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::version::Context;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use super::ServiceParts;
 use super::audited::outcome_of;
 use super::keyspace_sync::KeyspaceSync;
-use super::values::{ValueForm, is_sent_in_pieces, visible_cells};
+use super::values::{ValueForm, is_sent_in_pieces, visible_cells, visible_part};
 use crate::cluster::net::{ClientLink, Link, RequestPermit, SendFailure};
 use crate::request::accounts::Slot;
 use crate::request::coordinator::{GetAnswer, overloaded};
@@ -57,6 +58,8 @@ pub(super) struct ReplyTo {
     pub(super) version_max: Option<NonZeroU64>,
     /// The topology that the client already has.
     pub(super) known_topology: Option<Box<KnownTopology>>,
+    /// For a lookup, the part of the value to send.
+    pub(super) part: Option<Box<Part>>,
     /// Counts an admitted data request as in flight for its client; `None` for other requests.
     pub(super) slot: Option<Slot>,
     /// The memory of a read, which its reply keeps until it is delivered.
@@ -77,6 +80,7 @@ impl ReplyTo {
             space: ReplySpace::Meta,
             version_max: None,
             known_topology: None,
+            part: None,
             slot: None,
             memory: None,
             finished: None,
@@ -93,7 +97,7 @@ impl ReplyTo {
         self.known_topology.as_deref().copied()
     }
 
-    pub(super) fn connection(&self) -> &ClientLink {
+    pub(super) fn connection(&self) -> &Arc<ClientLink> {
         self.permit.as_ref().expect("sending the answer consumes it").client()
     }
 
@@ -179,7 +183,11 @@ impl ReplyTo {
         form: ValueForm,
     ) {
         let GetAnswer { record, answered, .. } = answer;
-        let (cells, payload) = match visible_cells(key, record, now, form) {
+        let visible = match &self.part {
+            Some(part) => visible_part(record, now, part),
+            None => visible_cells(key, record, now, form),
+        };
+        let (cells, payload) = match visible {
             Ok(visible) => visible,
             Err(failure) => return self.fail(failure),
         };

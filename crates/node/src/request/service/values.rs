@@ -5,6 +5,7 @@
 //! - A mergeable record has at most one value, which is computed from all its siblings.
 
 use atoll_protocol::record::{Cell, PIECE_BYTES_MAX, Record, ValueType};
+use atoll_protocol::redis::Part;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::types;
 use atoll_protocol::version::Dot;
@@ -79,6 +80,26 @@ pub(super) fn visible_cells(
         cells,
         if values.len() > 1 { values.concat().into() } else { values.pop().unwrap_or_default() },
     ))
+}
+
+/// Like [`visible_cells`], for a lookup: `part` of the collection as a tagged list, or no value if that is empty.
+pub(super) fn visible_part(
+    record: &Record,
+    now: WallTime,
+    part: &Part,
+) -> Result<(Vec<CellMeta>, Bytes), Failure> {
+    // Only strings have siblings here, and they have no parts.
+    if let Some((dot, cell)) = types::portable(record, now).pop()
+        && let Some((value_type, data)) = cell.body.typed_value()
+        && let Some(list) =
+            types::encode_collection(ValueType::List, part.select(value_type, data.clone())?)
+    {
+        let bytes: Bytes = ValueType::List.tagged(&list);
+        let length: u32 = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let meta = CellMeta { length, dot, timestamp: cell.timestamp, expires_at: cell.expires_at };
+        return Ok((vec![meta], bytes));
+    }
+    Ok((Vec::new(), Bytes::new()))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, Feature};
+use atoll_protocol::wire::{Acknowledged, Failure, Feature, Invalid};
 
 use super::{Decided, Edits, Preparation, RedisCall, SerialChange};
 use crate::cluster::features::Party;
@@ -48,10 +48,14 @@ impl Edits<'_> {
         session: Option<Preparation>,
         answer: Answer<(Edited, Acknowledged)>,
     ) {
+        let key_bytes: u32 = u32::try_from(call.target.key.len()).unwrap_or(0);
+        let finish = move |decided: Decided| result_of(decided, key_bytes);
         match call.into_change() {
-            Ok(change) => {
-                self.route(change, session, Box::new(|decided| answer(decided.and_then(result_of))))
-            }
+            Ok(change) => self.route(
+                change,
+                session,
+                Box::new(move |decided| answer(decided.and_then(finish))),
+            ),
             Err(failure) => answer(Err(failure)),
         }
     }
@@ -119,8 +123,14 @@ impl KeySweeper for Coordinator {
     }
 }
 
-fn result_of(decided: Decided) -> Result<(Edited, Acknowledged), Failure> {
+fn result_of(decided: Decided, key_bytes: u32) -> Result<(Edited, Acknowledged), Failure> {
     let missing = || Failure::Internal { detail: "the proposer returned no reply".to_owned() };
-    let edited = Edited::from_reply(decided.replies.first().ok_or_else(missing)?)?;
-    Ok((edited, decided.reply.acknowledged))
+    match Edited::from_reply(decided.replies.first().ok_or_else(missing)?) {
+        // An edit measures only the value, but the error and `record_bytes_max` include the key.
+        Err(Failure::Invalid(Invalid::TooLarge { limit, got })) => {
+            let [limit, got] = [limit, got].map(|bytes| bytes.saturating_add(key_bytes));
+            Err(Invalid::TooLarge { limit, got }.into())
+        }
+        edited => Ok((edited?, decided.reply.acknowledged)),
+    }
 }

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use atoll_protocol::admission::Priority;
 use atoll_protocol::change::Change;
-use atoll_protocol::codec::CodecError;
+use atoll_protocol::codec::{self, CodecError};
 use atoll_protocol::feed::{CancelFeed, ReadFeed};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::scan::Order;
 use atoll_protocol::serial::{Action, Precondition, write_level};
 use atoll_protocol::sharing::Step;
 use atoll_protocol::time::MonoTime;
@@ -74,7 +75,7 @@ pub(super) enum Operation {
     Puts(BatchRequest<BatchedPut>),
     /// A change, with the session of an addition.
     Serial(SerialRequest, Option<Preparation>),
-    Scan(ScanRequest, ValueForm),
+    Scan(ScanRequest, ValueForm, Order),
     Records(RecordsRequest, ValueForm),
     Feed(Box<ReadFeed>),
     CancelFeed(CancelFeed),
@@ -99,9 +100,20 @@ pub(super) fn decode(
     let is_change = matches!(request.message, Request::Change(_));
     let expected = request.extensions.expected_epoch.take_if(|_| is_change);
     let session = request.extensions.session.take().map(Preparation::Session);
+    if matches!(request.message, Request::Typed(TypedRead::Get(_)))
+        && std::mem::take(&mut request.extensions.is_lookup)
+    {
+        reply_to.part = Some(codec::decode_payload(&frame.payload).map_err(malformed)?);
+    }
+    let order: Order = match request.message {
+        Request::Scan(_) | Request::Typed(TypedRead::Scan(_)) => {
+            std::mem::take(&mut request.extensions.order)
+        }
+        _ => Order::Forward,
+    };
     let request = request.refuse_critical().map_err(malformed)?;
     let mut requirements = Requirements::from(request.message.access());
-    let operation = convert(request.message, expected, session)?;
+    let operation = convert(request.message, expected, order, session)?;
     requirements.kind = operation.kind(view);
     requirements.count = operation.count();
     requirements.step = operation.step();
@@ -235,6 +247,7 @@ pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
 fn convert(
     request: Request,
     expected: Option<Epoch>,
+    order: Order,
     session: Option<Preparation>,
 ) -> Result<Operation, Failure> {
     let read = |get, form, touch| Operation::Get { get, form, touch };
@@ -248,8 +261,8 @@ fn convert(
         Request::Contexts(batch) => Operation::Contexts(batch),
         Request::Puts(batch) => Operation::Puts(batch),
         Request::Serial(serial) => Operation::Serial(serial, session),
-        Request::Scan(scan) => Operation::Scan(scan, ValueForm::Bytes),
-        Request::Typed(TypedRead::Scan(scan)) => Operation::Scan(scan, ValueForm::Tagged),
+        Request::Scan(scan) => Operation::Scan(scan, ValueForm::Bytes, order),
+        Request::Typed(TypedRead::Scan(scan)) => Operation::Scan(scan, ValueForm::Tagged, order),
         Request::Records(read) => Operation::Records(read, ValueForm::Plain),
         Request::Typed(TypedRead::Records(read)) => Operation::Records(read, ValueForm::Tagged),
         Request::Redis(redis) => Operation::Redis(redis, session),

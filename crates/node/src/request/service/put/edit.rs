@@ -66,6 +66,9 @@ impl PutRouter {
         if !target.has_data_types() {
             self.parts.features().require(Feature::DataTypes, &[])?;
         }
+        if edit.renewal().is_some() {
+            self.parts.features().require(Feature::Version6, &[])?;
+        }
         match self.sizes.check_quota(target) {
             Err(failure) if Operation::from(edit.clone()).may_grow() => Err(failure),
             _ => Ok(()),

@@ -4,7 +4,7 @@ use super::*;
 use crate::codec;
 
 #[track_caller]
-fn assert_hex(bytes: &[u8], golden: &str) {
+pub(super) fn assert_hex(bytes: &[u8], golden: &str) {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, String::from_iter(golden.split_whitespace()));
 }

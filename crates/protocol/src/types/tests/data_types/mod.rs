@@ -5,6 +5,7 @@ mod formats;
 mod merges;
 mod model;
 mod oracle;
+mod renewals;
 mod version_6;
 
 use std::time::Duration;
@@ -34,6 +35,14 @@ fn edit_of(value_type: ValueType, changes: &str) -> KeyEdit {
         _ => (bytes(word), FieldEdit::Remove),
     };
     KeyEdit::new(EditAction::Fields(value_type, changes.split_whitespace().map(change).collect()))
+}
+
+/// An edit of a map that renews its TTL to `millis`.
+fn renewing(changes: &str, millis: u64) -> KeyEdit {
+    let EditAction::Fields(of, fields) = edit_of(ValueType::Hash, changes).action else {
+        unreachable!()
+    };
+    KeyEdit::new(EditAction::RenewingFields(of, fields, Duration::from_millis(millis)))
 }
 
 impl Replicas {

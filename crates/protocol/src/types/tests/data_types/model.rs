@@ -192,7 +192,13 @@ impl World {
         if action == if is_new { Action::Limit } else { Action::Expire } {
             let ttl: u64 = [8, 25, 80, 1 << 30][self.random.index(4)];
             let end: u64 = get.clock.max(created.as_micros() / 1_000) + ttl;
-            round.run(&[command(&format!("pexpireat k {end}"))], TYPES, &NoScripts);
+            // A renewing edit must extend a TTL exactly as the command does.
+            let expire: Operation = if !is_new && read.cell.end() < at(end) && index > 0 {
+                renewing("absent", end - get.clock).into()
+            } else {
+                command(&format!("pexpireat k {end}"))
+            };
+            round.run(&[expire], TYPES, &NoScripts);
             removed |= self.oracle.of_field(EXPIRY);
             effects |= 1 << self.oracle.push(EXPIRY, Some(at(end).as_micros().into()));
         }

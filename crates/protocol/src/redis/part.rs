@@ -1,0 +1,100 @@
+//! Lookups: native reads of a part of a collection. Each runs one Redis command on the value that a get has found.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{Command, Key, Kind, Reply, Rules};
+use crate::outcome::{ErrorCode, Failure};
+use crate::record::{Cell, CellBody, ValueType};
+use crate::time::WallTime;
+use crate::topology::IfAbsent;
+use crate::version::Timestamp;
+
+/// Allows every read. The value is already merged, so the kind of its keyspace does not matter.
+const READING: Rules =
+    Rules { kind: Kind::Serial, if_absent: IfAbsent::Refuse, bytes_max: 0, default_ttl: None };
+
+/// The part of a collection that a lookup reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Part {
+    /// The value of a field of a map.
+    Field(Bytes),
+    /// `1`, if a set has this member.
+    Contains(Bytes),
+    /// The score of a member of a sorted set.
+    Score(Bytes),
+    /// The position of a member of a sorted set, from 0.
+    Rank(Bytes, RankOrder),
+    /// The first members of a sorted set, each followed by its score.
+    Top(u32, RankOrder),
+}
+
+/// The end of a sorted set that has rank 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RankOrder {
+    /// The highest score, as on a leaderboard.
+    #[default]
+    HighestFirst,
+    /// The lowest score.
+    LowestFirst,
+}
+
+impl Part {
+    /// Reads this part of a stored value. Numbers are decimal text, and the result is empty if the element is missing.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongType`] if the value has another type.
+    pub fn select(&self, value_type: ValueType, data: Bytes) -> Result<Vec<Bytes>, Failure> {
+        let (wanted, words) = self.command();
+        if value_type != wanted {
+            let (found, wanted) = (value_type.name(), wanted.name());
+            let detail = format!("the key holds a {found}, not a {wanted}; get the whole value");
+            return Err(Failure::coded(ErrorCode::WrongType, detail));
+        }
+        let body = CellBody::of_type(value_type, data);
+        let cell = Cell { timestamp: Timestamp(0), expires_at: None, body };
+        let reply: Reply = Command::run(&mut Key::new(&cell, READING, WallTime::default()), &words)
+            .map_err(|error| Failure::Internal { detail: format!("a lookup failed: {error:?}") })?;
+        Ok(match (self, reply) {
+            (Self::Contains(_), Reply::Integer(0)) => Vec::new(),
+            (_, Reply::Pairs(pairs)) => pairs.into_iter().filter_map(text_of).collect(),
+            (_, reply) => Vec::from_iter(text_of(reply)),
+        })
+    }
+
+    /// The type that has this part, and the command that reads it.
+    fn command(&self) -> (ValueType, Vec<Bytes>) {
+        let (value_type, name) = match self {
+            Self::Field(_) => (ValueType::Hash, "hget"),
+            Self::Contains(_) => (ValueType::Set, "sismember"),
+            Self::Score(_) => (ValueType::SortedSet, "zscore"),
+            Self::Rank(_, RankOrder::HighestFirst) => (ValueType::SortedSet, "zrevrank"),
+            Self::Rank(_, RankOrder::LowestFirst) => (ValueType::SortedSet, "zrank"),
+            Self::Top(_, RankOrder::HighestFirst) => (ValueType::SortedSet, "zrevrange"),
+            Self::Top(_, RankOrder::LowestFirst) => (ValueType::SortedSet, "zrange"),
+        };
+        let mut words: Vec<Bytes> = vec![Bytes::from(name), Bytes::from("key")];
+        match self {
+            Self::Field(of) | Self::Contains(of) | Self::Score(of) | Self::Rank(of, _) => {
+                words.push(of.clone())
+            }
+            Self::Top(count, _) => {
+                // Both ends are inclusive, so an empty range must be reversed.
+                let ends: [u32; 2] = count.checked_sub(1).map_or([1, 0], |last| [0, last]);
+                words.extend(ends.map(|rank| Bytes::from(rank.to_string())));
+                words.push(Bytes::from("withscores"));
+            }
+        }
+        (value_type, words)
+    }
+}
+
+fn text_of(reply: Reply) -> Option<Bytes> {
+    match reply {
+        Reply::Bulk(text) | Reply::Double(text) => Some(text),
+        Reply::Integer(number) => Some(number.to_string().into()),
+        _ => None,
+    }
+}
