@@ -32,5 +32,7 @@ mod memory;
 mod per_client;
 pub mod local;
 
+#[doc(hidden)]
+pub use http::{Elements, LookupResult, score_text};
 pub use redis::command_table;
 pub use server::{BoundGateway, Gateway, GatewayError, certificate_warning, check};

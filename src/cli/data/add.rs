@@ -31,13 +31,16 @@ pub(in crate::cli) struct AddArgs {
     /// Time to live if this creates the counter; an existing one keeps its expiry [default: the keyspace's TTL]
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
+    /// Extend the key's TTL to at least this, for sliding expiry; a new key gets it too, and a key without a TTL keeps none
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
+    renew_ttl: Option<Duration>,
     #[command(flatten)]
     once: OnceArg,
 }
 
 /// `atoll add`.
 pub(in crate::cli) async fn add(args: AddArgs, console: &mut Console) -> Result<(), Error> {
-    let AddArgs { at: KeyArgs { key, how: at }, amount, min, max, ttl, once } = args;
+    let AddArgs { at: KeyArgs { key, how: at }, amount, min, max, ttl, renew_ttl, once } = args;
     let (min, max) = (min.unwrap_or(i64::MIN), max.unwrap_or(i64::MAX));
     if min > max {
         return Err(Error::usage(format!("--min {min} is above --max {max}"), "swap them"));
@@ -48,6 +51,9 @@ pub(in crate::cli) async fn add(args: AddArgs, console: &mut Console) -> Result<
     let mut add = target.keyspace.add(key_bytes(key), amount).at_least(min).at_most(max);
     if let Some(ttl) = ttl {
         add = add.ttl(ttl);
+    }
+    if let Some(ttl) = renew_ttl {
+        add = add.renew_ttl(ttl);
     }
     if let Some(id) = once.announce(console) {
         add = add.once(id);
@@ -61,11 +67,14 @@ pub(in crate::cli) async fn add(args: AddArgs, console: &mut Console) -> Result<
     let added = add.await.map_err(|error| failed_write(error, at.output, console))?;
     target.save()?;
     client.close().await;
+    if added.is_repeat() {
+        console.talk("this request ID was already counted; nothing was added");
+    }
     match at.output {
         Format::Table | Format::Raw => console.data(added.sum().to_string()),
         Format::Context => console.data(added.written().context().to_base64url()),
         Format::Json => {
-            console.json(&json!({"value": added.sum(), "version": added.written().version()}))
+            console.json(&json!({"value": added.sum(), "repeated": added.is_repeat(), "version": added.written().version()}))
         }
     }
 }

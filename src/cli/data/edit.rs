@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use atoll_client::{Edited, ErrorCode, FieldEdit, ValueType};
+use atoll_client::{Edit, Edited, ErrorCode, FieldEdit, ValueType};
 use atoll_protocol::units::parse_positive_span;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
@@ -22,7 +22,7 @@ use crate::cli::output::{Console, Format, brief};
 pub(in crate::cli) struct EditArgs {
     #[command(flatten)]
     at: KeyArgs,
-    /// Type of the collection [default: set with --insert, otherwise map]
+    /// Type of the collection [default: set with --insert, map with --set or --add, otherwise the key's type]
     #[arg(long = "type", value_enum, ignore_case = true, value_name = "TYPE")]
     collection: Option<Collection>,
     #[command(flatten)]
@@ -30,6 +30,9 @@ pub(in crate::cli) struct EditArgs {
     /// Time to live if this creates the key; an existing one keeps its expiry [default: the keyspace's TTL]
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
+    /// Extend the key's TTL to at least this, for sliding expiry; a new key gets it too, and a key without a TTL keeps none
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
+    renew_ttl: Option<Duration>,
     #[command(flatten)]
     once: OnceArg,
 }
@@ -62,33 +65,42 @@ struct FieldArgs {
 
 /// `atoll edit`.
 pub(in crate::cli) async fn edit(args: EditArgs, console: &mut Console) -> Result<(), Error> {
-    let EditArgs { at: KeyArgs { key, how: at }, collection, changes, ttl, once } = args;
+    let EditArgs { at: KeyArgs { key, how: at }, collection, changes, ttl, renew_ttl, once } = args;
     let (value_type, fields) = (changes.value_type(collection)?, changes.fields()?);
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut edit = target.keyspace.edit(key_bytes(key), value_type, fields);
-    if let Some(ttl) = ttl {
-        edit = edit.ttl(ttl);
+    let (key, id, traced) =
+        (key_bytes(key), once.announce(console), trace(at.trace, &client, console));
+    let edit_as = |value_type: ValueType| {
+        let mut edit = target.keyspace.edit(&key, value_type, fields.clone());
+        edit = ttl.into_iter().fold(edit, Edit::ttl);
+        edit = renew_ttl.into_iter().fold(edit, Edit::renew_ttl);
+        edit = id.into_iter().fold(edit, Edit::once);
+        edit = at.level.into_iter().fold(edit, Edit::level);
+        traced.into_iter().fold(edit, Edit::trace)
+    };
+    let mut result = edit_as(value_type).await;
+    if collection.is_none() && changes.remove.len() == fields.len() {
+        // Removals fit every type, and an edit of the wrong type has no effect.
+        for other in [ValueType::Set, ValueType::SortedSet] {
+            if result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::WrongType)) {
+                result = edit_as(other).await;
+            }
+        }
     }
-    if let Some(id) = once.announce(console) {
-        edit = edit.once(id);
-    }
-    if let Some(level) = at.level {
-        edit = edit.level(level);
-    }
-    if let Some(trace) = trace(at.trace, &client, console) {
-        edit = edit.trace(trace);
-    }
-    let edited = edit.await.map_err(|error| match error.code() {
+    let edited = result.map_err(|error| match error.code() {
         Some(ErrorCode::WrongType) if collection.is_none() => Error::usage(
             format!("the key does not hold a {}; nothing was written", value_type.name()),
-            "name its type with --type map, set or zset; `atoll get KEY --types` shows it",
+            "name its type with --type map, set or zset; `atoll get KEY` shows it",
         ),
         _ => Error::write(error),
     })?;
     target.save()?;
     client.close().await;
+    if edited.is_repeat() {
+        console.talk("this request ID was already counted; nothing was added");
+    }
     print_edited(&edited, at.output, console)
 }
 

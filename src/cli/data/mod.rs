@@ -10,7 +10,7 @@
 //! | get, nothing there | nothing (JSON: no values, the context) | nothing | 3 |
 //!
 //! The format is `table` unless `-o` says otherwise, on a terminal or not: what a script reads does not change with where
-//! it runs. `-o context` prints nothing but the context.
+//! it runs. Only a terminal gets collections without `--types`. `-o context` prints nothing but the context.
 //!
 //! Invariants
 //! - With `-o raw` stdout holds the bytes of exactly one value, or nothing.
@@ -41,6 +41,7 @@ mod export;
 mod feed;
 mod slices;
 mod many;
+mod lookup;
 mod print;
 mod scan;
 mod session;
@@ -48,6 +49,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+use lookup::{PartArgs, lookup};
 use many::{PrefixArgs, delete_many, delete_prefix, get_many};
 use print::{failed_write, print_deleted, print_found, print_set, print_written, warn_of_siblings};
 use session::{RequestTarget, SessionFile};
@@ -133,10 +135,14 @@ struct ValueArgs {
 /// The condition of a write.
 #[derive(Clone, Copy, Debug, Args)]
 #[group(multiple = false)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line switches")]
 struct ConditionArgs {
     /// Write only if the key has no value; otherwise exit with code 9. Needs a serial keyspace
     #[arg(long)]
     if_absent: bool,
+    /// Write only if the key has a value; otherwise exit with code 9. Needs a serial keyspace
+    #[arg(long)]
+    if_present: bool,
     /// Write only if the key has this version; otherwise exit with code 9. Needs a serial keyspace
     #[arg(long, value_name = "VERSION")]
     if_version: Option<Version>,
@@ -145,6 +151,7 @@ struct ConditionArgs {
 impl ConditionArgs {
     fn condition(self) -> Precondition {
         match (self.if_absent, self.if_version) {
+            _ if self.if_present => Precondition::Present,
             (false, None) => Precondition::Always,
             (_, version) => Precondition::unchanged(version),
         }
@@ -175,7 +182,7 @@ fn parse_request_id(text: &str) -> Result<RequestId, RequestIdError> {
 /// Whether a read accepts collections.
 #[derive(Clone, Copy, Debug, Args)]
 struct TypesArg {
-    /// Also show maps, sets, sorted sets and lists, instead of exiting with code 2
+    /// Also show maps, sets, sorted sets and lists, instead of exiting with code 2 [default for a table on a terminal]
     #[arg(long)]
     types: bool,
 }
@@ -199,6 +206,8 @@ pub(super) struct GetArgs {
     #[command(flatten)]
     shown: TypesArg,
     #[command(flatten)]
+    part: PartArgs,
+    #[command(flatten)]
     how: RequestArgs,
 }
 
@@ -218,6 +227,9 @@ pub(super) struct DeleteArgs {
     /// Delete only if the key has this version; otherwise exit with code 9. Needs a serial keyspace
     #[arg(long, value_name = "VERSION", conflicts_with = "prefix")]
     if_version: Option<Version>,
+    /// Delete only if the key has a value; otherwise exit with code 9. Needs a serial keyspace
+    #[arg(long, conflicts_with_all = ["prefix", "if_version"])]
+    if_present: bool,
     #[command(flatten)]
     sloppy: SloppyArg,
 }
@@ -232,8 +244,9 @@ pub(super) struct TouchArgs {
     /// Minimum time to live from now, such as 30m
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Duration,
-    #[command(flatten)]
-    shown: TypesArg,
+    /// Has no effect: a touch always accepts collections
+    #[arg(long)]
+    types: bool,
 }
 
 /// `atoll set`.
@@ -297,7 +310,11 @@ pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll get`.
 pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Error> {
-    let GetArgs { mut keys, shown, how } = args;
+    let GetArgs { mut keys, mut shown, part, how } = args;
+    if let Some(part) = part.into_part() {
+        return lookup(keys, part, how, console).await;
+    }
+    shown.types |= how.output == Format::Table && io::stdout().is_terminal();
     if keys.len() > 1 {
         return get_many(keys, shown, how, console).await;
     }
@@ -325,10 +342,12 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll delete`.
 pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<(), Error> {
-    let DeleteArgs { mut keys, all, how: at, context, if_version, sloppy } = args;
-    if if_version.is_some() && keys.len() > 1 {
+    let DeleteArgs { mut keys, all, how: at, context, if_version, if_present, sloppy } = args;
+    let condition: Precondition =
+        ConditionArgs { if_absent: false, if_present, if_version }.condition();
+    if condition != Precondition::Always && keys.len() > 1 {
         return Err(Error::usage(
-            "a version belongs to one key",
+            "a condition belongs to one key",
             "delete each key with its own command",
         ));
     }
@@ -342,10 +361,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut delete = target
-        .keyspace
-        .delete(key_bytes(key))
-        .only_if(if_version.map_or(Precondition::Always, Precondition::Version));
+    let mut delete = target.keyspace.delete(key_bytes(key)).only_if(condition);
     if let Some(context) = &context {
         delete = delete.after(context);
     }
@@ -369,7 +385,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
 
 /// `atoll touch`.
 pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), Error> {
-    let TouchArgs { at: KeyArgs { key, how: at }, ttl, shown } = args;
+    let TouchArgs { at: KeyArgs { key, how: at }, ttl, types } = args;
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
@@ -381,16 +397,16 @@ pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), 
     if let Some(trace) = trace(at.trace, &client, console) {
         touch = touch.trace(trace);
     }
-    if shown.types {
+    if types {
         touch = touch.with_types();
     }
-    let found = touch.await.map_err(failed_read)?;
+    let found = touch.await.map_err(Error::read)?;
     target.save()?;
     client.close().await;
     print_found(&at.keyspace.keyspace, &key, &found, at.output, console)
 }
 
-/// The error of a get or touch.
+/// The error of a get.
 fn failed_read(error: atoll_client::Error) -> Error {
     if error.is_typed_value() {
         // The node's advice, which follows the cause, is for clients that cannot read collections.

@@ -5,18 +5,23 @@
 //!   `value_base64`); nothing is ever replaced or cut.
 //! - A table may cut a value; then stderr says so.
 
-use atoll_client::{Context, Deleted, Value, Version, Versions, Written};
+use atoll_client::{Collection, Context, Deleted, Value, ValueType, Version, Versions, Written};
+use atoll_gateway::{Elements, score_text};
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
+use atoll_protocol::types::encode_collection;
 use atoll_rows::readable;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
 
 use super::scan::Shown;
 use crate::cli::exit::Error;
-use crate::cli::output::{Align, Columns, Console, Format, NOTHING, brief, is_cut, moment};
+use crate::cli::output::{
+    Align, Columns, Console, Format, NOTHING, brief, columns, escape, is_cut, moment,
+};
 
 /// Says that a key has siblings, which are easily overlooked, and warns when their number comes near the limit.
 pub(super) fn warn_of_siblings(written: &Written, console: &mut Console) {
@@ -87,6 +92,9 @@ struct ValueJson {
     collection: Option<&'static str>,
     #[serde(flatten)]
     value: ValueText,
+    /// The contents of a collection, as over HTTP.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    elements: Option<Elements>,
     bytes: usize,
     written_at: String,
     expires_at: Option<String>,
@@ -303,8 +311,9 @@ pub(super) fn items_table<'a>(
 }
 
 fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
+    let elements: Option<String> = found.single().ok().flatten().and_then(elements_table);
     let mut table = Columns::new(&[
-        ("VALUE", Align::Left),
+        (if elements.is_some() { "TYPE" } else { "VALUE" }, Align::Left),
         ("BYTES", Align::Right),
         ("WRITTEN", Align::Left),
         ("EXPIRES", Align::Left),
@@ -312,7 +321,11 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
     ]);
     for value in found.values() {
         table.row([
-            value_cell(value),
+            if elements.is_some() {
+                value.value_type().name().to_owned()
+            } else {
+                value_cell(value)
+            },
             value.bytes().len().to_string(),
             moment(value.written_at()),
             value.expires_at().map_or_else(|| NOTHING.to_owned(), moment),
@@ -324,6 +337,14 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
         console.data(format!("{count} siblings: written without knowledge of each other"))?;
     }
     console.data(table.render(0))?;
+    if let Some(elements) = elements {
+        console.data(format!("\n{elements}"))?;
+        console.flush()?;
+        if elements.contains('…') {
+            console.talk("long elements are cut; -o json has them whole");
+        }
+        return Ok(());
+    }
     if found.is_conflict() {
         console.data(format!("context {}", found.context()))?;
     }
@@ -341,10 +362,52 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
     Ok(())
 }
 
-/// A value in a table. A collection is shown as its type and a JSON array.
+/// A row for each element, if `value` is a collection.
+fn elements_table(value: &Value) -> Option<String> {
+    let single = |elements: Vec<Bytes>| Vec::from_iter(elements.into_iter().map(|of| vec![of]));
+    let (mut table, rows): (Columns, Vec<Vec<Bytes>>) = match value.collection()? {
+        Collection::SortedSet(members) => return Some(ranking(members.iter().rev())),
+        Collection::Hash(fields) => {
+            let rows = fields.into_iter().map(|(field, value)| vec![field, value]);
+            (columns(&["FIELD", "VALUE"], &[]), rows.collect())
+        }
+        Collection::Set(members) => (columns(&["MEMBER"], &[]), single(members)),
+        Collection::List(elements) => (columns(&["ELEMENT"], &[]), single(elements)),
+        _ => return None,
+    };
+    for row in rows {
+        table.row(row.iter().map(|cell| brief(cell)));
+    }
+    Some(table.render(0))
+}
+
+/// A table of the members of a sorted set, which are ordered by rank.
+pub(super) fn ranking<'a>(members: impl Iterator<Item = &'a (Bytes, f64)>) -> String {
+    let mut table =
+        Columns::new(&[("RANK", Align::Right), ("MEMBER", Align::Left), ("SCORE", Align::Right)]);
+    for (rank, (member, score)) in members.enumerate() {
+        table.row([rank.to_string(), brief(member), score_text(*score)]);
+    }
+    table.render(0)
+}
+
+/// All of `bytes`, with escapes for what is not printable.
+pub(super) fn in_full(bytes: &[u8]) -> String {
+    std::str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), escape)
+}
+
+/// A value in a table. A collection is shown as its type and a JSON array, with the highest score first.
 fn value_cell(value: &Value) -> String {
     let label = collection_name(value).map(|name| format!("{name} ")).unwrap_or_default();
-    label + &brief(&readable(value.value_type(), value.bytes()))
+    let mut data: Bytes = value.bytes().clone();
+    if let Some(Collection::SortedSet(members)) = value.collection() {
+        let ranked = members
+            .into_iter()
+            .rev()
+            .flat_map(|(member, score)| [member, Bytes::from(score_text(score))]);
+        data = encode_collection(ValueType::List, ranked.collect()).unwrap_or(data);
+    }
+    label + &brief(&readable(value.value_type(), &data))
 }
 
 fn key_text(key: &[u8]) -> KeyText {
@@ -365,6 +428,7 @@ fn value_json(value: &Value) -> ValueJson {
     };
     ValueJson {
         value: text,
+        elements: value.collection().map(Elements::from),
         collection: collection_name(value),
         bytes: value.bytes().len(),
         written_at: moment(value.written_at()),

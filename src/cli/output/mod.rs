@@ -9,7 +9,7 @@
 //! Invariants
 //! - There is no wrapping, and colour only on a terminal without `NO_COLOR`: a table can be cut and searched.
 //! - A control character of a value or a name never reaches the terminal through text for people.
-//! - The text of what a command prints does not depend on whether stdout is a terminal.
+//! - The text of what a command prints does not depend on whether stdout is a terminal, except that `get` implies `--types` there.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;

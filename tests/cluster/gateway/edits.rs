@@ -1,6 +1,9 @@
 //! Counters and edits of collections, over HTTP and on the command line.
 
-use atoll_client::RequestId;
+use std::time::Duration;
+
+use atoll_client::{Error, ErrorCode, Keyspace, RequestId};
+use bytes::Bytes;
 use serde_json::json;
 
 use super::{Gateway, atoll};
@@ -27,6 +30,14 @@ async fn collections_are_edited_and_retries_count_once() {
     retries_count_once(&gateway).await;
     serial_additions_ignore_the_header(&gateway).await;
     the_command_line_edits_and_reads(&cluster.cli()).await;
+    let client = cluster.client().await;
+    for name in ["shop", "exact"] {
+        the_sdk_renews_and_looks_up(&client.session().keyspace(name)).await;
+    }
+    let bounded = client.keyspace("exact").add("visits", 1).at_most(2).renew_ttl(Duration::MAX);
+    assert!(matches!(bounded.await, Err(Error::OutOfBounds { current: 2 })));
+    the_command_line_looks_up(&cluster.cli()).await;
+    http_renews_and_looks_up(&gateway, &cluster.cli()).await;
 }
 
 async fn edits_are_atomic(gateway: &Gateway, keyspace: &str) {
@@ -55,6 +66,7 @@ async fn retries_count_once(gateway: &Gateway) {
         assert_eq!(edited.json(), json!({"sums": {"n": "4"}, "repeated": repeated}));
         openapi.check("post", "/v1/keyspaces/{keyspace}/edit/{key}", &edited.json()).unwrap();
         let added = gateway.send(&format!("POST {SHOP}/add/views\n{once}"), "").await;
+        assert_eq!(added.header("atoll-repeated"), repeated.to_string());
         assert_eq!(added.is(200).json(), 1);
     }
     for (request, code) in [
@@ -95,17 +107,74 @@ async fn the_command_line_edits_and_reads(cli: &Cli) {
     assert_eq!(cart["values"][0]["value"], r#"["n","3","q","a=b"]"#);
     assert_eq!(atoll(cli, "edit missing -k shop --remove a").await.text().trim(), "unchanged");
     atoll(cli, "edit tags -k shop --insert new").await;
-    for line in ["get tags -k shop", "get tags views -k shop", "touch tags --ttl 1h -k shop"] {
+    for (line, text) in [("get tags -k shop", "MEMBER"), ("get tags views -k shop", "set [")] {
         cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&["--types"]);
         let shown = atoll(cli, &format!("{line} --types")).await;
-        assert!(shown.text().contains("set ["), "{shown}");
+        assert!(shown.text().contains(text), "{shown}");
     }
     for (line, words) in [
         ("edit cart -k shop --add n", "FIELD=N"),
         ("edit cart -k shop --add n=1 --insert a", "different types"),
-        ("edit tags -k shop --remove new", "--type"),
+        ("edit tags -k shop --add new=1", "--type"),
         ("get cart -k shop --types -o raw", "holds a hash"),
     ] {
         cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&[words]);
     }
+}
+
+async fn the_sdk_renews_and_looks_up(shop: &Keyspace) {
+    let mut expiries = Vec::new();
+    for ttl in [1, 2].map(Duration::from_hours) {
+        shop.edit_sorted_set("board").add("ada", 0.5).set("bob", 5.0).renew_ttl(ttl).await.unwrap();
+        shop.add("visits", 1).renew_ttl(ttl).await.unwrap();
+        for key in ["board", "visits"] {
+            let touched = shop.touch(key, Duration::from_secs(1)).await.unwrap();
+            expiries.push(touched.values()[0].expires_at().unwrap());
+        }
+    }
+    assert!(expiries[0] < expiries[2] && expiries[1] < expiries[3], "{expiries:?}");
+    assert_eq!(shop.top("board", 1).await.unwrap(), [(Bytes::from("bob"), 5.0)]);
+    assert_eq!(shop.rank("board", "ada").lowest_first().await.unwrap(), Some(0));
+    assert_eq!(shop.score("board", "ada").await.unwrap(), Some(1.0));
+    assert!(!shop.contains("missing", "ada").await.unwrap());
+    assert_eq!(shop.field("board", "ada").await.unwrap_err().code(), Some(ErrorCode::WrongType));
+    shop.edit_map("cart").set("note", "").await.unwrap();
+    assert_eq!(shop.field("cart", "note").await.unwrap(), Some(Bytes::new()));
+    let full = shop.edit_set("large").insert("x".repeat(10_240)).await.unwrap_err();
+    assert!(full.to_string().contains("limit is 10240 bytes"), "{full}");
+}
+
+async fn the_command_line_looks_up(cli: &Cli) {
+    for line in ["get board --types", "get board --top 2", "touch board --ttl 1h"] {
+        let shown = atoll(cli, &format!("{line} -k shop")).await;
+        let words = Vec::from_iter(shown.text().split_whitespace());
+        assert!(words.ends_with(&["0", "bob", "5", "1", "ada", "1"]), "{shown}");
+    }
+    for (line, code) in [
+        ("edit tags -k shop --remove new --renew-ttl 1h", 0),
+        ("get tags -k shop --contains new", 3),
+        ("get board -k shop --rank ada --top 1", 2),
+        ("set missing 1 -k exact --if-present", 9),
+        ("delete visits -k exact --if-present", 0),
+    ] {
+        cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(code);
+    }
+}
+
+async fn http_renews_and_looks_up(gateway: &Gateway, cli: &Cli) {
+    let add = format!("POST {SHOP}/add/big?by=9007199254740993&renew_ttl=1h");
+    assert_eq!(gateway.send(&add, "").await.is(200).header("atoll-sum"), "9007199254740993");
+    assert_ne!(gateway.get(&format!("{SHOP}/keys/big")).await.header("atoll-expires-at"), "");
+    atoll(cli, "keyspace grant shop app read").await;
+    gateway.send(&add, "").await.refused(403, "denied");
+    for (query, expected) in [
+        ("cart?field=n&level=ONE&session=new", json!({"found": true, "value": "3"})),
+        ("cart?field=none", json!({"found": false})),
+        ("board?rank=ada", json!({"found": true, "rank": 1})),
+        ("board?top=1", json!({"found": true, "elements": [{"value": "bob", "score": "5"}]})),
+    ] {
+        assert_eq!(gateway.get(&format!("{SHOP}/lookup/{query}")).await.is(200).json(), expected);
+    }
+    gateway.get(&format!("{SHOP}/lookup/cart?top=1")).await.refused(409, "wrong-type");
+    gateway.get(&format!("{SHOP}/lookup/board?top=1&rank=a")).await.refused(400, "invalid-request");
 }

@@ -108,6 +108,7 @@ async fn a_collection_is_never_returned_as_a_string() {
     let get = json!({"op": "get", "key": "session"});
     let read = batch(&gateway, &format!("{AVAILABLE}/batch"), get).await;
     assert_eq!(read["error"]["code"], "invalid-request");
+    assert_eq!(read["error"]["reason"], "wrong-type");
     for (option, count) in [("keys_only", 2), ("siblings_only", 1), ("types", 2)] {
         let items = scan(&gateway, &format!("{AVAILABLE}/scan?{option}=true")).await.unwrap();
         assert_eq!(items.len(), count, "{option}");
@@ -118,7 +119,7 @@ async fn a_collection_is_never_returned_as_a_string() {
     let touched = gateway.send(&format!("{touch}&types=true"), "").await.is(200);
     assert_eq!(touched.json()["elements"], json!([{"field": "user", "value": "ada"}]));
     assert!(touched.header("atoll-expires-at") > before.header("atoll-expires-at"));
-    assert_eq!(gateway.send(&touch, "").await.is(400).json()["may_have_applied"], true);
+    assert_eq!(gateway.send(&touch, "").await.is(200).header("atoll-type"), "hash");
     gateway.send(&format!("DELETE {AVAILABLE}/keys/session"), "").await.is(204);
     redis.becomes("EXISTS session", ":0").await;
 }

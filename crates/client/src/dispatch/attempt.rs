@@ -82,7 +82,9 @@ pub(super) fn send<'a>(
     shed: Option<NonZeroU32>,
 ) -> Result<Sent<'a>, Box<Unanswered>> {
     let features: Features = link.features();
-    if job.needs_extensions() && !features.has(Feature::Extensions) {
+    if (job.needs_extensions() && !features.has(Feature::Extensions))
+        || (!features.has(Feature::Version6) && job.needs_version_6())
+    {
         let failure = Failure::unsupported("the node's release does not support this request");
         return Err(Unanswered::Failed { failure, is_impaired: false }.into());
     }

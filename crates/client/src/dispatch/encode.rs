@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::frame::Frame;
+use atoll_protocol::redis::{Operation, decode_operations};
 use atoll_protocol::wire::{Envelope, Extended, Feature, Features, Request, large};
 
 use super::Job;
@@ -12,6 +13,14 @@ impl Job {
     /// Whether only a node with extensions can execute it.
     pub(super) fn needs_extensions(&self) -> bool {
         self.extensions.has_critical() || matches!(self.request, Request::Call(_))
+    }
+
+    /// Whether it is a lookup, or an edit that renews a TTL.
+    pub(super) fn needs_version_6(&self) -> bool {
+        let renews = |of: &Operation| of.as_edit().is_some_and(|edit| edit.renewal().is_some());
+        self.extensions.is_lookup
+            || (matches!(self.request, Request::Redis(_))
+                && decode_operations(&self.payload).is_ok_and(|all| all.iter().any(renews)))
     }
 
     /// The frame for a node with `features`.

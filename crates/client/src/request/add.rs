@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Action, Addition, Change};
-use atoll_protocol::types::EditAction;
+use atoll_protocol::types::{EditAction, KeyEdit};
 use atoll_protocol::wire::ErrorCode;
 use bytes::Bytes;
 
@@ -37,21 +37,23 @@ use crate::versions::Written;
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Add {
-    target: Target,
+    pub(super) target: Target,
     addition: Addition,
-    once: Option<RequestId>,
+    renewal: Option<Duration>,
+    pub(super) once: Option<RequestId>,
 }
 
 /// The result of a successful [`Add`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Added {
     sum: i64,
+    is_repeat: bool,
     written: Written,
 }
 
 impl Add {
     pub(super) fn new(target: Target, amount: i64) -> Self {
-        Self { target, addition: Addition::of(amount), once: None }
+        Self { target, addition: Addition::of(amount), renewal: None, once: None }
     }
 
     /// Sets an inclusive lower bound for the sum. Defaults to `i64::MIN`.
@@ -70,6 +72,12 @@ impl Add {
     /// counter keeps its expiry time.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.addition.ttl = Some(ttl);
+        self
+    }
+
+    /// Also extends the counter's TTL, like [`Edit::renew_ttl`](crate::Edit::renew_ttl).
+    pub fn renew_ttl(mut self, ttl: Duration) -> Self {
+        self.renewal = Some(ttl);
         self
     }
 
@@ -93,22 +101,30 @@ impl Add {
 
     limits!();
 
-    /// Sends the addition as an edit, because a serial request cannot carry an ID.
+    /// Sends the addition as an edit, because a serial request cannot carry an ID or a renewal.
     async fn run_as_edit(self) -> Result<Added, Error> {
-        let Self { target, addition: Addition { amount, min, max, ttl }, once } = self;
-        if (min, max) != (i64::MIN, i64::MAX) {
+        let Self { target, addition: Addition { amount, min, max, ttl }, renewal, once } = self;
+        if once.is_some() && (min, max) != (i64::MIN, i64::MAX) {
             return Err(Error::message(
                 &"bounds need a serial keyspace, and a request ID needs a merged one; omit one of the two",
             ));
         }
-        let edited = target.edit(EditAction::Add(amount), ttl, once, target.begin()).await;
+        let action: EditAction = match renewal {
+            Some(renewal) => EditAction::RenewingAdd(amount, min..=max, renewal),
+            None => EditAction::Add(amount),
+        };
+        let edited = target.edit(action, ttl, once, target.begin()).await;
         let edited = edited.map_err(|error| match error.code() {
             Some(ErrorCode::WrongType | ErrorCode::NotANumber) => Error::NotAnInteger,
+            Some(ErrorCode::OutOfRange) => {
+                let current: Option<i64> = error.failure().and_then(KeyEdit::out_of_bounds);
+                current.map_or(error, |current| Error::OutOfBounds { current })
+            }
             _ => error,
         })?;
         // A repeat succeeds even if the counter has since been replaced by another kind of value.
         let sum: i64 = edited.sums().first().and_then(|sum| sum.parse().ok()).unwrap_or(0);
-        Ok(Added { sum, written: edited.written().clone() })
+        Ok(Added { sum, is_repeat: edited.is_repeat(), written: edited.written().clone() })
     }
 }
 
@@ -117,6 +133,12 @@ impl Added {
     /// current value, or 0 if the key no longer holds an integer.
     pub fn sum(&self) -> i64 {
         self.sum
+    }
+
+    /// Returns `true` if the replicas had already counted the request ID. A repeat in a cut-off
+    /// datacenter returns `false`, and still counts once.
+    pub fn is_repeat(&self) -> bool {
+        self.is_repeat
     }
 
     /// Returns the details of the write, including its version.
@@ -130,14 +152,14 @@ impl IntoFuture for Add {
     type IntoFuture = RequestFuture<Added>;
 
     fn into_future(self) -> Self::IntoFuture {
-        if self.once.is_some() {
+        if self.once.is_some() || self.renewal.is_some() {
             return Box::pin(self.run_as_edit());
         }
         Box::pin(async move {
             let change = Change::always(Action::Add(self.addition));
             let (written, sum) =
                 self.target.change(change, Bytes::new(), self.target.begin()).await?;
-            Ok(Added { sum, written })
+            Ok(Added { sum, is_repeat: false, written })
         })
     }
 }

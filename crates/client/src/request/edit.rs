@@ -50,11 +50,12 @@ use crate::versions::Written;
 #[must_use = "a request does nothing until it is awaited"]
 #[non_exhaustive]
 pub struct Edit<Of> {
-    target: Target,
+    pub(super) target: Target,
     value_type: ValueType,
     fields: Vec<(Bytes, FieldEdit)>,
     ttl: Option<Duration>,
-    once: Option<RequestId>,
+    pub(super) once: Option<RequestId>,
+    renewal: Option<Duration>,
     of: PhantomData<fn() -> Of>,
 }
 
@@ -78,6 +79,8 @@ pub struct OfSortedSet;
 #[non_exhaustive]
 pub struct Edited {
     sums: Vec<String>,
+    /// The field of each sum.
+    fields: Vec<Bytes>,
     is_repeat: bool,
     written: Written,
 }
@@ -88,7 +91,7 @@ impl<Of> Edit<Of> {
         value_type: ValueType,
         fields: Vec<(Bytes, FieldEdit)>,
     ) -> Self {
-        Self { target, value_type, fields, ttl: None, once: None, of: PhantomData }
+        Self { target, value_type, fields, ttl: None, once: None, renewal: None, of: PhantomData }
     }
 
     /// Removes a field or member, if it exists. Concurrent changes to it survive.
@@ -100,6 +103,14 @@ impl<Of> Edit<Of> {
     /// keeps its expiry time.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
+        self
+    }
+
+    /// Also extends the key's TTL to at least `ttl` from now, atomically, for sliding expiry. A new
+    /// key gets this TTL. As with a [`Touch`](crate::Touch), a key that expires later, or never,
+    /// keeps its expiry. A failed or repeated edit renews nothing.
+    pub fn renew_ttl(mut self, ttl: Duration) -> Self {
+        self.renewal = Some(ttl);
         self
     }
 
@@ -118,6 +129,21 @@ impl<Of> Edit<Of> {
     }
 
     limits!();
+
+    /// The same edit, without the marker of its type.
+    pub(super) fn erased(self) -> Edit<()> {
+        let Self { target, value_type, fields, ttl, once, renewal, .. } = self;
+        Edit { target, value_type, fields, ttl, once, renewal, of: PhantomData }
+    }
+
+    /// The bytes of its fields and values.
+    pub(super) fn size(&self) -> usize {
+        let sizes = self.fields.iter().map(|(field, edit)| match edit {
+            FieldEdit::Set(value) | FieldEdit::Add(value) => field.len() + value.len(),
+            _ => field.len(),
+        });
+        sizes.sum()
+    }
 
     fn push(mut self, field: &[u8], edit: FieldEdit) -> Self {
         self.fields.push((Bytes::copy_from_slice(field), edit));
@@ -162,6 +188,17 @@ impl Edit<OfSortedSet> {
 }
 
 impl Edited {
+    /// Returns the value of `field` after the last addition to it. Returns `None` if the edit did
+    /// not add to it, or the sum is not a 64-bit integer.
+    pub fn sum(&self, field: impl AsRef<[u8]>) -> Option<i64> {
+        self.sum_text(field.as_ref())?.parse().ok()
+    }
+
+    /// Like [`sum`](Self::sum), for fractions and scores.
+    pub fn sum_float(&self, field: impl AsRef<[u8]>) -> Option<f64> {
+        self.sum_text(field.as_ref())?.parse().ok()
+    }
+
     /// Returns the value after each addition, in order, as decimal text. With data types, a sum
     /// lacks the additions that have not yet arrived from other datacenters.
     pub fn sums(&self) -> &[String] {
@@ -179,6 +216,10 @@ impl Edited {
         &self.written
     }
 
+    fn sum_text(&self, field: &[u8]) -> Option<&String> {
+        self.sums.get(self.fields.iter().rposition(|name| name == field)?)
+    }
+
     fn decode(answer: &Answer) -> Result<Self, Error> {
         let Reply::Redis = answer.reply else { return Err(answer.unexpected()) };
         let types::Edited { sums, is_repeat, acknowledged, .. } =
@@ -187,7 +228,7 @@ impl Edited {
         let acknowledged =
             acknowledged.ok_or_else(|| answer.malformed("the edit has no acknowledgement"))?;
         let sums = sums.iter().map(|sum| String::from_utf8_lossy(sum).into_owned()).collect();
-        Ok(Self { sums, is_repeat, written: Written::new(acknowledged) })
+        Ok(Self { sums, fields: Vec::new(), is_repeat, written: Written::new(acknowledged) })
     }
 }
 
@@ -196,8 +237,7 @@ impl<Of> IntoFuture for Edit<Of> {
     type IntoFuture = RequestFuture<Edited>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { target, value_type, fields, ttl, once, .. } = self;
-        Box::pin(edit_fields(target, value_type, fields, ttl, once))
+        Box::pin(edit_fields(self.erased()))
     }
 }
 
@@ -233,23 +273,24 @@ impl Target {
     }
 }
 
-async fn edit_fields(
-    target: Target,
-    value_type: ValueType,
-    fields: Vec<(Bytes, FieldEdit)>,
-    ttl: Option<Duration>,
-    once: Option<RequestId>,
-) -> Result<Edited, Error> {
+async fn edit_fields(edit: Edit<()>) -> Result<Edited, Error> {
+    let Edit { target, value_type, fields, ttl, once, renewal, .. } = edit;
     let limits = target.begin();
-    let only_adds: bool = fields.iter().all(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
+    let additions = fields.iter().filter(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
+    let added: Vec<Bytes> = additions.map(|(field, _)| field.clone()).collect();
     // An older node ignores the session of an edit. Read repair brings it the writes that the edit must replace.
-    if !only_adds
+    if added.len() < fields.len()
         && target.session_of_edit(&target.name()?)?.is_some()
         && !target.keyspace.dispatcher.snapshot().claim().required.has(Feature::Version6)
     {
         Box::pin(target.get_typed(limits)).await?;
     }
-    target.edit(EditAction::Fields(value_type, fields), ttl, once, limits).await
+    let action: EditAction = match renewal {
+        Some(renewal) => EditAction::RenewingFields(value_type, fields, renewal),
+        None => EditAction::Fields(value_type, fields),
+    };
+    let edited: Edited = target.edit(action, ttl, once, limits).await?;
+    Ok(Edited { fields: added, ..edited })
 }
 
 /// Unlike `Display`, `Debug` uses an exponent for very large and very small numbers.

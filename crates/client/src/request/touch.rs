@@ -13,7 +13,8 @@ use crate::versions::Versions;
 /// it to get the key's [`Versions`] after the extension.
 ///
 /// A touch never shortens a TTL: values that expire later, or never, are unchanged. It writes no
-/// value, so it neither conflicts with writes nor creates a missing key.
+/// value, so it neither conflicts with writes nor creates a missing key. A collection is returned
+/// with its type; see [`Value::collection`](crate::Value::collection).
 ///
 /// ```no_run
 /// # async fn show(sessions: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -49,8 +50,7 @@ impl Touch {
         self
     }
 
-    /// Includes Redis collections and memcached flags in the result, at the cost of a second read.
-    /// By default, touching a collection extends its TTL and then returns an error.
+    /// Includes memcached flags in the result, at the cost of a second read.
     pub fn with_types(mut self) -> Self {
         self.has_types = true;
         self
@@ -68,9 +68,10 @@ impl IntoFuture for Touch {
             let Self { target, ttl, has_types } = self;
             let limits = target.begin();
             let touched = target.find(target.level, limits, |get| Request::Touch(get, ttl)).await;
-            let has_value =
-                touched.as_ref().map_or_else(Error::is_typed_value, |found| !found.is_none());
-            if has_types && has_value {
+            let needs_types = touched
+                .as_ref()
+                .map_or_else(Error::is_typed_value, |found| has_types && !found.is_none());
+            if needs_types {
                 return Box::pin(target.get_typed(limits)).await;
             }
             touched

@@ -57,9 +57,9 @@ enum EditedType {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct EditResult {
     /// The value of each field in `add` after the edit, as decimal text.
-    sums: BTreeMap<String, String>,
+    pub(super) sums: BTreeMap<String, String>,
     /// Whether the replicas had already counted the `Idempotency-Key`.
-    repeated: bool,
+    pub(super) repeated: bool,
 }
 
 impl EditRequest {

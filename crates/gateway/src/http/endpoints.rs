@@ -4,8 +4,9 @@ use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use hyper::Method;
 
 use super::params::Param::{
-    self, By, Context, Cursor, Flags, From, Key, KeysOnly, Level, Limit, Max, Min, Prefix, Session,
-    SiblingsOnly, Sloppy, Timeout, To, Ttl, Types,
+    self, By, Contains, Context, Cursor, Field, Flags, From, Key, KeysOnly, Level, Limit,
+    LowestFirst, Max, Min, Prefix, Rank, RenewTtl, Reverse, Score, Segment, Session, SiblingsOnly,
+    Sloppy, Timeout, To, Top, Ttl, Types,
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
@@ -26,6 +27,7 @@ pub(super) enum Operation {
     Touch,
     Add,
     Edit,
+    Lookup,
     Batch,
     Scan,
     Changes,
@@ -41,7 +43,7 @@ pub(super) struct Endpoint {
     pub(super) path: &'static str,
 }
 
-pub(super) const ENDPOINTS: [Endpoint; 18] = [
+pub(super) const ENDPOINTS: [Endpoint; 20] = [
     Operation::Get.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Put.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Delete.at("/v1/keyspaces/{keyspace}/keys/{key}"),
@@ -54,6 +56,8 @@ pub(super) const ENDPOINTS: [Endpoint; 18] = [
     Operation::Add.at("/v1/keyspaces/{keyspace}/add"),
     Operation::Edit.at("/v1/keyspaces/{keyspace}/edit/{key}"),
     Operation::Edit.at("/v1/keyspaces/{keyspace}/edit"),
+    Operation::Lookup.at("/v1/keyspaces/{keyspace}/lookup/{key}"),
+    Operation::Lookup.at("/v1/keyspaces/{keyspace}/lookup"),
     Operation::Batch.at("/v1/keyspaces/{keyspace}/batch"),
     Operation::Scan.at("/v1/keyspaces/{keyspace}/scan"),
     Operation::Changes.at("/v1/keyspaces/{keyspace}/changes"),
@@ -76,6 +80,7 @@ impl Operation {
             Self::Touch => "touch",
             Self::Add => "add",
             Self::Edit => "edit",
+            Self::Lookup => "lookup",
             Self::Batch => "batch",
             Self::Scan => "scan",
             Self::Changes => "changes",
@@ -93,6 +98,9 @@ impl Operation {
             Self::Touch => "Extend a key's TTL, and read its value",
             Self::Add => "Add to a counter, and read the sum",
             Self::Edit => "Change a map, set or sorted set atomically",
+            Self::Lookup => {
+                "Read a part of a collection: exactly one of field, contains, score, rank and top"
+            }
             Self::Batch => {
                 "Run several operations, each with its own result. A batch is not atomic"
             }
@@ -111,7 +119,12 @@ impl Operation {
             Self::Put => Method::PUT,
             Self::Delete => Method::DELETE,
             Self::Touch | Self::Add | Self::Edit | Self::Batch | Self::Changes => Method::POST,
-            Self::Get | Self::Scan | Self::Keyspaces | Self::Keyspace | Self::Status => Method::GET,
+            Self::Get
+            | Self::Lookup
+            | Self::Scan
+            | Self::Keyspaces
+            | Self::Keyspace
+            | Self::Status => Method::GET,
         }
     }
 
@@ -122,12 +135,26 @@ impl Operation {
             Self::Put => &[Key, Level, Timeout, Session, Ttl, Context, Sloppy, Flags],
             Self::Delete => &[Key, Level, Timeout, Session, Context, Sloppy],
             Self::Touch => &[Key, Level, Timeout, Session, Ttl, Types],
-            Self::Add => &[Key, Level, Timeout, Session, Ttl, By, Min, Max],
-            Self::Edit => &[Key, Level, Timeout, Session, Ttl],
-            Self::Batch => &[Level, Timeout, Session, Sloppy, Types],
-            Self::Scan => {
-                &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly, SiblingsOnly, Types]
+            Self::Add => &[Key, Level, Timeout, Session, Ttl, RenewTtl, By, Min, Max],
+            Self::Edit => &[Key, Level, Timeout, Session, Ttl, RenewTtl],
+            Self::Lookup => {
+                &[Key, Level, Timeout, Session, Field, Contains, Score, Rank, Top, LowestFirst]
             }
+            Self::Batch => &[Level, Timeout, Session, Sloppy, Types],
+            Self::Scan => &[
+                Level,
+                Timeout,
+                Prefix,
+                From,
+                To,
+                Limit,
+                Cursor,
+                KeysOnly,
+                SiblingsOnly,
+                Types,
+                Reverse,
+                Segment,
+            ],
             Self::Changes => &[Level, Timeout, Limit],
             Self::Keyspaces | Self::Keyspace | Self::Status => &[],
         }

@@ -37,13 +37,16 @@ pub(super) struct Value {
     expires_at: Option<String>,
 }
 
+/// A collection as a JSON array.
+///
 /// Converts each element only while it is serialized, which saves memory for large collections.
 #[derive(Debug)]
-struct Elements(Collection);
+#[non_exhaustive]
+pub struct Elements(Collection);
 
 /// One element of a Redis collection.
 #[derive(Default, Serialize, JsonSchema)]
-struct Element {
+pub(super) struct Element {
     /// In a hash: the field, if it is UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
@@ -78,6 +81,12 @@ impl From<&atoll_client::Value> for Value {
     }
 }
 
+impl From<Collection> for Elements {
+    fn from(collection: Collection) -> Self {
+        Self(collection)
+    }
+}
+
 impl Serialize for Elements {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match &self.0 {
@@ -107,10 +116,14 @@ impl Element {
     }
 
     fn scored(member: &[u8], score: f64) -> Self {
-        // Unlike `Display`, `Debug` uses an exponent for very large and very small numbers.
-        let score = format!("{score:?}").trim_end_matches(".0").to_owned();
-        Self { score: Some(score), ..Self::new(member) }
+        Self { score: Some(score_text(score)), ..Self::new(member) }
     }
+}
+
+/// The shortest text that parses to `score`.
+pub fn score_text(score: f64) -> String {
+    // Unlike `Display`, `Debug` uses an exponent for very large and very small numbers.
+    format!("{score:?}").trim_end_matches(".0").to_owned()
 }
 
 pub(super) fn values_of(found: &Versions) -> Vec<Value> {

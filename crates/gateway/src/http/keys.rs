@@ -1,14 +1,18 @@
 //! Operations on one key, alone or in a batch.
 
 use atoll_client::{Added, Client, Context, ErrorKind, Keyspace, Session, Versions, Written};
+use atoll_protocol::redis::{Part, RankOrder};
 use bytes::Bytes;
 
 use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, flags_of, rfc3339, values_of};
+use super::lookup::LookupResult;
 use super::params::{Options, Replaces, Types};
 use super::problem::{Code, Problem};
-use super::reply::{BINARY, CONTEXT, EXPIRES_AT, FLAGS, Reply, SESSION, SIBLINGS, TYPE};
+use super::reply::{
+    BINARY, CONTEXT, EXPIRES_AT, FLAGS, REPEATED, Reply, SESSION, SIBLINGS, SUM, TYPE,
+};
 use super::session_tokens::SessionTokens;
 
 /// The result of an operation that succeeded.
@@ -58,17 +62,11 @@ pub(super) async fn serve(
         tokens.check_space(session, keyspace, key)?;
     }
     let keyspace = open(client, session.as_ref(), keyspace);
-    let reply = match execute(&keyspace, operation, options, value).await {
-        Ok(Outcome::Found(found)) => reply_of(found, operation),
-        Ok(Outcome::Added(added)) => Reply::json(&added.sum()).tagged(added.written().version()),
-        Ok(Outcome::Edited(written, result)) => Reply::json(&result).tagged(written.version()),
-        Ok(Outcome::Written(written)) => Reply::no_content()
-            .tagged(written.version())
-            .with(CONTEXT, written.context().to_base64url())
-            .with(SIBLINGS, written.siblings().to_string()),
-        Ok(Outcome::Deleted(context)) => Reply::no_content().with(CONTEXT, context.to_base64url()),
-        Err(problem) => problem.into(),
+    let reply: Result<Reply, Problem> = match operation {
+        Operation::Lookup => lookup(&keyspace, options).await,
+        _ => execute(&keyspace, operation, options, value).await.map(|of| of.into_reply(operation)),
     };
+    let reply: Reply = reply.unwrap_or_else(Reply::from);
     let token = session.map(|session| tokens.header(&session)).transpose();
     Ok(reply.with(SESSION, token.map_err(|problem| problem.after(operation))?))
 }
@@ -84,9 +82,7 @@ pub(super) async fn execute(
     options: &Options,
     value: Bytes,
 ) -> Result<Outcome, Problem> {
-    let key = options.key.as_deref().ok_or_else(|| {
-        Problem::invalid("the key is missing; append /KEY or ?key=KEY. To list keys, use /v1/keyspaces/KEYSPACE/scan")
-    })?;
+    let key: &[u8] = key_of(options)?;
     match operation {
         Operation::Put => {
             let write = match &options.replaces {
@@ -119,12 +115,14 @@ pub(super) async fn execute(
         }
         Operation::Add => {
             let add = keyspace.add(key, options.amount.unwrap_or(1));
-            Ok(Outcome::Added(configured!(add, options, ttl, at_least, at_most, once).await?))
+            Ok(Outcome::Added(
+                configured!(add, options, ttl, renew_ttl, at_least, at_most, once).await?,
+            ))
         }
         Operation::Edit => {
             let request = EditRequest::parse(&value)?;
             let edit = keyspace.edit(key, request.value_type(), request.fields()?);
-            let edited = configured!(edit, options, ttl, once).await?;
+            let edited = configured!(edit, options, ttl, renew_ttl, once).await?;
             Ok(Outcome::Edited(edited.written().clone(), request.into_result(&edited)))
         }
         Operation::Touch => touch(keyspace, key, options).await.map(Outcome::Found),
@@ -136,6 +134,29 @@ pub(super) async fn execute(
     }
 }
 
+fn key_of(options: &Options) -> Result<&[u8], Problem> {
+    options.key.as_deref().ok_or_else(|| {
+        Problem::invalid("the key is missing; append /KEY or ?key=KEY. To list keys, use /v1/keyspaces/KEYSPACE/scan")
+    })
+}
+
+async fn lookup(keyspace: &Keyspace, options: &Options) -> Result<Reply, Problem> {
+    let key: &[u8] = key_of(options)?;
+    let lookup = match (options.parts.as_slice(), options.order) {
+        ([part], RankOrder::HighestFirst) => keyspace.lookup(key, part.clone()),
+        ([part @ (Part::Rank(..) | Part::Top(..))], _) => {
+            keyspace.lookup(key, part.clone()).lowest_first()
+        }
+        ([_], _) => return Err(Problem::invalid("`lowest_first` needs `rank` or `top`")),
+        _ => {
+            return Err(Problem::invalid(
+                "a lookup needs exactly one of `field`, `contains`, `score`, `rank` and `top`",
+            ));
+        }
+    };
+    Ok(Reply::json(&LookupResult::from(configured!(lookup, options).await?)))
+}
+
 async fn touch(keyspace: &Keyspace, key: &[u8], options: &Options) -> Result<Versions, Problem> {
     let ttl =
         options.ttl.ok_or_else(|| Problem::invalid("a touch needs `ttl`, such as ttl=30m"))?;
@@ -145,12 +166,27 @@ async fn touch(keyspace: &Keyspace, key: &[u8], options: &Options) -> Result<Ver
     };
     // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
     configured!(touch, options).await.map_err(|error| match error.kind() {
-        _ if error.is_typed_value() => {
-            Problem::needs_types(key, "collection").after(Operation::Touch)
-        }
         ErrorKind::Invalid | ErrorKind::Denied => error.into(),
         _ => Problem::from(error).after(Operation::Touch),
     })
+}
+
+impl Outcome {
+    fn into_reply(self, operation: Operation) -> Reply {
+        match self {
+            Self::Found(found) => reply_of(found, operation),
+            Self::Added(added) => Reply::json(&added.sum())
+                .tagged(added.written().version())
+                .with(SUM, added.sum().to_string())
+                .with(REPEATED, added.is_repeat().to_string()),
+            Self::Edited(written, result) => Reply::json(&result).tagged(written.version()),
+            Self::Written(written) => Reply::no_content()
+                .tagged(written.version())
+                .with(CONTEXT, written.context().to_base64url())
+                .with(SIBLINGS, written.siblings().to_string()),
+            Self::Deleted(context) => Reply::no_content().with(CONTEXT, context.to_base64url()),
+        }
+    }
 }
 
 impl Problem {

@@ -17,6 +17,7 @@ mod batch;
 mod changes;
 mod keys;
 mod edit;
+mod lookup;
 mod scan;
 mod cluster;
 mod session_tokens;
@@ -30,3 +31,5 @@ mod problem;
 mod json;
 
 pub(crate) use connection::HttpServer;
+pub use json::{Elements, score_text};
+pub use lookup::LookupResult;

@@ -94,6 +94,10 @@ pub(super) struct Problem {
     pub(super) status: u16,
     /// A stable name for the kind of error. Later releases may add names.
     pub(super) code: &'static str,
+    /// With `invalid-request`: `wrong-type` if a read without `types=true` has found a collection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    reason: Option<Reason>,
     /// The cause and the fix, for people.
     detail: String,
     /// Whether the write may have been applied, or may still be.
@@ -112,6 +116,13 @@ pub(super) struct Problem {
     pub(super) version: Option<NonZeroU64>,
 }
 
+/// Refines a released code that is too general.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Reason {
+    WrongType,
+}
+
 impl Problem {
     pub(super) fn new(code: Code, detail: impl AsRef<str>) -> Self {
         let status = code.status();
@@ -119,6 +130,7 @@ impl Problem {
             title: status.canonical_reason().unwrap_or_default(),
             status: status.as_u16(),
             code: code.name(),
+            reason: None,
             detail: detail.as_ref().chars().take(DETAIL_MAX).collect(),
             may_have_applied: false,
             retry_after: matches!(status.as_u16(), 408 | 429 | 503 | 504).then_some(1),
@@ -135,9 +147,10 @@ impl Problem {
     /// A read without `types=true` has found a collection.
     pub(super) fn needs_types(key: &[u8], type_name: &str) -> Self {
         let key = key.escape_ascii().to_string();
-        Self::invalid(format!(
+        let detail: String = format!(
             "key `{key:.256}` holds a Redis {type_name}; add `types=true` to the query to read collections"
-        ))
+        );
+        Self { reason: Some(Reason::WrongType), ..Self::invalid(detail) }
     }
 }
 

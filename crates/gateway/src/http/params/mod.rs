@@ -15,6 +15,9 @@ use atoll_client::{
     ValueType, Versions,
 };
 use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
+use atoll_protocol::redis::{Part, RankOrder};
+use atoll_protocol::scan::{Order, SEGMENTS_MAX, Segment};
+use bytes::Bytes;
 use hyper::HeaderMap;
 use serde_json::{Value, json};
 
@@ -36,6 +39,9 @@ const PAGE_MAX: u32 = 10_000;
 /// The form of contexts, sessions and cursors: base64url of a version byte and a checksum at least.
 const TOKEN_PATTERN: &str = "A[A-Za-z0-9_-]{15,}";
 
+const EXPECTED_CONTEXT: &str = "`none` or the context of a response";
+const EXPECTED_SESSION: &str = "`new` or the session of a response";
+
 /// A parameter of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Param {
@@ -53,11 +59,20 @@ pub(super) enum Param {
     Cursor,
     KeysOnly,
     SiblingsOnly,
+    Reverse,
+    Segment,
     By,
     Min,
     Max,
     Types,
     Flags,
+    RenewTtl,
+    Field,
+    Contains,
+    Score,
+    Rank,
+    Top,
+    LowestFirst,
 }
 
 /// The parameters of one request.
@@ -67,6 +82,7 @@ pub(super) struct Options {
     pub(super) level: Option<Level>,
     pub(super) timeout: Option<Duration>,
     pub(super) ttl: Option<Duration>,
+    pub(super) renew_ttl: Option<Duration>,
     pub(super) replaces: Replaces,
     pub(super) session: Option<SessionStart>,
     pub(super) is_sloppy: bool,
@@ -78,6 +94,9 @@ pub(super) struct Options {
     pub(super) at_most: Option<i64>,
     pub(super) once: Option<RequestId>,
     pub(super) types: Types,
+    /// What a lookup asks for. It needs exactly one.
+    pub(super) parts: Vec<Part>,
+    pub(super) order: RankOrder,
     pub(super) value_type: Option<ValueType>,
 }
 
@@ -96,6 +115,8 @@ pub(super) struct ScanOptions {
     pub(super) to: Vec<u8>,
     pub(super) limit: Option<u32>,
     pub(super) cursor: Option<Cursor>,
+    pub(super) order: Order,
+    pub(super) segment: Segment,
     pub(super) is_keys_only: bool,
     /// Keys with fewer values are omitted.
     pub(super) values_min: usize,
@@ -146,11 +167,20 @@ impl Param {
             Self::Cursor => "cursor",
             Self::KeysOnly => "keys_only",
             Self::SiblingsOnly => "siblings_only",
+            Self::Reverse => "reverse",
+            Self::Segment => "segment",
             Self::By => "by",
             Self::Min => "min",
             Self::Max => "max",
             Self::Types => "types",
             Self::Flags => "flags",
+            Self::RenewTtl => "renew_ttl",
+            Self::Field => "field",
+            Self::Contains => "contains",
+            Self::Score => "score",
+            Self::Rank => "rank",
+            Self::Top => "top",
+            Self::LowestFirst => "lowest_first",
         }
     }
 
@@ -182,17 +212,32 @@ impl Param {
             Self::From => "Start key (inclusive).",
             Self::To => "End key (exclusive).",
             Self::Limit => "The most keys in the page. Default: 1000.",
-            Self::Cursor => "The cursor of the previous page. Repeat its prefix and range.",
+            Self::Cursor => {
+                "The cursor of the previous page. Repeat its prefix, range, segment and direction."
+            }
             Self::KeysOnly => "Omit values and contexts.",
             Self::SiblingsOnly => {
                 "Omit the keys of the page that have no siblings. Overrides `keys_only`."
+            }
+            Self::Reverse => {
+                "Descending order. `prefix` must lie within one group; `from` remains the lower bound."
+            }
+            Self::Segment => {
+                "`I/N`: only part I of N equal parts, numbered from 0; for parallel scans."
             }
             Self::By => "The amount to add; it may be negative. Default: 1.",
             Self::Min => "The lowest permitted sum (inclusive).",
             Self::Max => "The highest permitted sum (inclusive).",
             Self::Types => {
-                "Return Redis collections as JSON; otherwise reading one is an error. A touch also needs it to return memcached flags."
+                "Return Redis collections as JSON; otherwise reading one is an error. A touch needs it only to return memcached flags."
             }
+            Self::RenewTtl => "Extend the key's TTL to at least this. A new key gets it too.",
+            Self::Field => "Read this field of a hash.",
+            Self::Contains => "Test whether a set has this member.",
+            Self::Score => "Read the score of this member of a sorted set.",
+            Self::Rank => "Read the rank of this member of a sorted set; the highest score has 0.",
+            Self::Top => "Read this many members of a sorted set, highest score first.",
+            Self::LowestFirst => "Count `rank` and `top` from the lowest score.",
             Self::Flags => "The memcached flags to store with the value. Default: 0.",
         }
     }
@@ -206,14 +251,23 @@ impl Param {
                 let others = (1..).take(DCS_MAX - 1).map(Level::LocalQuorumPlus);
                 json!({"type": "string", "enum": Vec::from_iter(Level::NAMED.into_iter().chain(others))})
             }
-            Self::Timeout | Self::Ttl => matching("[1-9][0-9]{0,9}(ms|s|m|h|d)?"),
+            Self::Timeout | Self::Ttl | Self::RenewTtl => matching("[1-9][0-9]{0,9}(ms|s|m|h|d)?"),
             Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
             Self::Session => matching(&format!("new|{TOKEN_PATTERN}")),
             Self::Cursor => matching(TOKEN_PATTERN),
-            Self::Sloppy | Self::KeysOnly | Self::SiblingsOnly | Self::Types => {
+            Self::Segment => matching("[0-9]{1,5}/[0-9]{1,5}"),
+            Self::Sloppy
+            | Self::KeysOnly
+            | Self::SiblingsOnly
+            | Self::Reverse
+            | Self::Types
+            | Self::LowestFirst => {
                 json!({"type": "boolean"})
             }
-            Self::Flags => json!({"type": "integer", "minimum": 0, "maximum": u32::MAX}),
+            Self::Field | Self::Contains | Self::Score | Self::Rank => json!({"type": "string"}),
+            Self::Flags | Self::Top => {
+                json!({"type": "integer", "minimum": 0, "maximum": u32::MAX})
+            }
             Self::Prefix | Self::From | Self::To => {
                 json!({"type": "string", "maxLength": KEY_BYTES_MAX})
             }
@@ -275,15 +329,11 @@ impl Options {
         let wrong = |expected: &str| {
             Problem::invalid(format!("`{}` must be {expected}, not `{text:.64}`", param.name()))
         };
-        let key = || match value.len() {
-            ..=KEY_BYTES_MAX => Ok(value.to_vec()),
-            length => Err(Problem::invalid(format!(
-                "`{}` has {length} bytes; the limit is {KEY_BYTES_MAX}",
-                param.name()
-            ))),
-        };
+        let key = || parse_key(param, value);
         let flag = || text.to_ascii_lowercase().parse().map_err(|_| wrong("true or false"));
         let integer = || text.parse().map(Some).map_err(|_| wrong("a 64-bit integer"));
+        let unsigned = || text.parse::<u32>().map_err(|_| wrong("an unsigned 32-bit integer"));
+        let name = || Bytes::copy_from_slice(value);
         let duration = || {
             parse_duration(text).ok_or_else(|| {
                 wrong("a positive whole number of seconds, or one with the unit ms, s, m, h or d")
@@ -292,25 +342,20 @@ impl Options {
         match param {
             Param::Key => self.key = Some(key()?),
             Param::Level => {
-                self.level = Some(
-                    Level::from_str(text).map_err(|error| Problem::invalid(error.to_string()))?,
-                )
+                let level = Level::from_str(text);
+                self.level = Some(level.map_err(|error| Problem::invalid(error.to_string()))?);
             }
             Param::Timeout => self.timeout = Some(duration()?.clamp(TIMEOUT_MIN, TIMEOUT_MAX)),
             Param::Ttl => self.ttl = Some(duration()?),
             Param::Context if text == "none" => self.replaces = Replaces::Nothing,
             Param::Context => {
-                self.replaces = Replaces::Seen(
-                    parse_token(text)
-                        .ok_or_else(|| wrong("`none` or the context of a response"))??,
-                )
+                let seen = parse_token(text).ok_or_else(|| wrong(EXPECTED_CONTEXT))??;
+                self.replaces = Replaces::Seen(seen);
             }
             Param::Session if text == "new" => self.session = Some(SessionStart::New),
             Param::Session => {
-                self.session = Some(SessionStart::Resume(
-                    parse_token(text)
-                        .ok_or_else(|| wrong("`new` or the session of a response"))??,
-                ))
+                let token = parse_token(text).ok_or_else(|| wrong(EXPECTED_SESSION))??;
+                self.session = Some(SessionStart::Resume(token));
             }
             Param::Sloppy => self.is_sloppy = flag()?,
             Param::Prefix => self.scan.prefix = key()?,
@@ -328,10 +373,15 @@ impl Options {
             Param::Min => self.at_least = integer()?,
             Param::Max => self.at_most = integer()?,
             Param::Types => self.types = if flag()? { Types::All } else { Types::Strings },
-            Param::Flags => {
-                let flags = text.parse().map_err(|_| wrong("an unsigned 32-bit integer"))?;
-                self.value_type = Some(ValueType::String(flags));
-            }
+            Param::Flags => self.value_type = Some(ValueType::String(unsigned()?)),
+            Param::RenewTtl => self.renew_ttl = Some(duration()?),
+            Param::Field => self.parts.push(Part::Field(name())),
+            Param::Contains => self.parts.push(Part::Contains(name())),
+            Param::Score => self.parts.push(Part::Score(name())),
+            Param::Rank => self.parts.push(Part::Rank(name(), RankOrder::default())),
+            Param::Top => self.parts.push(Part::Top(unsigned()?, RankOrder::default())),
+            Param::LowestFirst if flag()? => self.order = RankOrder::LowestFirst,
+            Param::LowestFirst => {}
             Param::KeysOnly => self.scan.is_keys_only = flag()?,
             Param::SiblingsOnly => self.scan.values_min = if flag()? { 2 } else { 0 },
         }
@@ -371,6 +421,27 @@ fn find<'a>(
             "unknown {kind} `{prefix}{name:.64}`; this request accepts: {names}"
         ))
     })
+}
+
+fn parse_segment(text: &str) -> Result<Segment, Problem> {
+    let segment: Option<Segment> = text
+        .split_once('/')
+        .and_then(|(index, of)| Some(Segment { index: index.parse().ok()?, of: of.parse().ok()? }));
+    segment.filter(|segment| segment.tokens().is_some()).ok_or_else(|| {
+        Problem::invalid(format!(
+            "`segment` must be I/N with 0 <= I < N <= {SEGMENTS_MAX}, such as 3/16, not `{text:.64}`"
+        ))
+    })
+}
+
+fn parse_key(param: Param, value: &[u8]) -> Result<Vec<u8>, Problem> {
+    match value.len() {
+        ..=KEY_BYTES_MAX => Ok(value.to_vec()),
+        length => Err(Problem::invalid(format!(
+            "`{}` has {length} bytes; the limit is {KEY_BYTES_MAX}",
+            param.name()
+        ))),
+    }
 }
 
 fn parse_duration(text: &str) -> Option<Duration> {
