@@ -60,6 +60,12 @@ impl LiveTable {
         self.key_first().as_ref() <= key && key <= self.key_last().as_ref()
     }
 
+    fn overlaps(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        self.key_last().as_ref() >= start
+            && end.is_none_or(|end| self.key_first().as_ref() < end)
+            && self.table.may_contain_range(start, end)
+    }
+
     /// Whether this table may still contain entries that the range deletion `dropped` has deleted. That requires overlapping keys
     /// and a table created before the deletion, which their ids show because both come from the same counter.
     pub(crate) fn may_hold(&self, dropped: &DroppedRange) -> bool {
@@ -267,12 +273,8 @@ impl Version {
         end: Option<&[u8]>,
     ) -> Result<Vec<Run>, Error> {
         let mut runs = Vec::new();
-        let overlaps = |live: &&LiveTable| {
-            live.table.meta().sequence_max > since
-                && live.key_last().as_ref() >= start
-                && end.is_none_or(|end| live.key_first().as_ref() < end)
-                && live.table.may_contain_range(start, end)
-        };
+        let overlaps =
+            |live: &&LiveTable| live.table.meta().sequence_max > since && live.overlaps(start, end);
         for live in self.level(0).iter().filter(overlaps) {
             runs.push(Run::Table(live.part().cursor(start, end)?));
         }
@@ -283,6 +285,23 @@ impl Version {
             }
         }
         Ok(runs)
+    }
+
+    /// A position in the non-empty range `start..end` after which no run has much more than `count` entries in the range.
+    pub(crate) fn tail_start(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        count: usize,
+    ) -> Result<Bytes, Error> {
+        let overlaps = |live: &&LiveTable| live.overlaps(start, Some(end));
+        let deeper = self.levels.iter().skip(1).filter_map(|level| level.iter().rfind(overlaps));
+        let mut latest: Bytes = Bytes::copy_from_slice(start);
+        for live in self.level(0).iter().filter(overlaps).chain(deeper) {
+            let own: Option<Bytes> = live.table.tail_start(&latest, end, count)?;
+            latest = own.unwrap_or(latest).max(live.key_first().clone());
+        }
+        Ok(latest)
     }
 
     fn table(&self, file_id: u64, opened: &[Arc<Table>]) -> Arc<Table> {

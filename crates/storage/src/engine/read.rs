@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::value_log::Packer;
 
 use super::Engine;
-use super::scan::{DigestPage, ScanLimit, ScanPage};
+use super::scan::{DigestPage, Direction, ScanLimit, ScanPage};
 use super::snapshot::Snapshot;
 use super::tags::TagScan;
 
@@ -180,7 +180,7 @@ impl Engine {
     /// Scans for a caller that relies only on keys whose tag `wants` accepts. The [quarantine](Engine::quarantine) of other tags is
     /// ignored, so their keys may be missing or outdated in the results.
     pub fn for_tags<'a>(&'a self, wants: &'a dyn Fn(u64) -> bool) -> TagScan<'a> {
-        TagScan { store: &self.store, wants }
+        TagScan { store: &self.store, wants, direction: Direction::Forward }
     }
 
     /// Sequence number of the last write that can be read; with `Durability::Fsync` everything up to it is durable.

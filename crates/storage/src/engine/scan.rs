@@ -46,6 +46,13 @@ pub struct DigestPage {
     pub examined: usize,
 }
 
+/// The end of its range from which a page is filled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Forward,
+    Reverse,
+}
+
 /// A page being filled.
 pub(super) struct Page<T> {
     limit: ScanLimit,

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::merge::MergeOperator;
 
 use super::health::Health;
-use super::scan::{DigestPage, ScanLimit, ScanPage};
+use super::scan::{DigestPage, Direction, ScanLimit, ScanPage};
 use super::tree::Tree;
 use super::view::View;
 
@@ -62,6 +62,7 @@ impl Snapshot {
     fn view(&self) -> View<'_> {
         View {
             tree: &self.tree,
+            direction: Direction::Forward,
             sequence: self.sequence,
             cache: &self.cache,
             merge: &*self.merge,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::error::Error;
 use crate::value_log::Packer;
 
-use super::scan::{DigestPage, ScanLimit, ScanPage};
+use super::scan::{DigestPage, Direction, ScanLimit, ScanPage};
 use super::store::Store;
 use super::tree::Tree;
 use super::view::View;
@@ -14,9 +14,17 @@ use super::view::View;
 pub struct TagScan<'a> {
     pub(super) store: &'a Store,
     pub(super) wants: &'a dyn Fn(u64) -> bool,
+    pub(super) direction: Direction,
 }
 
 impl TagScan<'_> {
+    /// Makes [`scan`](Self::scan) and [`scan_digests`](Self::scan_digests) return the last keys of their range, in descending
+    /// order. A page's `next` is then the exclusive end of the remaining range.
+    #[must_use]
+    pub fn reversed(self) -> Self {
+        Self { direction: Direction::Reverse, ..self }
+    }
+
     /// Checks that no part of `range` is quarantined for these tags. Reads nothing from disk.
     ///
     /// # Errors
@@ -38,7 +46,8 @@ impl TagScan<'_> {
     ) -> Result<ScanPage, Error> {
         self.store.health.check_readable()?;
         let tree = self.store.tree.load_full();
-        self.view(&tree).scan_packed(range, limit, takes, packer)
+        View { direction: self.direction, ..self.view(&tree) }
+            .scan_packed(range, limit, takes, packer)
     }
 
     /// See [`Engine::scan_some_digests`](crate::Engine::scan_some_digests).
@@ -53,7 +62,7 @@ impl TagScan<'_> {
     ) -> Result<DigestPage, Error> {
         self.store.health.check_readable()?;
         let tree = self.store.tree.load_full();
-        self.view(&tree).scan_digests(range, limit, takes)
+        View { direction: self.direction, ..self.view(&tree) }.scan_digests(range, limit, takes)
     }
 
     pub(super) fn view<'a>(&'a self, tree: &'a Tree) -> View<'a> {

@@ -9,6 +9,8 @@
 //! 3. A scan merges runs over all of them and stops at its limit.
 //! 4. Gets add values to the cache. Scans use cached values but add none.
 //! 5. A scan reads the values of its page in file order, and reads ahead in sorted files (`extents.rs`).
+//! 6. A reverse scan asks the memtables and table indexes for a key shortly before the end, reads forward from there, reverses
+//!    what it has read, and repeats.
 //!
 //! Invariants
 //! - No lock is held while the disk is read.
@@ -34,8 +36,11 @@ use crate::value_log::{Packer, Unpacked, ValueKind};
 use crate::version::Version;
 
 use super::extents::read_values;
-use super::scan::{DigestPage, Page, ScanLimit, ScanPage};
+use super::scan::{DigestPage, Direction, Page, ScanLimit, ScanPage};
 use super::tree::Tree;
+
+/// The maximum number of keys that one step of a reverse scan wants from each run. It bounds the keys that are read in vain.
+const STEP_KEYS_MAX: usize = 256;
 
 /// A tree as of one sequence number, with the cache and merge operator needed to read it.
 #[derive(Clone, Copy)]
@@ -46,6 +51,7 @@ pub(super) struct View<'a> {
     pub(super) merge: &'a dyn MergeOperator,
     /// The tags whose quarantine makes a scan fail.
     pub(super) wants: &'a dyn Fn(u64) -> bool,
+    pub(super) direction: Direction,
 }
 
 impl View<'_> {
@@ -179,14 +185,20 @@ impl View<'_> {
         }
         let fetch =
             ValueReader { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass };
-        let dropped = Arc::clone(self.tree.version.dropped());
-        let mut merged = MergedRuns::new(self.runs(range.clone())?, dropped);
+        let find = |key: &[u8], stack: &Stack| {
+            if takes(key) { take(stack, key, &fetch) } else { Ok(None) }
+        };
+        if self.direction == Direction::Reverse {
+            // One more key shows whether another page follows.
+            let step: usize = limit.entries_max.saturating_add(1).min(STEP_KEYS_MAX);
+            return self.walk_back(range, step, page, find);
+        }
+        let mut merged = self.merged_runs(range.clone())?;
         let mut stack = Stack::default();
         while merged.next_key(&mut stack)?.is_some() {
             debug_assert!(range.contains(&merged.key()));
             let key = merged.key();
-            let found = if takes(key) { take(&stack, key, &fetch)? } else { None };
-            page.examine(key, found);
+            page.examine(key, find(key, &stack)?);
             if page.is_full() {
                 page.end_before(merged.peek_key());
                 break;
@@ -196,7 +208,55 @@ impl View<'_> {
         Ok(page)
     }
 
-    fn runs(&self, range: Range<&[u8]>) -> Result<Vec<Run>, Error> {
+    /// Fills `page` from the end of `range`, about `step` keys at a time. The next page ends before the last key examined.
+    fn walk_back<T>(
+        &self,
+        range: Range<&[u8]>,
+        step: usize,
+        mut page: Page<T>,
+        find: impl Fn(&[u8], &Stack) -> Result<Option<(usize, T)>, Error>,
+    ) -> Result<Page<T>, Error> {
+        let mut end: Bytes = Bytes::copy_from_slice(range.end);
+        let mut tail: Vec<(Vec<u8>, Stack)> = Vec::new();
+        let mut last: Option<Vec<u8>> = None;
+        let next: Option<Vec<u8>> = loop {
+            while tail.is_empty() && range.start < &end[..] {
+                end = self.read_tail(range.start..&end[..], step, &mut tail)?;
+            }
+            let Some((key, stack)) = tail.pop() else { break None };
+            if last.is_some() && page.is_full() {
+                break last;
+            }
+            page.examine(&key, find(&key, &stack)?);
+            last = Some(key);
+        };
+        page.examined += tail.len();
+        page.end_before(next.as_deref());
+        let reached: &[u8] = next.as_deref().unwrap_or(range.start);
+        self.tree.version.check_range(reached..range.end, self.wants)?;
+        Ok(page)
+    }
+
+    /// Appends the last keys of `range` to `tail`, up to about `count` from each run. Returns the position at which they start.
+    fn read_tail(
+        &self,
+        range: Range<&[u8]>,
+        count: usize,
+        tail: &mut Vec<(Vec<u8>, Stack)>,
+    ) -> Result<Bytes, Error> {
+        let Range { start, end } = range;
+        let recent = self.tree.memtables().filter_map(|of| of.tail_start(start, end, count));
+        let start: Bytes = recent.fold(Bytes::copy_from_slice(start), Ord::max);
+        let start: Bytes = self.tree.version.tail_start(&start, end, count)?;
+        assert!(&start[..] < end, "every step shortens the range");
+        let (mut merged, mut stack) = (self.merged_runs(&start[..]..end)?, Stack::default());
+        while merged.next_key(&mut stack)?.is_some() {
+            tail.push((merged.key().to_vec(), std::mem::take(&mut stack)));
+        }
+        Ok(start)
+    }
+
+    fn merged_runs(&self, range: Range<&[u8]>) -> Result<MergedRuns, Error> {
         let mut runs: Vec<Run> = self
             .tree
             .memtables()
@@ -204,7 +264,7 @@ impl View<'_> {
             .map(Run::Memtable)
             .collect();
         runs.extend(self.tree.version.runs(range.start, Some(range.end))?);
-        Ok(runs)
+        Ok(MergedRuns::new(runs, Arc::clone(self.tree.version.dropped())))
     }
 }
 

@@ -155,6 +155,12 @@ impl Memtable {
         MemtableCursor::new(Arc::clone(self), start, end, sequence)
     }
 
+    /// A key before `end` from which at most `count` keys lead to `end`. `None` means that `start..end` has no keys.
+    pub(crate) fn tail_start(&self, start: &[u8], end: &[u8], count: usize) -> Option<Bytes> {
+        let shards: &[RwLock<Shard>] = self.shards.get(shard_of(start)..=shard_of(end))?;
+        shards.iter().rev().find_map(|shard| shard.read().key_before(end, count))
+    }
+
     fn shard(&self, key: &[u8]) -> &RwLock<Shard> {
         self.shards.get(shard_of(key)).expect("the first bits name a shard")
     }

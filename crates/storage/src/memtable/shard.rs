@@ -115,6 +115,14 @@ impl Shard {
         (first..).map_while(move |rank| Some(item(&self.chains, *order.get(rank)?)))
     }
 
+    /// The key that lies `count` keys before `end`, or the first one if there are fewer; `None` if none is before `end`.
+    pub(super) fn key_before(&self, end: &[u8], count: usize) -> Option<Bytes> {
+        let order: Arc<[u32]> = self.order();
+        let below: usize = self.count_below(&order, (key_prefix(end), end));
+        let position: &u32 = order.get(below.saturating_sub(count)..below)?.first()?;
+        Some(item(&self.chains, *position).key.clone())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.links.is_empty()
     }

@@ -31,6 +31,8 @@ mod quarantine;
 
 mod reads;
 
+mod reverse;
+
 mod rewrite;
 
 mod salvage;

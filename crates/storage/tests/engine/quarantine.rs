@@ -90,5 +90,6 @@ fn a_scan_fails_where_it_could_miss_a_wanted_key() {
         assert_eq!(scans.check(range()).is_ok(), is_ok);
         assert_eq!(scans.scan(range(), ALL, &|_| true, None).is_ok(), is_ok);
         assert_eq!(scans.changed_since(range(), 0, ALL, &|_| true).is_ok(), is_ok);
+        assert_eq!(scans.reversed().scan(range(), ALL, &|_| true, None).is_ok(), is_ok);
     }
 }

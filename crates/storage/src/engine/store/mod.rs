@@ -32,6 +32,7 @@ use super::health::Health;
 use super::recent::RecentKeys;
 use super::reserve::Reserve;
 use super::sample::Deletions;
+use super::scan::Direction;
 use super::shrinks::WrittenKeys;
 use super::statistics::Counters;
 use super::tree::{CurrentTree, Tree};
@@ -101,7 +102,14 @@ impl Store {
         // The tree was loaded first, so this sequence number covers all its sealed memtables and tables.
         let sequence = self.tree.sequence_visible();
         debug_assert!(tree.sealed.iter().all(|memtable| memtable.sequence_last() <= sequence));
-        View { tree, sequence, cache: &self.cache, merge: &*self.merge, wants: &|_| true }
+        View {
+            tree,
+            sequence,
+            cache: &self.cache,
+            merge: &*self.merge,
+            wants: &|_| true,
+            direction: Direction::Forward,
+        }
     }
 
     /// A value reader for background work on `version`. It does not fill the cache.

@@ -55,6 +55,42 @@ impl Table {
         }
         Ok(())
     }
+
+    /// A block boundary about `count` entries before `end`; `None` if that is before the table or before `start`.
+    ///
+    /// Cost: usually one index partition, and no data block.
+    pub(crate) fn tail_start(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        count: usize,
+    ) -> Result<Option<Bytes>, Error> {
+        let last: &[u8] = end.min(&self.meta.key_last[..]);
+        let per_block: u64 = self.footer.entries / u64::from(self.footer.blocks).max(1);
+        // The block that contains `end` may have nothing before it, so it does not count.
+        let mut back: usize = 1 + count.div_ceil(usize::try_from(per_block).unwrap_or(1).max(1));
+        for number in (self.top.first_for(start)..=self.top.first_for(last)).rev() {
+            let Some(partition) = self.read_partition(number, CacheUse::Fill)? else { break };
+            let before: usize = partition.first_for(last);
+            if let Some(block) = before.checked_sub(back).and_then(|at| partition.handle(at)) {
+                // Start just after the block, unless its last key fills all blocks up to `end`.
+                let after: Vec<u8> = [block.key_last, &[0]].concat();
+                let from: &[u8] = if after.as_slice() < end { &after } else { block.key_last };
+                return Ok((start < from).then(|| Bytes::copy_from_slice(from)));
+            }
+            back = back.saturating_sub(before);
+        }
+        Ok(None)
+    }
+
+    /// The index partition at position `number` of the top index, if there is one.
+    fn read_partition(&self, number: usize, fill: CacheUse) -> Result<Option<IndexBlock>, Error> {
+        let Some(handle) = self.top.handle(number) else { return Ok(None) };
+        let block = block_of(BlockKind::Partition, &handle);
+        let check = |payload| checked(self, payload).map(|(payload, _)| payload);
+        let payload = self.read_through(block, fill, check)?;
+        IndexBlock::of_checked(payload).map(Some).ok_or_else(|| self.malformed(block.offset))
+    }
 }
 
 impl IndexWalk {
@@ -86,16 +122,7 @@ impl IndexWalk {
     /// Moves to the first block of the next partition, if there is one.
     fn load(&mut self, table: &Table) -> Result<(), Error> {
         self.at = 0;
-        self.partition = match table.top.handle(self.partition_next) {
-            None => None,
-            Some(handle) => {
-                let block = block_of(BlockKind::Partition, &handle);
-                let check = |payload| checked(table, payload).map(|(payload, _)| payload);
-                let payload = table.read_through(block, self.fill, check)?;
-                let partition = IndexBlock::of_checked(payload);
-                Some(partition.ok_or_else(|| table.malformed(block.offset))?)
-            }
-        };
+        self.partition = table.read_partition(self.partition_next, self.fill)?;
         self.partition_next += 1;
         Ok(())
     }
