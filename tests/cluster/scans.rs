@@ -56,10 +56,62 @@ async fn keys_of_a_group_are_found_in_their_order() {
     let other = ["scan", "user:2/", "--keyspace", "mail", "--after", cursor];
     cli.run(&other).await.expect_code(2).expect_words(&["cursor belongs to a scan of other keys"]);
 
+    let newest: Vec<String> = group.iter().rev().cloned().collect();
+    let range = ["user:1/0", "--reverse", "--from", "user:1/03", "--to", "user:1/06"];
+    assert_eq!(keys(&cli, &range).await, newest[4..7]);
+    let last = cli.ok(&["scan", "user:1/", "-k", "mail", "--reverse", "--limit", "4"]).await;
+    let (_, cursor) = last.stderr.trim().rsplit_once(' ').unwrap();
+    assert_eq!(keys(&cli, &["user:1/", "--reverse", "--after", cursor]).await, newest[4..]);
+    let forward = ["scan", "user:1/", "-k", "mail", "--after", cursor];
+    cli.run(&forward).await.expect_code(2).expect_words(&["direction"]);
+    let unsorted = ["scan", "user:1", "-k", "mail", "--reverse"];
+    cli.run(&unsorted).await.expect_code(2).expect_words(&["within one group", "`/`"]);
+
     // What one letter's reader has seen says nothing of another letter.
     let seen = client.keyspace("mail").get(&group[0]).await.unwrap();
     let stranger = client.keyspace("mail").put(&group[1], "x").resolves(&seen).await.unwrap_err();
     assert!(stranger.to_string().contains("context"), "{stranger}");
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn reverse_scans_pass_tombstones_that_a_replica_has_missed_in_every_kind_of_keyspace() {
+    const KINDS: [&str; 4] = ["siblings", "lww", "merged", "serial"];
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let (client, cli) = (cluster.client().await, cluster.cli());
+    let all: Vec<String> = (0..40).rev().map(|number| format!("g/{number:02}")).collect();
+    let (deleted, kept) = all.split_at(30);
+    for kind in KINDS {
+        cli.ok(&["keyspace", "create", kind, "--kind", kind, "--group-by", "/"]).await;
+        for key in &all {
+            client.keyspace(kind).set(key, key.clone()).await.unwrap();
+        }
+    }
+    client.close().await;
+    cluster.kill(2);
+    let client = cluster.client().await;
+    for kind in KINDS {
+        for key in deleted {
+            client.keyspace(kind).delete(key).await.unwrap();
+        }
+    }
+    cluster.restart(2).await;
+    cluster.connected().await;
+
+    for kind in KINDS {
+        // The scan at ALL repairs every replica, so the one at ONE must agree with it.
+        for (level, size) in [(Level::Quorum, 1), (Level::All, 3), (Level::One, 100)] {
+            let scan = client.keyspace(kind).scan().prefix("g/").reverse();
+            let mut items = scan.level(level).page_size(size).items();
+            for key in kept {
+                let item = items.next().await.unwrap().unwrap();
+                assert_eq!(item.key(), key.as_bytes(), "{kind} at {level}");
+                assert_eq!(item.versions().bytes().unwrap(), key.as_bytes());
+            }
+            assert_eq!(items.next().await.unwrap(), None);
+        }
+    }
     client.close().await;
 }
 

@@ -28,6 +28,8 @@ pub(in crate::cli) struct ScanArgs {
     keys_only: bool,
     #[command(flatten)]
     count: CountArg,
+    #[command(flatten)]
+    order: OrderArg,
     /// Stop after N keys and print the cursor for resuming to stderr
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
@@ -46,6 +48,14 @@ struct CountArg {
     /// Print only the number of keys
     #[arg(long, conflicts_with = "keys_only")]
     count: bool,
+}
+
+/// The order of the keys.
+#[derive(Clone, Copy, Debug, Args)]
+struct OrderArg {
+    /// List one group in descending order; --from remains the lower bound
+    #[arg(long)]
+    reverse: bool,
 }
 
 /// What is printed of each key.
@@ -99,7 +109,7 @@ impl WhichArgs {
 
 /// `atoll scan`.
 pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Result<(), Error> {
-    let ScanArgs { which, keys_only, count, limit, after, output, connect: how } = args;
+    let ScanArgs { which, keys_only, count, order, limit, after, output, connect: how } = args;
     let shown = match (count.count, keys_only) {
         (true, _) => Shown::Count,
         (false, true) => Shown::Keys,
@@ -111,6 +121,9 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
     let mut scan = which.into_scan(&client.keyspace(name.as_str())).with_types();
     if shown != Shown::Values {
         scan = scan.keys_only();
+    }
+    if order.reverse {
+        scan = scan.reverse();
     }
     if let Some(cursor) = after {
         scan = scan.after(cursor);
@@ -136,7 +149,8 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
             None => break,
             Some(cursor) if left == 0 => {
                 console.flush()?;
-                console.talk(format!("there may be more: --after {cursor}"));
+                let flag: &str = if order.reverse { "--reverse " } else { "" };
+                console.talk(format!("there may be more: {flag}--after {cursor}"));
                 break;
             }
             Some(cursor) => scan = scan.after(cursor),

@@ -117,6 +117,34 @@ async fn a_batch_has_a_result_for_each_operation_and_a_scan_finds_each_key_once(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_scan_runs_in_reverse_or_in_segments() {
+    let mut cluster = Cluster::single().await;
+    let gateway = Gateway::enable(&mut cluster, "").await;
+    atoll(&cluster.cli(), "keyspace create mail --group-by /").await;
+    for key in ["a/1", "a/2", "a/3", "b/1"] {
+        gateway.send(&format!("PUT /v1/keyspaces/mail/keys/{key}"), "").await.is(204);
+    }
+    let scan = async |query: &str| {
+        gateway.get(&format!("/v1/keyspaces/mail/scan?keys_only=true&{query}")).await
+    };
+    let page: Value = scan("prefix=a/&reverse=true&limit=2").await.is(200).json();
+    assert_eq!(page["items"], json!([{"key": "a/3"}, {"key": "a/2"}]));
+    let resume: String = format!("prefix=a/&cursor={}", page["cursor"].as_str().unwrap());
+    let rest: Value = scan(&format!("{resume}&reverse=true")).await.is(200).json();
+    assert_eq!(rest, json!({"items": [{"key": "a/1"}], "cursor": null}));
+    scan(&resume).await.refused(409, "token-mismatch");
+    for wrong in ["reverse=true", "segment=2/2", "segment=1"] {
+        scan(wrong).await.refused(400, "invalid-request");
+    }
+    let mut found: usize = 0;
+    for query in ["prefix=a/&segment=0/2", "prefix=a/&segment=1/2"] {
+        found += scan(query).await.is(200).json()["items"].as_array().unwrap().len();
+    }
+    assert_eq!(found, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn preconditions_are_enforced_or_refused() {
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "").await;

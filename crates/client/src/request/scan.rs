@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::scan::{KeyFilter, Segment};
+use atoll_protocol::scan::{KeyFilter, Order, Segment};
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{
     Extensions, Pace, Reply, Request, ScanItem, ScanRequest, TypedRead, Wanted,
@@ -53,6 +53,7 @@ pub struct Scan {
     keyspace: Keyspace,
     keys: KeyFilter,
     segment: Segment,
+    order: Order,
     level: Level,
     wanted: Wanted,
     has_types: bool,
@@ -110,6 +111,7 @@ impl Scan {
             keyspace,
             keys: KeyFilter::default(),
             segment: Segment::default(),
+            order: Order::Forward,
             level,
             wanted: Wanted::Values,
             has_types: false,
@@ -135,6 +137,21 @@ impl Scan {
     /// Sets the end key (exclusive). Unbounded by default.
     pub fn to(mut self, to: impl AsRef<[u8]>) -> Self {
         self.keys.to = Bytes::copy_from_slice(to.as_ref());
+        self
+    }
+
+    /// Returns the same keys in descending order: [`from`](Self::from) remains the lower bound, and
+    /// [`to`](Self::to) the upper one. The [`prefix`](Self::prefix) must lie within one group, and
+    /// a cursor resumes only a scan in its own direction. Requires cluster version 6.
+    ///
+    /// ```no_run
+    /// # async fn show(mail: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
+    /// let newest = mail.scan().prefix("user:42/").reverse().page_size(1).items().next().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn reverse(mut self) -> Self {
+        self.order = Order::Reverse;
         self
     }
 
@@ -196,7 +213,7 @@ impl Scan {
     ///
     /// # Errors
     /// The same as for [`Get`](crate::Get), and [`ErrorKind::Invalid`](crate::ErrorKind::Invalid)
-    /// if the node predates scans.
+    /// if the node predates scans, or the requirements of [`reverse`](Self::reverse) are not met.
     pub async fn page(&self) -> Result<Page, Error> {
         let keyspace = self.keyspace.name.clone().map_err(|error| Error::message(&error))?;
         let profile = &self.keyspace.profile;
@@ -229,6 +246,7 @@ impl Scan {
             limits,
             extensions: Extensions::NONE,
         };
+        job.extensions.order = self.order;
         let answer = match self.keyspace.dispatcher.run(&job).await {
             // A cluster with an older node has no types.
             Err(error) if self.has_types && error.is_not_understood() => {

@@ -1,7 +1,7 @@
 //! One page of a scan.
 
 use atoll_client::{Error, Failure, Invalid, Item, Keyspace};
-use atoll_protocol::scan::CursorError;
+use atoll_protocol::scan::{CursorError, Order};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -37,9 +37,14 @@ struct PageItem {
 }
 
 pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply, Problem> {
-    let ScanOptions { prefix, from, to, limit, cursor, is_keys_only, values_min } = &options.scan;
+    let ScanOptions { prefix, from, to, limit, cursor, is_keys_only, values_min, order, segment } =
+        &options.scan;
     let is_keys_only = *is_keys_only && *values_min == 0;
-    let mut scan = keyspace.scan().prefix(prefix).from(from).to(to);
+    let mut scan =
+        keyspace.scan().prefix(prefix).from(from).to(to).segment(segment.index, segment.of);
+    if *order == Order::Reverse {
+        scan = scan.reverse();
+    }
     if let Some(level) = options.level {
         scan = scan.level(level);
     }
@@ -80,7 +85,9 @@ pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply
 fn problem_of(error: Error) -> Problem {
     let of_cursors = [CursorError::Damaged, CursorError::OtherScan].map(|error| error.to_string());
     match error.failure() {
-        Some(Failure::Invalid(Invalid::Message { detail })) if of_cursors.contains(detail) => {
+        Some(Failure::Invalid(Invalid::Message { detail }))
+            if of_cursors.iter().any(|text| detail.starts_with(text.as_str())) =>
+        {
             Problem::new(Code::TokenMismatch, detail)
         }
         _ => error.into(),

@@ -3,15 +3,15 @@
 //! ```text
 //! offset size field
 //!      0    1 version    1
-//!      1    8 query      digest of keyspace, filter and segment: another scan refuses the cursor
+//!      1    8 query      digest of keyspace, filter, segment and order: another scan refuses the cursor
 //!      9    8 checksum   xxh3 of everything else
-//!     17    … place      stored key at which the scan resumes (inclusive)
+//!     17    … place      stored key at which the scan resumes (inclusive; exclusive in reverse)
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{KeyFilter, Segment};
+use super::{KeyFilter, Order, Segment};
 use crate::ids::KeyspaceId;
 use crate::limits::KEY_BYTES_MAX;
 use crate::token::Token;
@@ -28,9 +28,9 @@ const PLACE_BYTES_MAX: usize = 8 + 8 + KEY_BYTES_MAX + 1;
 /// The position at which a scan resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// A digest of the scan's keyspace, filter and segment.
+    /// A digest of the scan's keyspace, filter, segment and order.
     query: u64,
-    /// The stored key at which the scan resumes (inclusive).
+    /// The stored key at which the scan resumes (inclusive; exclusive in reverse).
     pub place: Bytes,
 }
 
@@ -55,6 +55,15 @@ impl Cursor {
         query.number(keyspace.0).bytes(&keys.prefix).bytes(&keys.from).bytes(&keys.to);
         query.number(u64::from(segment.index)).number(u64::from(segment.of));
         Self { query: query.finish(), place }
+    }
+
+    /// Turns the cursor of a forward scan into that of the scan of the same keys in `order`.
+    #[must_use]
+    pub fn in_order(self, order: Order) -> Self {
+        match order {
+            Order::Forward => self,
+            Order::Reverse => Self { query: !self.query, ..self },
+        }
     }
 
     /// The cursor of the same scan at `place`.
@@ -92,6 +101,11 @@ impl Cursor {
             return Err(CursorError::OtherScan);
         }
         Ok(cursor)
+    }
+
+    /// Whether `bytes` is a cursor for the same keys as `self`, but in the other direction.
+    pub fn is_opposite(&self, bytes: Bytes) -> bool {
+        Self { query: !self.query, place: Bytes::new() }.follow(bytes).is_ok()
     }
 
     /// The token at which an encoded cursor resumes. It is not validated, because it serves only for routing and progress

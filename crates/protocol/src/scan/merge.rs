@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
+use super::Order;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// One replica's page of stored keys and record digests, in key order.
+/// One replica's page of stored keys and record digests, in the scan's order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing<'a> {
     /// The keys that were asked for.
@@ -25,14 +26,21 @@ pub enum Listed {
 /// Merges `listings` in key order, up to the earliest end of their pages. Also returns that position, unless the range is
 /// exhausted.
 pub fn merge(listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
+    merge_in(Order::Forward, listings)
+}
+
+/// Like [`merge()`], for listings that are sorted in `order`.
+pub fn merge_in(order: Order, listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
+    let compare = |left: &&[u8], right: &&[u8]| order.compare(left, right);
     let ends = listings.iter().filter_map(|listing| listing.next);
-    let next = if seeded_bug(Mutant::PagesNotCut) { ends.max() } else { ends.min() };
-    let is_reached = |key: &[u8]| next.is_none_or(|next| key < next);
+    let next =
+        if seeded_bug(Mutant::PagesNotCut) { ends.max_by(compare) } else { ends.min_by(compare) };
+    let is_reached = |key: &[u8]| next.is_none_or(|next| order.has_passed(next, key));
     let mut rest: Vec<&[(&[u8], u64)]> =
         listings.iter().map(|listing| listing.keys.as_slice()).collect();
     let mut listed = Vec::with_capacity(rest.first().map_or(0, |keys| keys.len()));
     let mut place = 0;
-    while let Some(key) = rest.iter().filter_map(|keys| Some(keys.first()?.0)).min() {
+    while let Some(key) = rest.iter().filter_map(|keys| Some(keys.first()?.0)).min_by(compare) {
         if !is_reached(key) {
             break;
         }

@@ -6,7 +6,8 @@
 //!                                                         └──▶ where the next page begins: the nearest end of all lists
 //! ```
 //!
-//! 1. Keys are stored in token order, and in key order within a group. A scan covers a range of that order.
+//! 1. Keys are stored in token order, and in key order within a group. A scan covers a range of that order. A group can also be
+//!    scanned in reverse ([`Order`]).
 //! 2. A page is limited by the work done, not by the number of matches, so an empty page need not be the last.
 //! 3. A [`Cursor`] holds a position in that order, never a node, so it is valid on every node and across topology changes.
 //!
@@ -16,6 +17,7 @@
 
 mod cursor;
 mod merge;
+mod order;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,7 +25,8 @@ use serde::{Deserialize, Serialize};
 use crate::token::Token;
 
 pub use cursor::{Cursor, CursorError};
-pub use merge::{Listed, Listing, merge};
+pub use merge::{Listed, Listing, merge, merge_in};
+pub use order::Order;
 
 /// The maximum number of segments in a scan.
 pub const SEGMENTS_MAX: u32 = 65_536;

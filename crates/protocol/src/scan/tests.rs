@@ -83,6 +83,40 @@ fn a_cursor_belongs_to_its_scan() {
     }
 }
 
+#[test]
+fn golden_bytes_of_a_reverse_cursor() {
+    let keys = KeyFilter { prefix: bytes("a/"), ..KeyFilter::default() };
+    let forward = Cursor::new((KeyspaceId(7), &keys, Segment::default()), bytes("place"));
+    let reverse: Cursor = forward.clone().in_order(Order::Reverse);
+    assert_eq!(format!("{:x}\n", reverse.encode()), include_str!("reverse-cursor.hex"));
+    assert_eq!(reverse.follow(reverse.encode()), Ok(reverse.clone()));
+    assert_eq!(reverse.follow(forward.encode()), Err(CursorError::OtherScan));
+    assert_eq!(forward.follow(reverse.encode()), Err(CursorError::OtherScan));
+}
+
+#[test]
+fn a_reverse_page_ends_with_the_key_at_which_the_first_replica_stopped() {
+    let first = listing(&[("f", 1), ("d", 1), ("a", 1)], Some("a"));
+    let second = listing(&[("g", 1), ("f", 2), ("d", 1)], Some("d"));
+    let (listed, next) = merge_in(Order::Reverse, &[first, second]);
+    let different = |key| Listed::Different(bytes(key));
+    assert_eq!(listed, [different("g"), different("f"), Listed::Same(1)]);
+    assert_eq!(next, Some(b"d".to_vec()));
+}
+
+#[test]
+fn a_key_is_either_passed_or_remains_in_forward_and_reverse() {
+    let keys: [&[u8]; 4] = [b"a", b"b", b"b\0", b"c"];
+    for order in [Order::Forward, Order::Reverse] {
+        let position: Vec<u8> = order.position_of(b"b");
+        let rest = order.remainder(b"a".to_vec()..b"z".to_vec(), position.clone());
+        for key in keys {
+            assert_eq!(order.has_passed(&position, key), order.compare(key, b"b").is_lt());
+            assert_ne!(order.has_passed(&position, key), rest.contains(&key.to_vec()));
+        }
+    }
+}
+
 /// One page from a replica that holds `keys`.
 fn list(keys: &BTreeMap<u8, u64>, from: u8, size: usize) -> Listing<'_> {
     let mut left = keys.range(from..).map(|(key, digest)| (std::slice::from_ref(key), *digest));

@@ -382,6 +382,9 @@ impl Options {
             Param::Top => self.parts.push(Part::Top(unsigned()?, RankOrder::default())),
             Param::LowestFirst if flag()? => self.order = RankOrder::LowestFirst,
             Param::LowestFirst => {}
+            Param::Reverse if flag()? => self.scan.order = Order::Reverse,
+            Param::Reverse => self.scan.order = Order::Forward,
+            Param::Segment => self.scan.segment = parse_segment(text)?,
             Param::KeysOnly => self.scan.is_keys_only = flag()?,
             Param::SiblingsOnly => self.scan.values_min = if flag()? { 2 } else { 0 },
         }

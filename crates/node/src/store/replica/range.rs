@@ -12,6 +12,7 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Pace, RangeEntry, RangeReply, RangeRequest, Told};
@@ -40,11 +41,22 @@ impl Replica {
         request: RangeRequest,
         deadline: MonoTime,
     ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
+        self.list_in(Order::Forward, request, deadline).await
+    }
+
+    /// Like [`list`](Self::list), in `order`.
+    pub(crate) async fn list_in(
+        &self,
+        order: Order,
+        request: RangeRequest,
+        deadline: MonoTime,
+    ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
         self.run_listing(request.pace, deadline, move |inner, now| {
             let Some(token) = StoredKey::head(&request.start) else {
                 return Ok(Default::default());
             };
-            let listed = inner.list_through(&request, inner.partitions.partition_of(token), now);
+            let listed =
+                inner.list_through(&request, inner.partitions.partition_of(token), order, now);
             listed.map(|(reply, records, _)| (reply, records))
         })
         .await
@@ -84,6 +96,7 @@ impl Inner {
         &self,
         request: &RangeRequest,
         through: Partition,
+        order: Order,
         now: WallTime,
     ) -> Result<(RangeReply, Vec<Bytes>, usize), ReplicaError> {
         let RangeRequest { keyspace, start, end, keys, told, keys_max, bytes_max, .. } = request;
@@ -98,29 +111,30 @@ impl Inner {
         };
         // Keys of other keyspaces are not counted: the client may have no right to know of them.
         // The engine may walk the range several times, so `last` keeps a key from being counted twice.
-        let (examined, last) = (Cell::new(0), RefCell::new(Vec::new()));
+        let (examined, last) = (Cell::new(0_u64), RefCell::new(Vec::<u8>::new()));
         let visited = Cell::new(0);
         let takes = |stored: &[u8]| {
             visited.set(visited.get() + 1);
             let is_own = StoredKey::keyspace_in(stored) == Some(*keyspace);
-            if is_own && stored > last.borrow().as_slice() {
+            if is_own && (examined.get() == 0 || order.compare(stored, &last.borrow()).is_gt()) {
                 examined.set(examined.get() + 1);
                 stored.clone_into(&mut last.borrow_mut());
             }
             is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
         let (mut records, wants) = (Vec::new(), |tag| tag == keyspace.0);
-        let is_one_partition = range.start >= within.start.as_slice();
+        let engine = self.engine.for_tags(&wants);
+        let engine = if order == Order::Reverse { engine.reversed() } else { engine };
+        let may_use_index = order == Order::Forward && range.start >= within.start.as_slice();
         let indexed =
-            is_one_partition.then(|| self.read_indexed(*keyspace, &range, limit, &takes)).flatten();
+            may_use_index.then(|| self.read_indexed(*keyspace, &range, limit, &takes)).flatten();
         let (entries, next) = if *told == Told::Digests && indexed.is_none() {
-            let page = self.engine.for_tags(&wants).scan_digests(range, limit, &takes);
+            let page = engine.scan_digests(range, limit, &takes);
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
             (page.entries.into_iter().map(entry).collect(), page.next)
         } else {
-            let page = indexed
-                .unwrap_or_else(|| self.engine.for_tags(&wants).scan(range, limit, &takes, None));
+            let page = indexed.unwrap_or_else(|| engine.scan(range, limit, &takes, None));
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
                 let mut digest = record_digest(&record);

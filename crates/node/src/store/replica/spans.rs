@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{RangeReply, RangeRequest, Told};
@@ -44,6 +45,14 @@ pub(crate) struct SpanLists {
 impl Span {
     pub(crate) fn partitions(&self) -> impl ExactSizeIterator<Item = Partition> + use<> {
         (self.first.0..self.last.0.saturating_add(1)).map(Partition)
+    }
+}
+
+impl SpanLists {
+    /// The listing of a single partition, as the list with the index `list`.
+    pub(crate) fn single(list: u16, mut reply: RangeReply, records: Vec<Bytes>) -> Self {
+        let next: Option<Bytes> = reply.next.take();
+        Self { lists: [(list, (reply, records))].into(), next }
     }
 }
 
@@ -90,7 +99,8 @@ impl Inner {
                     let next = Some(rest.start).filter(|_| !seeded_bug(Mutant::UnreadSpansEmpty));
                     return Ok(SpanLists { lists, next });
                 }
-                let (reply, records, visited) = self.list_through(&rest, last, now)?;
+                let (reply, records, visited) =
+                    self.list_through(&rest, last, Order::Forward, now)?;
                 work = work.saturating_sub(WORK_PER_KEY + visited);
                 charge(&mut rest, &reply);
                 let (list, all_records) = lists.entry(span.list).or_default();

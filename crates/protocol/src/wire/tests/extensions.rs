@@ -7,6 +7,7 @@ use crate::codec;
 use crate::ids::{Epoch, KeyspaceId};
 use crate::keyspace::{Conflict, ExpectedKeyspace};
 use crate::record::ValueType;
+use crate::scan::Order;
 use crate::token::Grouping;
 use crate::topology::KeyspaceSettings;
 use crate::trace::{TraceContext, TraceId};
@@ -44,6 +45,7 @@ const ALL: Extensions = Extensions {
     session: None,
     rename_to: None,
     is_bulk: false,
+    order: Order::Forward,
 };
 
 pub(super) fn call() -> Call {
@@ -68,6 +70,14 @@ fn golden_bytes_of_the_impaired_flag() {
     let impaired = Extensions { is_impaired: true, ..Extensions::NONE };
     assert_eq!(Request::Status.encode_meta(&impaired).unwrap()[4..], [9, 0, 0, 0, 0, 0]);
     assert_eq!(status_with(&[9, 0, 0, 0, 0, 0]), Some(impaired));
+}
+
+#[test]
+fn golden_bytes_of_the_critical_reverse_flag() {
+    let reverse = Extensions { order: Order::Reverse, ..Extensions::NONE };
+    assert!(reverse.has_critical());
+    assert_eq!(Request::Status.encode_meta(&reverse).unwrap()[4..], [39, 0x80, 0, 0, 0, 0]);
+    assert_eq!(status_with(&[39, 0x80, 0, 0, 0, 0]), Some(reverse));
 }
 
 #[test]

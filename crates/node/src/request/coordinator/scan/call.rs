@@ -2,8 +2,9 @@
 
 use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{PeerReply, PeerRequest, RangeRequest, Told};
+use atoll_protocol::wire::{Extensions, PeerReply, PeerRequest, RangeRequest, Told};
 use bytes::Bytes;
 
 use crate::cluster::net::CallError;
@@ -18,12 +19,21 @@ impl Coordinator {
         planned: Epoch,
         request: RangeRequest,
         spans: &[Span],
+        order: Order,
         deadline: MonoTime,
     ) -> Option<SpanLists> {
         let inner = &self.inner;
         if node == inner.cluster.own() {
             let keyspace = request.keyspace;
-            let listed = inner.replica.list_spans(request, spans.to_vec(), deadline);
+            let listed = async {
+                match spans {
+                    [span] if order == Order::Reverse => {
+                        let listed = inner.replica.list_in(order, request, deadline).await;
+                        listed.map(|(reply, records)| SpanLists::single(span.list, reply, records))
+                    }
+                    _ => inner.replica.list_spans(request, spans.to_vec(), deadline).await,
+                }
+            };
             let listed = inner.env.until(deadline, listed).await?.ok()?;
             let mut partitions = spans.iter().flat_map(Span::partitions);
             return partitions
@@ -35,7 +45,11 @@ impl Coordinator {
             _ => (None, encode_payload(&spans).ok()?),
         };
         let request = PeerRequest::Range(request);
-        let call = || inner.peers.invoke(node, &request, deadline).planned(planned);
+        let mut extensions = Extensions::NONE;
+        extensions.order = order;
+        let call = || {
+            inner.peers.invoke(node, &request, deadline).planned(planned).extensions(&extensions)
+        };
         let answer = match call().payload(payload.clone()).await {
             // Retry once: if the peer has restarted, the call succeeds on its new connection.
             Err(CallError::Lost) => call().payload(payload).await,
@@ -43,13 +57,12 @@ impl Coordinator {
         };
         match (answer.ok()?, single) {
             ((PeerReply::Call(_), payload), None) => decode_payload(&payload).ok(),
-            ((PeerReply::Range(mut reply), mut payload), Some(span)) => {
+            ((PeerReply::Range(reply), mut payload), Some(span)) => {
                 let lengths = reply.entries.iter().filter_map(|entry| Some(entry.bytes? as usize));
                 let lengths = lengths.filter(|_| span.told == Told::Records);
                 let record = |length| (length <= payload.len()).then(|| payload.split_to(length));
                 let records: Vec<Bytes> = lengths.map(record).collect::<Option<_>>()?;
-                let next = reply.next.take();
-                Some(SpanLists { lists: [(span.list, (reply, records))].into(), next })
+                Some(SpanLists::single(span.list, reply, records))
             }
             // Any other reply is a failure. A node that was just downgraded, for example, lists only the first partition.
             _ => None,

@@ -230,8 +230,9 @@ impl Coordinator {
             for (node, spans) in round.requests(changed, breadth).await? {
                 let request = round.request(&spans, filling);
                 pending.push(async move {
+                    let (planned, order) = (target.planned(), filling.order);
                     let answer =
-                        self.list(node, target.planned(), request, &spans, scan.deadline).await;
+                        self.list(node, planned, request, &spans, order, scan.deadline).await;
                     (node, spans, answer)
                 });
             }

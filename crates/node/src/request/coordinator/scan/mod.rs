@@ -10,6 +10,7 @@
 //! 3. A reasonably full page ends at a partition boundary. The client then asks a replica of the next partition, so values cross
 //!    the network only once.
 //! 4. If a partition other than the first cannot be read, the page ends before it, and the next page reports the error.
+//! 5. A reverse scan covers one group, and so one partition. Its rounds move the end of the range instead of the start.
 //!
 //! Invariants
 //! - A page contains every key in the range that it covers, except keys that a get at its level would not find.
@@ -32,7 +33,7 @@ use atoll_protocol::ids::DcIndex;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
-use atoll_protocol::scan::KeyFilter;
+use atoll_protocol::scan::{KeyFilter, Order};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Feature, Pace, Told, Wanted};
@@ -181,6 +182,7 @@ impl PageBudget {
 /// A page that is being filled.
 struct Filling {
     page: ScanPage,
+    order: Order,
     /// The capacity of an empty page.
     whole: PageBudget,
     used: PageBudget,
@@ -191,10 +193,10 @@ struct Filling {
 }
 
 impl Filling {
-    fn new(next: Option<Vec<u8>>, whole: PageBudget) -> Self {
+    fn new(order: Order, next: Option<Vec<u8>>, whole: PageBudget) -> Self {
         let (page, used) =
             (ScanPage { next, ..ScanPage::default() }, PageBudget { items: 0, bytes: 0 });
-        Self { page, whole, used, partitions: 0, short_lists: 0 }
+        Self { page, order, whole, used, partitions: 0, short_lists: 0 }
     }
 
     fn room(&self) -> PageBudget {
@@ -245,7 +247,7 @@ impl Filling {
             // A record that may fill a frame gets a page of its own.
             if record > PIECE_BYTES_MIN && self.used.items > 0 || self.room().is_used_up() {
                 self.used = self.whole;
-                self.page.next = Some(found.stored.as_bytes().to_vec());
+                self.page.next = Some(self.order.position_of(found.stored.as_bytes()));
                 return false;
             }
             self.used.items += 1;
@@ -265,14 +267,21 @@ impl Coordinator {
     /// # Errors
     /// As for a get, but only if nothing could be read.
     pub async fn scan(&self, scan: Scan) -> Result<ScanPage, Failure> {
+        self.scan_in(Order::Forward, scan).await
+    }
+
+    /// Like [`scan`](Self::scan), in `order`. The range of a reverse scan must lie within one group.
+    pub(crate) async fn scan_in(&self, order: Order, scan: Scan) -> Result<ScanPage, Failure> {
         let _slot = self.enter()?;
-        let mut page =
-            self.fill_page(&scan).await.map_err(|failure| self.blame_stale_topology(failure))?;
-        let reached =
-            page.items.last().map_or(&scan.range.start[..], |last| last.stored.as_bytes());
+        let mut page = self
+            .fill_page(order, &scan)
+            .await
+            .map_err(|failure| self.blame_stale_topology(failure))?;
+        let beginning: &[u8] = order.beginning(&scan.range);
+        let reached = page.items.last().map_or(beginning, |last| last.stored.as_bytes());
         let partitions = self.inner.replica.partitions();
         page.next = page.next.take().map(|next| place::for_client(next, reached, partitions));
-        debug_assert!(page.next.as_ref().is_none_or(|next| *next > scan.range.start));
+        debug_assert!(page.next.as_ref().is_none_or(|next| order.compare(next, beginning).is_gt()));
         self.inner.counters.increment(Counter::ScanPages);
         self.inner.counters.add(Counter::ScanKeysExamined, page.examined);
         Ok(page)
@@ -290,8 +299,11 @@ impl Coordinator {
         let _slot = self.enter()?;
         let target = self.target_at(scan, &[]);
         let read = self.read_keys(scan, &target, &keys, resolve::READS_AT_ONCE).await;
-        let mut filling =
-            Filling::new(None, PageBudget { items: scan.items_max, bytes: BYTES_MAX });
+        let mut filling = Filling::new(
+            Order::Forward,
+            None,
+            PageBudget { items: scan.items_max, bytes: BYTES_MAX },
+        );
         for found in read.map_err(|failure| self.blame_stale_topology(failure))? {
             if !filling.add(ScanPage { items: Vec::from_iter(found), ..ScanPage::default() }, None)
             {
@@ -306,22 +318,23 @@ impl Coordinator {
         self.blame_basis(&self.plan_basis(&self.inner.cluster.view(), []), failure)
     }
 
-    async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {
+    async fn fill_page(&self, order: Order, scan: &Scan) -> Result<ScanPage, Failure> {
         let env = &self.inner.env;
         let began = env.mono();
         let step =
             self.inner.replica.pacer().step_bytes(began).filter(|_| scan.pace == Pace::Resting);
         let bytes = step.map_or(BYTES_MAX, |bytes| bytes as usize);
         let whole = PageBudget { items: scan.items_max.max(1), bytes };
-        let mut filling = Filling::new(Some(scan.range.start.clone()), whole);
+        let mut filling = Filling::new(order, Some(order.beginning(&scan.range).to_vec()), whole);
         let rtt = self.round_trip_of(scan);
         let latest = began.after(scan.deadline.since(began) / 3);
         let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
         let (mut at_once, mut rounds) = (1, 0);
         let partitions = self.inner.replica.partitions();
         let is_batched = self.inner.peers.supports(Party::Cluster, Feature::LargeClusters).is_yes();
-        while let Some(start) = filling.page.next.clone() {
-            let mut window = Window::new(partitions, start..scan.range.end.clone(), at_once);
+        while let Some(position) = filling.page.next.clone() {
+            let rest: Range<Vec<u8>> = order.remainder(scan.range.clone(), position);
+            let mut window = Window::new(partitions, rest.clone(), at_once);
             window.is_batched = is_batched;
             let part = match self.scan_window(scan, &window, &filling).await {
                 Ok(part) => part,
@@ -332,7 +345,7 @@ impl Coordinator {
                 return Ok(ScanPage { next: None, ..filling.page });
             }
             let finished = window.count_before(part.next.as_deref());
-            let behind = (window.range.end < scan.range.end).then(|| window.range.end.clone());
+            let behind = (window.range.end < rest.end).then(|| window.range.end.clone());
             let is_whole = filling.add(part, behind);
             filling.partitions += finished;
             let fitting = filling.partitions_that_fit(&window, rtt);

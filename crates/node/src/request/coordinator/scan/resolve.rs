@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
-use atoll_protocol::scan::{Listed, Listing, merge};
+use atoll_protocol::scan::{Listed, Listing, Order, merge_in};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{Failure, Wanted};
 use bytes::Bytes;
@@ -42,23 +42,26 @@ impl Coordinator {
         filling: &Filling,
     ) -> Result<ScanPage, Failure> {
         let (target, lists) = self.list_everywhere(scan, window, filling).await?;
+        let order: Order = filling.order;
         let malformed =
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
         let (mut page, mut unread) =
-            combine(lists, window, scan, self.inner.env.wall()).ok_or_else(malformed)?;
+            combine(lists, window, scan, order, self.inner.env.wall()).ok_or_else(malformed)?;
         let width = window.numbers.len().min(READING_PARTITIONS_MAX);
-        unread.sort_unstable();
+        unread.sort_unstable_by(|a, b| order.compare(a.as_bytes(), b.as_bytes()));
         let listed_until: Option<Vec<u8>> = page.next.take();
-        unread.retain(|key| listed_until.as_deref().is_none_or(|next| key.as_bytes() < next));
+        unread.retain(|key| {
+            listed_until.as_deref().is_none_or(|next| order.has_passed(next, key.as_bytes()))
+        });
         let some: &[StoredKey] = unread.get(..width * READS_MAX).unwrap_or(&unread);
         let read = self.read_keys(scan, &target, some, width * READS_AT_ONCE).await?;
-        let postponed = unread.get(read.len()).map(|key| key.as_bytes().to_vec());
+        let postponed = unread.get(read.len()).map(|key| order.position_of(key.as_bytes()));
         page.items.extend(read.into_iter().flatten());
         if let Some(next) = postponed.or(listed_until) {
-            page.items.retain(|found| found.stored.as_bytes() < next.as_slice());
+            page.items.retain(|found| order.has_passed(&next, found.stored.as_bytes()));
             page.next = place::in_keyspace(next, scan.keyspace.id, &window.range.end);
         }
-        page.items.sort_by(|a, b| a.stored.as_bytes().cmp(b.stored.as_bytes()));
+        page.items.sort_by(|a, b| order.compare(a.stored.as_bytes(), b.stored.as_bytes()));
         Ok(page)
     }
 
@@ -112,15 +115,20 @@ fn combine(
     lists: Lists,
     window: &Window,
     scan: &Scan,
+    order: Order,
     now: WallTime,
 ) -> Option<(ScanPage, Vec<StoredKey>)> {
+    debug_assert!(
+        order == Order::Forward || window.numbers.len() == 1,
+        "a group has one partition"
+    );
     let next = lists.failed.map(|partition| window.start_of(partition));
     let (mut page, mut unread) = (ScanPage { next, ..ScanPage::default() }, Vec::new());
     for (first, lists) in lists.parts {
         if page.next.as_ref().is_some_and(|next| *next <= window.start_of(first)) {
             break;
         }
-        let (part, different) = agreed(lists, scan, now)?;
+        let (part, different) = agreed(lists, scan, order, now)?;
         page.items.extend(part.items);
         page.examined += part.examined;
         page.next = page.next.into_iter().chain(part.next).min();
@@ -134,6 +142,7 @@ fn combine(
 fn agreed(
     lists: Vec<ReplicaList>,
     scan: &Scan,
+    order: Order,
     now: WallTime,
 ) -> Option<(ScanPage, Vec<StoredKey>)> {
     let examined = lists.iter().map(|(reply, _)| reply.examined).max()?;
@@ -141,7 +150,7 @@ fn agreed(
         keys: reply.entries.iter().map(|entry| (&entry.key[..], entry.digest)).collect(),
         next: reply.next.as_deref(),
     });
-    let (listed, next) = merge(&listings.collect::<Vec<_>>());
+    let (listed, next) = merge_in(order, &listings.collect::<Vec<_>>());
     let mut page = ScanPage { items: Vec::with_capacity(listed.len()), next, examined };
     let (first, records) = lists.into_iter().next()?;
     let mut records = records.into_iter();

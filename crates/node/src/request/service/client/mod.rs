@@ -180,7 +180,7 @@ impl ClientService {
             Operation::Serial(serial, session) => {
                 self.change(serial, payload, params, session, reply_to)
             }
-            Operation::Scan(scan, form) => self.scan(scan, form, params, reply_to),
+            Operation::Scan(scan, form, order) => self.scan(scan, form, order, params, reply_to),
             Operation::Records(records, form) => self.records(records, form, params, reply_to),
             Operation::Feed(feed) => self.feed(feed, params, reply_to),
             Operation::CancelFeed(cancel) => feed::cancel(cancel, reply_to),

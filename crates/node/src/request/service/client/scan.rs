@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::record::{PIECE_BYTES_MAX, TAG_BYTES};
-use atoll_protocol::scan::Cursor;
+use atoll_protocol::scan::{Cursor, Order};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::token::Token;
+use atoll_protocol::token::{Grouping, Token};
+use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanItem, ScanRequest};
 use bytes::{Bytes, BytesMut};
 
@@ -30,12 +31,13 @@ impl ClientService {
         self: &Arc<Self>,
         request: ScanRequest,
         form: ValueForm,
+        order: Order,
         params: RequestParams,
         mut reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
-            let read = || service.page(request.clone(), form, params);
+            let read = || service.page(request.clone(), form, order, params);
             let size = |(_, values): &(Reply, Bytes)| values.len();
             match service
                 .read_page(&request.keyspace, params.deadline, &mut reply_to, read, size)
@@ -69,11 +71,12 @@ impl ClientService {
         &self,
         request: ScanRequest,
         form: ValueForm,
+        order: Order,
         params: RequestParams,
     ) -> Result<(Reply, Bytes), Failure> {
-        let (scan, beginning) = self.begin_scan(request, params)?;
+        let (scan, beginning) = self.begin_scan_in(order, request, params)?;
         let page = match scan.range.start < scan.range.end {
-            true => self.parts.coordinator.scan(scan).await?,
+            true => self.parts.coordinator.scan_in(order, scan).await?,
             false => ScanPage::default(),
         };
         let now = self.parts.deps.env.wall();
@@ -95,6 +98,15 @@ impl ClientService {
         request: ScanRequest,
         params: RequestParams,
     ) -> Result<(Scan, Cursor), Failure> {
+        self.begin_scan_in(Order::Forward, request, params)
+    }
+
+    fn begin_scan_in(
+        &self,
+        order: Order,
+        request: ScanRequest,
+        params: RequestParams,
+    ) -> Result<(Scan, Cursor), Failure> {
         let ScanRequest {
             keyspace: name,
             keys,
@@ -105,7 +117,6 @@ impl ClientService {
             wanted,
             mut pace,
         } = request;
-        let invalid = |detail: String| Failure::from(Invalid::Message { detail });
         self.parts.features().require(Feature::Scans, &[])?;
         let view = self.parts.deps.cluster.view();
         let Some(keyspace) = view.keyspace(&name).cloned() else {
@@ -120,17 +131,21 @@ impl ClientService {
                 atoll_protocol::scan::SEGMENTS_MAX
             )));
         };
+        if order == Order::Reverse {
+            self.require_reverse_scans(&view.topology)?;
+        }
         let mut range = StoredKey::range(tokens);
         if let Some(group) = grouping.group_of_all(&keys.prefix) {
             let token = Token::of_key(keyspace.id, group);
             let group = StoredKey::group_range((token, keyspace.id), &keys);
             range = range.start.max(group.start)..range.end.min(group.end);
             pace = Pace::Prompt;
+        } else if order == Order::Reverse {
+            return Err(not_a_group(&name, grouping));
         }
-        let beginning = Cursor::new((keyspace.id, &keys, segment), Bytes::new());
+        let beginning = Cursor::new((keyspace.id, &keys, segment), Bytes::new()).in_order(order);
         if let Some(bytes) = cursor {
-            let cursor = beginning.follow(bytes).map_err(|error| invalid(error.to_string()))?;
-            range.start = range.start.max(cursor.place.to_vec());
+            range = order.remainder(range, position_in(&beginning, bytes)?);
         }
         let items_max = if items_max == 0 { ITEMS_DEFAULT } else { items_max.min(ITEMS_MAX) };
         let level =
@@ -149,6 +164,47 @@ impl ClientService {
         };
         Ok((scan, beginning))
     }
+
+    /// Checks that every replica can list in reverse, and that no rollback can invalidate the cursor.
+    fn require_reverse_scans(&self, topology: &Topology) -> Result<(), Failure> {
+        let Err(refusal) = topology.require_version(ClusterVersion::V6, "a reverse scan") else {
+            return Ok(());
+        };
+        // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
+        if !topology.has_known_voters() && self.parts.epochs.is_founding(topology) {
+            return Ok(self.parts.features().require(Feature::Version6, &[])?);
+        }
+        Err(Invalid::Keyspace { detail: refusal.to_string() }.into())
+    }
+}
+
+fn invalid(detail: String) -> Failure {
+    Invalid::Message { detail }.into()
+}
+
+/// The position of a client's `cursor`, which must belong to the same scan as `beginning`.
+fn position_in(beginning: &Cursor, cursor: Bytes) -> Result<Vec<u8>, Failure> {
+    match beginning.follow(cursor.clone()) {
+        Ok(cursor) => Ok(cursor.place.to_vec()),
+        Err(error) if beginning.is_opposite(cursor.clone()) => Err(invalid(format!(
+            "{error}, and the same direction: only one of the two scans is in reverse"
+        ))),
+        Err(error) => Err(invalid(error.to_string())),
+    }
+}
+
+/// The refusal of a reverse scan whose keys are not sorted.
+fn not_a_group(keyspace: &Name, grouping: Grouping) -> Failure {
+    let fix: String = match grouping {
+        Grouping::WholeKey => {
+            format!("keyspace `{keyspace}` has no groups; create one with --group-by")
+        }
+        Grouping::Before(separator) => {
+            format!("include the group's name and the `{}` after it", separator.escape_ascii())
+        }
+        Grouping::First(count) => format!("give at least the first {count} bytes of the keys"),
+    };
+    invalid(format!("a reverse scan needs a prefix within one group: {fix}"))
 }
 
 /// Builds the reply item for a key and appends its values to `values`. Returns `None` if they have expired since the read.

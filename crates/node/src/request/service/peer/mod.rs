@@ -20,6 +20,7 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::get::batch;
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::wan::{Class, Traffic};
@@ -95,7 +96,7 @@ impl PeerService {
 
     pub(super) fn serve_peer(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
-            match decode(&frame, |notice| matches!(notice, PeerNotice::Apply { .. })) {
+            match decode(&frame, |notice| matches!(notice, PeerNotice::Apply { .. }), |_| false) {
                 Ok(notice) => {
                     // In a notice, the request ID carries the sequence number of the sender's store
                     // (`Peers::envelope_of_notice`).
@@ -120,8 +121,7 @@ impl PeerService {
         if self.cancelled.take(to.from.id, to.request) {
             return;
         }
-        let decoded = decode(&frame, |request| matches!(request, PeerRequest::Extend { .. }));
-        let Extended { message: request, extensions, .. } = match decoded {
+        let Extended { message: request, extensions, .. } = match decode_request(&frame) {
             Ok(decoded) => decoded,
             Err(error) => {
                 let invalid = Invalid::Message { detail: error.to_string() };
@@ -296,6 +296,14 @@ impl PeerService {
             (PeerRequest::Handoff(request), Some(targets)) => {
                 (handoff.answer_as_relay(from.peer, request, payload, &targets).await, Bytes::new())
             }
+            (PeerRequest::Range(range), _) => {
+                let (order, deadline) = (extensions.order, params.deadline);
+                let asked = Asked { payload: payload.clone(), ..asked };
+                let list = || self.list(order, range.clone(), payload.clone(), deadline, planned);
+                let (reply, listed) =
+                    self.read_in_turn(&asked, ReadKind::page(range.keyspace), list).await;
+                (reply.into(), listed)
+            }
             (PeerRequest::Topology, _) => {
                 let (reply, update) = self.topology_since(extensions.known_topology).await;
                 (reply.into(), update)
@@ -337,10 +345,6 @@ impl PeerService {
             PeerRequest::Tree(tree) => return self.answer_on_trees(tree, asked).await,
             PeerRequest::Ballot(ballot) => PeerReply::Ballot(self.parts.epochs.vote(ballot).await),
             PeerRequest::Topology => return self.topology_since(None).await,
-            PeerRequest::Range(range) => {
-                let list = || self.list(range.clone(), payload.clone(), deadline, planned);
-                return self.read_in_turn(&asked, ReadKind::page(range.keyspace), list).await;
-            }
             PeerRequest::FetchTopology => {
                 self.catch_up_with(from, planned, deadline).await;
                 PeerReply::Noted
@@ -349,7 +353,9 @@ impl PeerService {
                 let params = RequestParams { local, ..params };
                 self.put_for_peer(request, Asked { params, ..asked }).await
             }
-            PeerRequest::Propose { .. } => unreachable!("it was answered with its extensions"),
+            PeerRequest::Propose { .. } | PeerRequest::Range(_) => {
+                unreachable!("it was answered with its extensions")
+            }
             PeerRequest::TracedRead { .. } | PeerRequest::TracedForward { .. } => {
                 unreachable!("the trace was split off")
             }
@@ -472,15 +478,29 @@ impl PeerService {
     }
 }
 
-/// Decodes a message. The only critical extension that is accepted is a delta, where `allows_delta` says so.
+fn decode_request(frame: &Frame) -> Result<Extended<PeerRequest>, CodecError> {
+    decode(
+        frame,
+        |request| matches!(request, PeerRequest::Extend { .. }),
+        |request| matches!(request, PeerRequest::Range(_)),
+    )
+}
+
+/// Decodes a message. The only critical extensions that are accepted are a delta and a reverse order, where they are allowed.
 fn decode<M: Message>(
     frame: &Frame,
     allows_delta: fn(&M) -> bool,
+    allows_reverse: fn(&M) -> bool,
 ) -> Result<Extended<M>, CodecError> {
     let mut decoded = wire::from_extended_frame::<M>(frame)?;
     let is_delta =
         allows_delta(&decoded.message) && std::mem::take(&mut decoded.extensions.is_delta);
+    let order: Order = match allows_reverse(&decoded.message) {
+        true => std::mem::take(&mut decoded.extensions.order),
+        false => Order::Forward,
+    };
     decoded = decoded.refuse_critical()?;
+    decoded.extensions.order = order;
     decoded.extensions.is_delta = is_delta;
     Ok(decoded)
 }

@@ -2,6 +2,7 @@
 
 use atoll_protocol::codec::{CodecError, decode_payload, encode_payload};
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, RangeRequest};
 use bytes::Bytes;
@@ -15,12 +16,13 @@ impl PeerService {
     /// Answers another node with a list of keys. A `payload` names the partitions; without one, only the first is listed.
     pub(super) async fn list(
         &self,
+        order: Order,
         request: RangeRequest,
         payload: Bytes,
         deadline: MonoTime,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        match self.list_own(request, payload, deadline, planned).await {
+        match self.list_own(order, request, payload, deadline, planned).await {
             Ok((reply, records)) => (reply, records),
             Err(error) => (storage_failure(&error), Bytes::new()),
         }
@@ -28,6 +30,7 @@ impl PeerService {
 
     async fn list_own(
         &self,
+        order: Order,
         request: RangeRequest,
         payload: Bytes,
         deadline: MonoTime,
@@ -42,7 +45,7 @@ impl PeerService {
             true => vec![Span { first, last: first, list: 0, told: request.told }],
             false => decode_payload(&payload).map_err(undecodable)?,
         };
-        if !replica.are_valid(&spans) {
+        if !replica.are_valid(&spans) || order == Order::Reverse && !payload.is_empty() {
             return Err(malformed());
         }
         let check_admitted = || {
@@ -58,7 +61,7 @@ impl PeerService {
         };
         check_admitted()?;
         let answer = if payload.is_empty() {
-            let (reply, records) = replica.list(request, deadline).await?;
+            let (reply, records) = replica.list_in(order, request, deadline).await?;
             (PeerReply::Range(reply), records.concat().into())
         } else {
             let lists = replica.list_spans(request, spans.clone(), deadline).await?;
