@@ -48,6 +48,7 @@ pub const KNOWN: &[&str] = &[
     "damaged disk replaced",
     "first replicas in a datacenter",
     "keyspace created under faults",
+    "group scanned in reverse",
     "group scanned under faults",
     "keyspace changed under faults",
     "keyspace erased",

@@ -7,7 +7,7 @@ use atoll_node::cluster::net::Link;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::trace::{TraceContext, TraceId};
-use atoll_protocol::wire::{self, Envelope, GetRequest, Reply, Request};
+use atoll_protocol::wire::{self, Envelope, Extended, Extensions, GetRequest, Reply, Request};
 use bytes::Bytes;
 
 use super::Client;
@@ -20,16 +20,6 @@ const GRACE: Duration = Duration::from_millis(200);
 const WANDER_PER_MILLE: u32 = 200;
 
 /// Sends a request, and waits for the reply with the same request ID.
-pub async fn exchange(
-    link: &dyn Link,
-    envelope: Envelope,
-    request: &Request,
-    payload: Bytes,
-) -> Option<(Reply, Bytes)> {
-    exchange_frame(link, wire::to_frame(request, payload, envelope).ok()?).await
-}
-
-/// Like `exchange`, for an encoded request.
 pub(crate) async fn exchange_frame(link: &dyn Link, request: Frame) -> Option<(Reply, Bytes)> {
     let id = request.request;
     link.send(request).ok()?;
@@ -90,6 +80,17 @@ impl Client {
         request: &Request,
         payload: Bytes,
     ) -> Option<(Reply, Bytes)> {
+        self.ask_with(node, request, Extensions::NONE, payload).await
+    }
+
+    /// Like `ask`, with `extensions`.
+    pub(super) async fn ask_with(
+        &mut self,
+        node: usize,
+        request: &Request,
+        extensions: Extensions,
+        payload: Bytes,
+    ) -> Option<(Reply, Bytes)> {
         let link = self.connect(node).await?;
         if let Request::Get(get) = request
             && self.pipelined_gets > 0
@@ -106,7 +107,10 @@ impl Client {
         let envelope =
             Envelope { request: self.requests, epoch: Epoch(1), budget: Some(self.deadline) };
         let patience = self.env.mono().after(self.deadline + GRACE);
-        let answered = self.env.until(patience, exchange(&*link, envelope, request, payload));
+        let mut request: Extended<&Request> = Extended::from(request);
+        request.extensions = extensions;
+        let frame: Frame = request.to_frame(payload, envelope).ok()?;
+        let answered = self.env.until(patience, exchange_frame(&*link, frame));
         let answered = answered.await.flatten();
         if answered.is_none() && self.prng.per_mille(700) {
             self.link = None;

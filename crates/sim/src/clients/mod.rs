@@ -45,7 +45,6 @@ use crate::plan::Workload;
 use crate::record::Recorder;
 use answers::{internal, read_cells};
 
-pub use ask::exchange;
 pub(crate) use ask::exchange_frame;
 pub use scan::start_scanner;
 

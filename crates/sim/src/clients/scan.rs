@@ -1,17 +1,20 @@
 //! How a client scans: in small pages, each from another node.
 //!
 //! Each item is recorded as a get that spans its page's request, so that all get checkers apply (I22). The keys that a complete
-//! scan missed are also recorded (I21).
+//! scan missed are also recorded (I21). A group's keys must come in ascending order, or descending in a reverse scan (I22).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use atoll_prng::Prng;
 use atoll_protocol::ids::{DcIndex, Name};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::scan::{KeyFilter, Segment};
+use atoll_protocol::scan::{KeyFilter, Order, Segment};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, Request, ScanRequest, Wanted};
+use atoll_protocol::wire::{
+    Extensions, Failure, Invalid, Pace, Reply, Request, ScanRequest, Wanted,
+};
 use bytes::Bytes;
 
 use super::answers::{internal, read_cells};
@@ -28,20 +31,44 @@ const SCAN_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Retries of one page before a scan under faults is abandoned. The SDK also counts attempts per page.
 const FAILURES_MAX: u32 = 3;
 
-/// The keys of the workload that a scan has asked for, and has not found yet.
-type Unseen = BTreeMap<Bytes, KeyId>;
+/// The state of a scan between its pages.
+struct Progress {
+    order: Order,
+    /// The keys of the workload that it has asked for, and has not found yet.
+    unseen: BTreeMap<Bytes, KeyId>,
+    last: Option<Bytes>,
+}
+
+impl Progress {
+    /// Notes that the scan for `keys` has returned `key`. An error describes why it should not have.
+    fn note(&mut self, keys: &KeyFilter, key: &Bytes) -> Result<KeyId, String> {
+        let Some(id) = self.unseen.remove(key) else {
+            return Err(format!("{key:?} was not asked for, or comes twice"));
+        };
+        match self.last.replace(key.clone()).filter(|_| !keys.prefix.is_empty()) {
+            Some(last) if (last < *key) != (self.order == Order::Forward) => {
+                Err(format!("{key:?} follows {last:?} in the order {:?}", self.order))
+            }
+            _ => Ok(id),
+        }
+    }
+}
 
 /// Runs the workload's scans on `client`, spread over `span`.
-pub fn start_scanner(mut client: Client, control: Control, draw: Draw, span: Duration) {
+pub fn start_scanner(mut client: Client, control: Control, draw: Draw, span: Duration, seed: u64) {
     control.running.fetch_add(1, Ordering::Relaxed);
     let (env, scans) = (client.env.clone(), draw.workload.data.scans);
+    // A separate stream, so that the choice of a direction does not shift the other draws.
+    let mut orders: Prng = Prng::stream(seed, "scanner/order");
     let work = async move {
         for _ in 0..scans {
             if control.stopped.load(Ordering::Relaxed) {
                 break;
             }
             client.env.sleep(client.env.jitter(span / (scans + 1))).await;
-            client.draw_scan(&draw, &control).await;
+            let is_reverse: bool = orders.per_mille(draw.workload.data.reverse_per_mille);
+            let order: Order = if is_reverse { Order::Reverse } else { Order::Forward };
+            client.draw_scan(&draw, order, &control).await;
         }
         control.running.fetch_sub(1, Ordering::Relaxed);
     };
@@ -80,8 +107,8 @@ impl Client {
         }
     }
 
-    /// Scans the keyspace or group of a random key; `None` if the scan is abandoned.
-    async fn draw_scan(&mut self, draw: &Draw, control: &Control) -> Option<()> {
+    /// Scans the keyspace of a random key, or its group in `order`; `None` if the scan is abandoned.
+    async fn draw_scan(&mut self, draw: &Draw, order: Order, control: &Control) -> Option<()> {
         let sample = self.draw_key(draw)?;
         let (keyspace, key, _) = self.names(sample)?;
         let group = key.iter().position(|byte| *byte == b'/').filter(|_| self.prng.per_mille(500));
@@ -90,7 +117,11 @@ impl Client {
             let (name, key, _) = self.names(*id)?;
             (name == keyspace && key.starts_with(&prefix)).then_some((key, *id))
         };
-        let mut unseen: Unseen = draw.keys.iter().filter_map(is_asked).collect();
+        let mut progress = Progress {
+            order: if group.is_some() { order } else { Order::Forward },
+            unseen: draw.keys.iter().filter_map(is_asked).collect(),
+            last: None,
+        };
         let (level, local) = (self.draw_level(draw), self.prng.pick(&self.nodes)?.1);
         let mut request = ScanRequest {
             keyspace,
@@ -107,7 +138,7 @@ impl Client {
             if failures > FAILURES_MAX || control.stopped.load(Ordering::Relaxed) {
                 return None;
             }
-            match self.page(&request, local, sample, &mut unseen).await {
+            match self.page(&request, local, sample, &mut progress).await {
                 Some(None) => break,
                 Some(cursor) => {
                     request.cursor = cursor;
@@ -116,7 +147,7 @@ impl Client {
                 None => failures += 1,
             }
         }
-        let (end, missing) = (self.exec.now(), unseen.into_values().collect());
+        let (end, missing) = (self.exec.now(), progress.unseen.into_values().collect());
         self.recorder.state().history.scans.push(Scan {
             asked: (level, local),
             start,
@@ -125,6 +156,9 @@ impl Client {
         });
         self.recorder
             .reach(group.map_or("keyspace scanned under faults", |_| "group scanned under faults"));
+        if progress.order == Order::Reverse {
+            self.recorder.reach("group scanned in reverse");
+        }
         Some(())
     }
 
@@ -135,13 +169,22 @@ impl Client {
         request: &ScanRequest,
         local: DcIndex,
         sample: KeyId,
-        unseen: &mut Unseen,
+        progress: &mut Progress,
     ) -> Option<Option<Bytes>> {
         let near: Vec<_> =
             self.nodes.iter().enumerate().filter(|(_, (_, dc))| *dc == local).collect();
         let &(node, &(index, _)) = self.prng.pick(&near)?;
         let (start, before) = (self.exec.now(), self.recorder.wall(index));
-        let answer = self.ask(node, &Request::Scan(request.clone()), Bytes::new()).await;
+        let mut extensions = Extensions::NONE;
+        extensions.order = progress.order;
+        let answer =
+            self.ask_with(node, &Request::Scan(request.clone()), extensions, Bytes::new()).await;
+        // A cluster that is not finalized refuses a reverse scan. Scan forward instead.
+        if request.cursor.is_none()
+            && matches!(answer, Some((Reply::Failed(Failure::Invalid(_)), _)))
+        {
+            progress.order = Order::Forward;
+        }
         let Some((Reply::Page { items, cursor, .. }, mut values)) = answer else {
             let outcome = match answer {
                 Some((Reply::Failed(failure), _)) => Outcome::Failed(failure),
@@ -166,11 +209,9 @@ impl Client {
         };
         let wall = self.recorder.wall_since(index, start, before);
         for item in items {
-            let Some(key) = unseen.remove(&item.key) else {
-                let detail = format!("{:?} was not asked for, or comes twice", item.key);
-                self.recorder.find(promise::ITEM, detail);
-                return None;
-            };
+            let noted: Result<KeyId, String> = progress.note(&request.keys, &item.key);
+            let key: KeyId =
+                noted.map_err(|detail| self.recorder.find(promise::ITEM, detail)).ok()?;
             if request.wanted == Wanted::Keys {
                 continue;
             }

@@ -240,6 +240,8 @@ pub enum Incident {
 pub struct DataFeatures {
     /// The number of scans, which an additional client runs.
     pub scans: u32,
+    /// The share of the scans of a group, per 1 000, that run in reverse.
+    pub reverse_per_mille: u32,
     /// The number of key groups in the `lww` keyspace; 0 disables grouping.
     pub groups: u32,
     /// The share of gets, per 1 000, that also extend the key's TTL (touches).

@@ -267,7 +267,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if workload.data.scans > 0
         && let Some((client, _)) = new_client(world, deadline)
     {
-        clients::start_scanner(client, control.clone(), draw, span);
+        clients::start_scanner(client, control.clone(), draw, span, world.plan().seed);
     }
     let altered = alter_keyspaces(world, span);
     let typed = Vec::from_iter(

@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 35] = [
+    let changes: [(&str, Simplification); 36] = [
         ("no flood", |plan| plan.knobs.flood = None),
         ("no limited links", |plan| plan.knobs.wan = None),
         ("no second faults", |plan| plan.knobs.second_faults = None),
@@ -50,6 +50,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no expiry", |plan| plan.workload.ttl_per_mille = 0),
         ("no new keyspaces", |plan| plan.workload.keyspaces = 0),
         ("no scans", |plan| plan.workload.data.scans = 0),
+        ("no reverse scans", |plan| plan.workload.data.reverse_per_mille = 0),
         ("no pipelined gets", |plan| plan.workload.data.pipelined_gets = 0),
         ("no touches", |plan| plan.workload.data.touch_per_mille = 0),
         ("no backups", |plan| plan.workload.data.backups = 0),

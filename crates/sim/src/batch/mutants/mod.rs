@@ -88,6 +88,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("incomplete-counts", &[MOVES]),
     ("leaver-keeps-data", &[MOVES]),
     ("lone-key-left-out", &[SCANS]),
+    ("reverse-page-drops-last-key", &[SCANS, COLD_KEYS]),
     ("machine-ends-with-data", &[ELASTIC]),
     ("never-is-soonest", &[TOUCHES]),
     ("relay-acks-before-write", &[THREE_REGIONS, "disk_full"]),

@@ -59,6 +59,7 @@ impl Plan {
         if let Some(mut prng) = self.details(chosen, SCANS) {
             self.workload.data.scans = small(&mut prng, 4, 24);
             self.workload.data.groups = small(&mut prng, 0, 2);
+            self.workload.data.reverse_per_mille = 500;
         }
         self.workload.data.feeds = self.count(chosen, FEEDS, 2..=2);
         self.workload.data.backups = self.count(chosen, BACKUPS, 2..=5);
