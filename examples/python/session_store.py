@@ -1,6 +1,5 @@
 """A session store that survives the loss of a datacenter. See examples/README.md."""
 
-import json
 import os
 import secrets
 import sys
@@ -22,38 +21,33 @@ class SessionStore:
     """Sessions as JSON objects, at QUORUM: every write is in two of three datacenters."""
 
     def __init__(self, client: atoll.Client, keyspace: str) -> None:
-        self.keys = client.keyspace(keyspace, level=atoll.Level.QUORUM)
+        keys = client.keyspace(keyspace, level=atoll.Level.QUORUM)
+        self.keys: atoll.CodecKeyspace[Fields] = keys.with_codec(atoll.JSON, siblings=merge)
 
     def create(self, fields: Fields) -> str:
         key = f"session:{secrets.token_urlsafe(16)}"
-        retry(lambda: self.keys.put(key, json.dumps(fields), ttl=TTL_SECONDS))
+        retry(lambda: self.keys.set(key, fields, ttl=TTL_SECONDS))
         return key
 
     def load(self, key: str) -> Fields | None:
         """Return the session, and restart its TTL."""
-        found = retry(lambda: self.keys.touch(key, TTL_SECONDS))
-        return merge(found) if found else None
+        return retry(lambda: self.keys.touch(key, TTL_SECONDS))
 
     def update(self, key: str, changes: Fields) -> None:
         """Change some fields, unless the session has ended."""
 
-        def attempt() -> None:
-            if found := self.keys.get_versions(key):
-                value = json.dumps(merge(found) | changes)
-                self.keys.put(key, value, context=found.context, ttl=TTL_SECONDS)
+        def change(values: list[Fields]) -> Fields | atoll.Decision:
+            return merge(values) | changes if values else atoll.KEEP
 
-        retry(attempt)
+        retry(lambda: self.keys.try_update(key, change, ttl=TTL_SECONDS))
 
     def log_out(self, key: str) -> None:
         retry(lambda: self.keys.delete(key))
 
 
-def merge(found: atoll.Versions) -> Fields:
+def merge(values: list[Fields]) -> Fields:
     """Combine concurrent values. If they disagree on a field, the newest wins."""
-    fields: Fields = {}
-    for value in sorted(found.values, key=lambda value: value.written_at):
-        fields |= json.loads(value.data)
-    return fields
+    return {name: text for fields in values for name, text in fields.items()}
 
 
 def retry(request: Callable[[], T]) -> T:

@@ -4,10 +4,11 @@ Start with connect(), or with connect_async() for asyncio.
 """
 
 from ._base import Session
+from ._codecs import BYTES, JSON, TEXT, Codec
 from ._native import VERSION, Lease, request_id
-from .aio import AsyncClient, AsyncKeyspace, connect_async
-from .arguments import Level
-from .blocking import Client, Keyspace, connect
+from .aio import AsyncClient, AsyncCodecKeyspace, AsyncKeyspace, connect_async
+from .arguments import DELETE, KEEP, Credentials, Decision, Level
+from .blocking import Client, CodecKeyspace, Keyspace, connect
 from .errors import (
     AtollError,
     AuthError,
@@ -17,6 +18,7 @@ from .errors import (
     ConflictError,
     CursorExpiredError,
     DeadlineError,
+    DecodeError,
     DeniedError,
     InternalError,
     InvalidError,
@@ -37,15 +39,38 @@ from .errors import (
 )
 from .feeds import AsyncFeed, Feed
 from .mirrors import Mirror
-from .operations import Delete, Get, GetTyped, Operation, Put, Set, Touch
+from .operations import (
+    Add,
+    Delete,
+    EditMap,
+    EditSet,
+    EditSortedSet,
+    Get,
+    GetTyped,
+    Operation,
+    Put,
+    Set,
+    Touch,
+    TouchTyped,
+)
 from .results import (
+    Added,
+    AnyValue,
+    Edited,
     FeedPage,
     Item,
     KeyState,
+    ListValue,
+    MapValue,
     Mark,
+    Page,
+    SetValue,
+    SortedSetValue,
+    StringValue,
     TypedItem,
     TypedValue,
     TypedVersions,
+    Updated,
     Value,
     Versions,
     Written,
@@ -54,7 +79,16 @@ from .results import (
 __version__ = VERSION
 
 __all__ = [
+    "BYTES",
+    "DELETE",
+    "JSON",
+    "KEEP",
+    "TEXT",
+    "Add",
+    "Added",
+    "AnyValue",
     "AsyncClient",
+    "AsyncCodecKeyspace",
     "AsyncFeed",
     "AsyncKeyspace",
     "AtollError",
@@ -62,12 +96,21 @@ __all__ = [
     "BatchError",
     "Client",
     "ClosedError",
+    "Codec",
+    "CodecKeyspace",
     "ConditionFailedError",
     "ConflictError",
+    "Credentials",
     "CursorExpiredError",
     "DeadlineError",
+    "Decision",
+    "DecodeError",
     "Delete",
     "DeniedError",
+    "EditMap",
+    "EditSet",
+    "EditSortedSet",
+    "Edited",
     "Feed",
     "FeedPage",
     "Get",
@@ -80,28 +123,36 @@ __all__ = [
     "Lease",
     "LeaseLostError",
     "Level",
+    "ListValue",
+    "MapValue",
     "Mark",
     "Mirror",
     "Operation",
     "OverloadedError",
+    "Page",
     "Put",
     "QuotaExceededError",
     "RequestExpiredError",
     "Session",
     "SessionBehindError",
     "Set",
+    "SetValue",
     "SiblingsError",
+    "SortedSetValue",
     "StaleContextError",
     "StaleError",
     "StorageError",
+    "StringValue",
     "TooManyTalliesError",
     "Touch",
+    "TouchTyped",
     "TypedItem",
     "TypedValue",
     "TypedVersions",
     "UnavailableError",
     "UnknownOutcomeError",
     "UnreachableError",
+    "Updated",
     "Value",
     "Versions",
     "Written",

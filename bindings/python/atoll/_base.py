@@ -4,58 +4,32 @@ A call is a generator that yields requests and is sent their results, so it is w
 both clients.
 """
 
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Generator, Iterable
 from contextlib import suppress
 from os import PathLike
-from typing import Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from ._edits import Changes
-from ._native import Connection, Lease, Request, version_of
-from .arguments import Data, Duration, RequestId, check_range, to_bytes, to_seconds, to_text
+from ._codecs import Format
+from ._native import Connection, Lease, Request
+from .arguments import (
+    Credentials,
+    Data,
+    Duration,
+    check_range,
+    to_bytes,
+    to_seconds,
+)
 from .errors import (
     AtollError,
     BatchError,
-    ConditionFailedError,
-    ConflictError,
     InvalidError,
     LeaseLostError,
-    StaleContextError,
 )
-from .operations import Delete, Get, GetTyped, Operation
+from .operations import Change, Delete, Get, GetTyped, Operation, TouchTyped
 from .results import Result, TypedVersions, Versions, Written
 
 T = TypeVar("T")
 Call: TypeAlias = Generator[Request, Any, T]
-Resolver: TypeAlias = Callable[[list[bytes]], Data | None]
-
-# As in the Rust SDK.
-UPDATE_ROUNDS = 5
-PAGE_SIZE_MAX = 10_000
-# Each failed round means that another client has succeeded.
-SERIAL_UPDATE_ROUNDS = 1_000
-
-
-class Expiry(NamedTuple):
-    """The TTL options of an update."""
-
-    ttl: Duration | None
-    keep_ttl: bool
-
-
-def replacement(key: Data, found: TypedVersions, value: Data, expiry: Expiry) -> Operation:
-    """Return the put that replaces what an update has read."""
-    keeps = expiry.keep_ttl and bool(found)
-    is_serial = version_of(found.context) is not None
-    return Operation(
-        "put",
-        key,
-        value,
-        ttl=None if keeps else expiry.ttl,
-        context=None if is_serial else found.context,
-        if_version=found.version if is_serial else ...,
-        flags=found._flags_for(to_bytes(value)),
-        _expires_at=found._latest_expiry() if keeps else None,
-    )
 
 
 class Target(NamedTuple):
@@ -73,6 +47,10 @@ class Target(NamedTuple):
         found: TypedVersions = yield Request.one(self, GetTyped(key)._encoded)
         return found
 
+    def touch_typed(self, key: Data, ttl: Duration) -> Call[TypedVersions]:
+        found: TypedVersions = yield Request.one(self, TouchTyped(key, ttl)._encoded)
+        return found
+
     def write(self, operation: Operation) -> Call[Written]:
         written: Written = yield Request.one(self, operation._encoded)
         return written
@@ -80,26 +58,32 @@ class Target(NamedTuple):
     def delete(self, operation: Delete) -> Call[None]:
         yield Request.one(self, operation._encoded)
 
-    def get_many(self, keys: Iterable[Data]) -> Call[list[bytes | None]]:
+    def get_many(self, keys: Iterable[Data], form: Format[T]) -> Call[list[T | None]]:
         if isinstance(keys, str):
             raise TypeError("get_many() takes a list of keys, not one string")
+        gets = [Get(key) for key in keys]
         results: list[Versions | AtollError]
-        results = yield Request.batch(self, [Get(key)._encoded for key in keys])
+        results = yield Request.batch(self, [get._encoded for get in gets])
         values = []
-        for result in results:
+        for get, result in zip(gets, results, strict=True):
             if isinstance(result, AtollError):
                 raise result
-            values.append(result.single())
+            values.append(form.value(get.key, result))
         return values
 
     def batch(self, operations: Iterable[Operation]) -> Call[list[Result]]:
         listed = list(operations)
         if len({operation.key for operation in listed}) < len(listed):
             raise InvalidError("the operations of a batch run concurrently; name each key once")
-        results = yield Request.batch(self, [operation._encoded for operation in listed])
+        sent = [operation._encoded for operation in listed if operation._encoded]
+        replies = iter((yield Request.batch(self, sent)))
+        results: list[Any] = []
+        for operation in listed:
+            reply = next(replies) if operation._encoded else None
+            results.append(reply if isinstance(reply, AtollError) else operation._result(reply))
         errors = [result for result in results if isinstance(result, AtollError)]
         if not errors:
-            return list(results)
+            return results
         error = BatchError(
             f"{len(errors)} of {len(listed)} operations failed; the first: {errors[0]}",
             len(errors) < len(listed) or any(error.may_have_applied for error in errors),
@@ -108,80 +92,29 @@ class Target(NamedTuple):
         error.results = results
         raise error
 
-    def update(self, key: Data, resolve: Resolver, expiry: Expiry) -> Call[bytes | None]:
-        for _ in range(SERIAL_UPDATE_ROUNDS - 1):
-            # A merged keyspace refuses the write if the key was written after the read.
-            with suppress(StaleContextError):
-                return (yield from self.read_and_replace(key, resolve, expiry))
-        return (yield from self.read_and_replace(key, resolve, expiry))
+    def apply(self, change: Change[T]) -> Call[T]:
+        reply = (yield Request.one(self, change._encoded)) if change._encoded else None
+        result: T = change._result(reply)
+        return result
 
-    def read_and_replace(self, key: Data, resolve: Resolver, expiry: Expiry) -> Call[bytes | None]:
-        found = yield from self.read_typed(key)
-        if version_of(found.context) is not None:
-            return (yield from self.compare_and_set(key, found, resolve, expiry))
-        has_written = False
-        try:
-            for _ in range(UPDATE_ROUNDS):
-                value = resolve([value.data for value in found._strings().values])
-                if value is None:
-                    if found:
-                        yield from self.delete(Delete(key, context=found.context))
-                    return None
-                written = yield from self.write(replacement(key, found, value, expiry))
-                if written.siblings <= 1:
-                    return to_bytes(value)
-                has_written = True
-                found = yield from self.read_typed(key)
-                if len(found.values) <= 1:
-                    return found._strings().single()
-        except AtollError as error:
-            error.may_have_applied |= has_written
-            raise
-        raise ConflictError(
-            f"the update was written {UPDATE_ROUNDS} times, and other writers overtook it each "
-            "time; the siblings remain for the next update",
-            may_have_applied=True,
-            retryable=True,
-        )
+    def field(self, key: Data, field: Data) -> Call[bytes | None]:
+        return self.look_up(key, "field", field)
 
-    def compare_and_set(
-        self, key: Data, found: TypedVersions, resolve: Resolver, expiry: Expiry
-    ) -> Call[bytes | None]:
-        for _ in range(SERIAL_UPDATE_ROUNDS):
-            value = resolve([value.data for value in found._strings().values])
-            try:
-                if value is None:
-                    yield from self.delete(Delete(key, if_version=found.version))
-                    return None
-                yield from self.write(replacement(key, found, value, expiry))
-                return to_bytes(value)
-            except ConditionFailedError:
-                found = yield from self.read_typed(key)
-        raise ConflictError(
-            "other writers keep changing the key; nothing was written", retryable=True
-        )
+    def contains(self, key: Data, member: Data) -> Call[bool]:
+        return self.look_up(key, "contains", member)
 
-    def add(
-        self,
-        key: Data,
-        amount: int,
-        at_least: int | None,
-        at_most: int | None,
-        ttl: Duration | None,
-        once: RequestId | None,
-    ) -> Call[int]:
-        for name, number in (("amount", amount), ("at_least", at_least), ("at_most", at_most)):
-            check_range(name, number, -(2**63), 2**63 - 1)
-        total: int = yield Request.add(
-            self, to_bytes(key), amount, at_least, at_most, to_seconds(ttl), to_text(once)
-        )
-        return total
+    def score(self, key: Data, member: Data) -> Call[float | None]:
+        return self.look_up(key, "score", member)
 
-    def edit(
-        self, key: Data, changes: Changes, ttl: Duration | None, once: RequestId | None
-    ) -> Call[dict[bytes, float]]:
-        sums = yield Request.edit(self, to_bytes(key), changes, to_seconds(ttl), to_text(once))
-        return changes.by_field(sums)
+    def rank(self, key: Data, member: Data, *, lowest_first: bool) -> Call[int | None]:
+        return self.look_up(key, "rank_from_lowest" if lowest_first else "rank", member)
+
+    def top(self, key: Data, count: int, *, lowest_first: bool) -> Call[list[tuple[bytes, float]]]:
+        check_range("count", count, 0, 2**32 - 1)
+        return self.look_up(key, "bottom" if lowest_first else "top", b"", count)
+
+    def look_up(self, key: Data, question: str, element: Data, count: int = 0) -> Call[Any]:
+        return (yield Request.lookup(self, (question, to_bytes(key), to_bytes(element), count)))
 
     def acquire(
         self, key: Data, ttl: Duration, wait: Duration | None, label: str | None
@@ -202,19 +135,6 @@ class Target(NamedTuple):
         # The lease then ends with its TTL. The work under it has not failed.
         with suppress(AtollError):
             yield Request.release(self, lease)
-
-    def pages(
-        self,
-        prefix: Data,
-        start: Data,
-        end: Data,
-        page_size: int,
-        form: Literal["keys", "strings", "typed"],
-    ) -> Callable[[str | None], Request]:
-        """Return a function from a cursor to the request for its page."""
-        check_range("page_size", page_size, 1, PAGE_SIZE_MAX)
-        bounds = (to_bytes(prefix), to_bytes(start), to_bytes(end), page_size, form)
-        return lambda cursor: Request.page(self, bounds, cursor)
 
 
 class BaseKeyspace:
@@ -269,13 +189,28 @@ class BaseClient(Scope[K]):
         self,
         profile: str | PathLike[str] | None = None,
         *,
+        seeds: Iterable[str] | None = None,
+        credentials: Credentials | None = None,
         dc: str | None = None,
         level: str | None = None,
         timeout: Duration | None = None,
         dc_failover: bool = False,
     ) -> None:
-        """Read the profile; by default, the one that the command line would use."""
-        self._connection = Connection(profile, dc, level, to_seconds(timeout), dc_failover)
+        """Read the settings from the profile, from the environment, or from the default profile.
+
+        seeds ("host:port") and credentials override them. With both, no profile is needed.
+        """
+        if isinstance(seeds, str):
+            raise TypeError('seeds takes a list of "host:port", not one string')
+        self._connection = Connection(
+            profile,
+            None if seeds is None else list(seeds),
+            None if credentials is None else credentials._encoded(),
+            dc,
+            level,
+            to_seconds(timeout),
+            dc_failover,
+        )
 
     def session(self, token: str | None = None) -> Session[K]:
         """Start a session, or continue the one that the token was taken from."""

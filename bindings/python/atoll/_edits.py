@@ -19,6 +19,9 @@ class Changes(NamedTuple):
     set: list[tuple[bytes, bytes]]
     add: list[tuple[bytes, bytes]]
 
+    def is_empty(self) -> bool:
+        return not (self.remove or self.set or self.add)
+
     def by_field(self, sums: list[str]) -> dict[bytes, float]:
         """Pair the sums with their fields. A whole number in a map stays an exact int."""
         return {

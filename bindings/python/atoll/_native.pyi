@@ -1,7 +1,6 @@
 from os import PathLike
-from typing import Any, Literal, TypeAlias, final
+from typing import Any, TypeAlias, final
 
-from ._edits import Changes
 from .feeds import FeedOptions
 from .results import TypedVersions
 
@@ -9,12 +8,14 @@ VERSION: str
 
 # Keyspace, level, timeout, traceparent, sloppy.
 _Target: TypeAlias = tuple[str, str | None, float | None, str | None, bool]
-# Verb, key, value, flags, TTL, expiry in Unix microseconds, context, if absent, if version.
-_Operation: TypeAlias = tuple[
-    str, bytes, bytes, int, float | None, int | None, str | None, bool, int | None
-]
-# Prefix, start, end, page size, form.
-_Range: TypeAlias = tuple[bytes, bytes, bytes, int, Literal["keys", "strings", "typed"]]
+# One of the Raw types in src/operation.rs.
+_Operation: TypeAlias = tuple[object, ...]
+# Question, key, field or member, count.
+_Lookup: TypeAlias = tuple[str, bytes, bytes, int]
+# Prefix, start, end, segment, reverse.
+_Range: TypeAlias = tuple[bytes, bytes, bytes, tuple[int, int], bool]
+# CA, certificate, key, node CA, revocation lists.
+_Credentials: TypeAlias = tuple[bytes, bytes, bytes, bytes | None, bytes | None]
 
 def version_of(context: str) -> int | None: ...
 def request_id() -> str: ...
@@ -49,19 +50,9 @@ class Request:
     @staticmethod
     def batch(target: _Target, operations: list[_Operation]) -> Request: ...
     @staticmethod
-    def add(
-        target: _Target,
-        key: bytes,
-        amount: int,
-        min: int | None,
-        max: int | None,
-        ttl: float | None,
-        once: str | None,
-    ) -> Request: ...
+    def lookup(target: _Target, lookup: _Lookup) -> Request: ...
     @staticmethod
-    def edit(
-        target: _Target, key: bytes, changes: Changes, ttl: float | None, once: str | None
-    ) -> Request: ...
+    def timeout(target: _Target) -> Request: ...
     @staticmethod
     def acquire(
         target: _Target, key: bytes, ttl: float | None, wait: float | None, label: str | None
@@ -73,13 +64,17 @@ class Request:
     @staticmethod
     def mirror(target: _Target, prefix: bytes, bytes_max: int, max_staleness: float) -> Request: ...
     @staticmethod
-    def page(target: _Target, range: _Range, cursor: str | None) -> Request: ...
+    def page(
+        target: _Target, range: _Range, size: int, form: str, cursor: str | None
+    ) -> Request: ...
 
 @final
 class Connection:
     def __init__(
         self,
         profile: str | PathLike[str] | None,
+        seeds: list[str] | None,
+        credentials: _Credentials | None,
         dc: str | None,
         level: str | None,
         timeout: float | None,

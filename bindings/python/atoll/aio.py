@@ -3,18 +3,34 @@
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from os import PathLike
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Generic, cast
 
 from . import _loop
-from ._base import BaseClient, Call, Expiry, Resolver, T
-from ._edits import ByField, Number, of_map, of_set, of_sorted_set
+from ._base import BaseClient, Call, T
+from ._codecs import RAW, Codec, Format, SiblingRule
+from ._edits import ByField, Number
 from ._native import Lease, Request
-from .arguments import Data, Duration, RequestId
+from ._scans import Pager, Range
+from ._update import Resolver, Update
+from .arguments import Credentials, Data, Decision, Duration, RequestId
 from .errors import AtollError
 from .feeds import AsyncFeed, FeedSource
 from .mirrors import Mirror, load_mirror
-from .operations import Delete, Expected, Get, Operation, Put, Set, Touch
-from .results import Item, Result, TypedItem, TypedVersions, Versions, Written
+from .operations import (
+    Add,
+    Change,
+    Delete,
+    EditMap,
+    EditSet,
+    EditSortedSet,
+    Expected,
+    Get,
+    Operation,
+    Put,
+    Set,
+    Touch,
+)
+from .results import Item, Page, Result, TypedItem, TypedVersions, Updated, Versions, Written
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -24,6 +40,16 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
     """The keys of one keyspace."""
 
     _feed_class = AsyncFeed
+
+    def with_codec(
+        self, codec: Codec[T], *, siblings: SiblingRule[T] = "raise"
+    ) -> "AsyncCodecKeyspace[T]":
+        """Return a handle that encodes and decodes values, for example with atoll.JSON.
+
+        siblings says what its reads do with concurrent values: "raise" SiblingsError, return the
+        "newest", or call a function that merges a list of them.
+        """
+        return AsyncCodecKeyspace(self, Format(codec, siblings))
 
     async def get(self, key: Data, *, level: str | None = None) -> bytes | None:
         """Return the value or None; raise SiblingsError if there are concurrent values."""
@@ -41,7 +67,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         self, keys: Iterable[Data], *, level: str | None = None
     ) -> list[bytes | None]:
         """Like get() for each key, concurrently."""
-        return await self._run(self._at(level).get_many(keys))
+        return await self._run(self._at(level).get_many(keys, RAW))
 
     async def set(
         self,
@@ -51,13 +77,22 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         ttl: Duration | None = None,
         level: str | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
     ) -> Written:
         """Replace the current values of the key."""
         return await self._run(
             self._at(level).write(
-                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version, flags=flags)
+                Set(
+                    key,
+                    value,
+                    ttl=ttl,
+                    if_absent=if_absent,
+                    if_present=if_present,
+                    if_version=if_version,
+                    flags=flags,
+                )
             )
         )
 
@@ -70,6 +105,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         ttl: Duration | None = None,
         level: str | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
     ) -> Written:
@@ -82,6 +118,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
                     context=context,
                     ttl=ttl,
                     if_absent=if_absent,
+                    if_present=if_present,
                     if_version=if_version,
                     flags=flags,
                 )
@@ -94,10 +131,15 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         *,
         context: str | None = None,
         level: str | None = None,
+        if_present: bool = False,
         if_version: Expected = ...,
     ) -> None:
         """Delete the current values, or those that the context covers."""
-        await self._run(self._at(level).delete(Delete(key, context=context, if_version=if_version)))
+        await self._run(
+            self._at(level).delete(
+                Delete(key, context=context, if_present=if_present, if_version=if_version)
+            )
+        )
 
     async def add(
         self,
@@ -107,6 +149,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         at_least: int | None = None,
         at_most: int | None = None,
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         level: str | None = None,
         once: RequestId | None = None,
     ) -> int:
@@ -114,8 +157,12 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
 
         The keyspace must be serial, which allows bounds, or merged, which allows once.
         Attempts with the same once=request_id() count once, so they are safe to retry.
+        renew_ttl is like ttl, but also extends the TTL of an existing key, as touch() does.
         """
-        return await self._run(self._at(level).add(key, amount, at_least, at_most, ttl, once))
+        change = Add(
+            key, amount, at_least=at_least, at_most=at_most, ttl=ttl, renew_ttl=renew_ttl, once=once
+        )
+        return (await self.apply(change, level=level)).sum
 
     async def edit_map(
         self,
@@ -125,16 +172,19 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         set: ByField[Data] | None = None,
         add: ByField[Number] | None = None,
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         once: RequestId | None = None,
         level: str | None = None,
     ) -> dict[bytes, float]:
         """Atomically remove, set and add to fields, in this order; return the sums of add.
 
-        The keyspace must be serial or merged. ttl and once are as for add(), and once
-        excludes remove and set.
+        The keyspace must be serial or merged. ttl, renew_ttl and once are as for add(), and once
+        excludes remove and set. An empty edit changes no field.
         """
-        changes = of_map(remove, set, add)
-        return await self._run(self._at(level).edit(key, changes, ttl, once))
+        change = EditMap(
+            key, remove=remove, set=set, add=add, ttl=ttl, renew_ttl=renew_ttl, once=once
+        )
+        return (await self.apply(change, level=level)).sums
 
     async def edit_set(
         self,
@@ -143,10 +193,12 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         remove: Iterable[Data] = (),
         insert: Iterable[Data] = (),
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         level: str | None = None,
     ) -> None:
         """Like edit_map(), for the members of a set."""
-        await self._run(self._at(level).edit(key, of_set(remove, insert), ttl, None))
+        change = EditSet(key, remove=remove, insert=insert, ttl=ttl, renew_ttl=renew_ttl)
+        await self.apply(change, level=level)
 
     async def edit_sorted_set(
         self,
@@ -156,12 +208,43 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         set: ByField[Number] | None = None,
         add: ByField[Number] | None = None,
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         once: RequestId | None = None,
         level: str | None = None,
     ) -> dict[bytes, float]:
         """Like edit_map(), for the members and scores of a sorted set."""
-        changes = of_sorted_set(remove, set, add)
-        return await self._run(self._at(level).edit(key, changes, ttl, once))
+        change = EditSortedSet(
+            key, remove=remove, set=set, add=add, ttl=ttl, renew_ttl=renew_ttl, once=once
+        )
+        return (await self.apply(change, level=level)).sums
+
+    async def apply(self, change: Change[T], *, level: str | None = None) -> T:
+        """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
+        return await self._run(self._at(level).apply(change))
+
+    async def field(self, key: Data, field: Data, *, level: str | None = None) -> bytes | None:
+        """Return one field of a map, or None."""
+        return await self._run(self._at(level).field(key, field))
+
+    async def contains(self, key: Data, member: Data, *, level: str | None = None) -> bool:
+        """Return whether a set has this member."""
+        return await self._run(self._at(level).contains(key, member))
+
+    async def score(self, key: Data, member: Data, *, level: str | None = None) -> float | None:
+        """Return the score of a member of a sorted set, or None."""
+        return await self._run(self._at(level).score(key, member))
+
+    async def rank(
+        self, key: Data, member: Data, *, lowest_first: bool = False, level: str | None = None
+    ) -> int | None:
+        """Return the rank of a member of a sorted set, or None. The highest score has rank 0."""
+        return await self._run(self._at(level).rank(key, member, lowest_first=lowest_first))
+
+    async def top(
+        self, key: Data, count: int, *, lowest_first: bool = False, level: str | None = None
+    ) -> list[tuple[bytes, float]]:
+        """Return up to count members of a sorted set with their scores, highest first."""
+        return await self._run(self._at(level).top(key, count, lowest_first=lowest_first))
 
     @asynccontextmanager
     async def lease(
@@ -179,8 +262,40 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
             await self._run(self._target.release(lease))
 
     async def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> Versions:
-        """Extend the TTL to at least this duration, and return the values."""
+        """Extend the TTL to at least this duration, and return the values.
+
+        The value of a collection has no data here; touch_typed() returns it.
+        """
         return await self._run(self._at(level).read(Touch(key, ttl)))
+
+    async def touch_typed(
+        self, key: Data, ttl: Duration, *, level: str | None = None
+    ) -> TypedVersions:
+        """Like touch(), with the result of get_typed()."""
+        return await self._run(self._at(level).touch_typed(key, ttl))
+
+    async def try_update(
+        self,
+        key: Data,
+        change: Callable[[list[bytes]], Data | Decision],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        level: str | None = None,
+    ) -> Updated[bytes]:
+        """Store change(values), which may also return atoll.KEEP or atoll.DELETE, or raise.
+
+        change receives every sibling, oldest first, and may be called several times. One timeout
+        covers all rounds.
+
+        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
+        With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
+        applies only to a new key.
+
+        In a merged keyspace, the newer string wins between replicas that have not heard of each
+        other's write, and the other update is lost.
+        """
+        return await self._run(Update(self._at(level), key, ttl, keep_ttl).attempt(RAW, change))
 
     async def update(
         self,
@@ -191,16 +306,8 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         keep_ttl: bool = False,
         level: str | None = None,
     ) -> bytes | None:
-        """Store and return resolve(values); None deletes. resolve may be called several times.
-
-        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
-        With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
-        applies only to a new key.
-
-        In a merged keyspace, the newer string wins between replicas that have not heard of each
-        other's write, and the other update is lost.
-        """
-        return await self._run(self._at(level).update(key, resolve, Expiry(ttl, keep_ttl)))
+        """Store and return resolve(values). None deletes the key, so prefer try_update()."""
+        return await self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
 
     async def batch(
         self, operations: Iterable[Operation], *, level: str | None = None
@@ -214,11 +321,19 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         *,
         start: Data = b"",
         end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
         page_size: int = 1000,
         level: str | None = None,
     ) -> AsyncIterator[Item]:
-        """Iterate over keys with their values, from start (inclusive) to end (exclusive)."""
-        return self._items(self._at(level).pages(prefix, start, end, page_size, "strings"))
+        """Iterate over at most limit keys with their values, where start <= key < end.
+
+        reverse returns the same keys in descending order, and needs a prefix within one group.
+        segment is (index, count), for parallel scans.
+        """
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        return self._items(Pager(self._at(level), keys, "strings", page_size, limit=limit))
 
     def scan_typed(
         self,
@@ -226,11 +341,15 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         *,
         start: Data = b"",
         end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
         page_size: int = 1000,
         level: str | None = None,
     ) -> AsyncIterator[TypedItem]:
         """Like scan(), including Redis collections and memcached flags."""
-        return self._items(self._at(level).pages(prefix, start, end, page_size, "typed"))
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        return self._items(Pager(self._at(level), keys, "typed", page_size, limit=limit))
 
     def keys(
         self,
@@ -238,12 +357,33 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         *,
         start: Data = b"",
         end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
         page_size: int = 1000,
         level: str | None = None,
     ) -> AsyncIterator[bytes]:
         """Like scan(), without transferring values."""
-        pages = self._at(level).pages(prefix, start, end, page_size, "keys")
-        return (item.key async for item in self._items(pages))
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self._at(level), keys, "keys", page_size, limit=limit)
+        return (item.key async for item in self._items(pager))
+
+    async def scan_page(
+        self,
+        prefix: Data = b"",
+        *,
+        cursor: str | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        segment: tuple[int, int] = (0, 1),
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Page[TypedItem]:
+        """Return one page of scan_typed(). To resume, repeat the arguments with its cursor."""
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self._at(level), keys, "typed", page_size, cursor=cursor)
+        return await self._run(pager.next_page())
 
     async def mirror(
         self, prefix: Data, bytes_max: int, *, max_staleness: Duration = 3, level: str | None = None
@@ -254,14 +394,10 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         """
         return await self._run(load_mirror(self._at(level), prefix, bytes_max, max_staleness))
 
-    async def _items(self, page_after: Callable[[str | None], Request]) -> AsyncIterator[Any]:
-        cursor = None
-        while True:
-            items, cursor = await _loop.run(self._connection, page_after(cursor))
-            for item in items:
+    async def _items(self, pager: Pager) -> AsyncIterator[Any]:
+        while pager.has_more():
+            for item in (await self._run(pager.next_page())).items:
                 yield item
-            if cursor is None:
-                return
 
     async def _run(self, call: Call[T]) -> T:
         try:
@@ -275,6 +411,107 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
                     request = call.send(result)
         except StopIteration as finished:
             return cast(T, finished.value)
+
+
+class AsyncCodecKeyspace(Generic[T]):
+    """A keyspace whose values are of type T, returned by with_codec()."""
+
+    def __init__(self, raw: AsyncKeyspace, form: Format[T]) -> None:
+        self.raw = raw
+        """The same keyspace without the codec. Its methods describe the options."""
+        self._form = form
+
+    async def get(self, key: Data, *, level: str | None = None) -> T | None:
+        """Return the value or None. The sibling rule changes nothing that is stored."""
+        return self._form.value(key, await self.raw.get_versions(key, level=level))
+
+    async def get_many(self, keys: Iterable[Data], *, level: str | None = None) -> list[T | None]:
+        """Like get() for each key, concurrently."""
+        return await self.raw._run(self.raw._at(level).get_many(keys, self._form))
+
+    async def set(
+        self,
+        key: Data,
+        value: T,
+        *,
+        ttl: Duration | None = None,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> Written:
+        """Replace the current values of the key."""
+        return await self.raw.set(
+            key,
+            self._form.encode(value),
+            ttl=ttl,
+            level=level,
+            if_absent=if_absent,
+            if_present=if_present,
+            if_version=if_version,
+        )
+
+    async def delete(
+        self,
+        key: Data,
+        *,
+        level: str | None = None,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> None:
+        """Delete the current values."""
+        await self.raw.delete(key, level=level, if_present=if_present, if_version=if_version)
+
+    async def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> T | None:
+        """Extend the TTL to at least this duration, and return the value or None."""
+        return self._form.value(key, await self.raw.touch(key, ttl, level=level))
+
+    async def try_update(
+        self,
+        key: Data,
+        change: Callable[[list[T]], T | Decision],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        level: str | None = None,
+    ) -> Updated[T]:
+        """Store change(values). It receives every sibling, whatever the sibling rule is."""
+        update = Update(self.raw._at(level), key, ttl, keep_ttl)
+        return await self.raw._run(update.attempt(self._form, change))
+
+    def scan(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> AsyncIterator[tuple[bytes, T]]:
+        """Iterate over keys with their values."""
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "strings", page_size, limit=limit)
+        return (self._form.pair(*item) async for item in self.raw._items(pager))
+
+    async def scan_page(
+        self,
+        prefix: Data = b"",
+        *,
+        cursor: str | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        segment: tuple[int, int] = (0, 1),
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Page[tuple[bytes, T]]:
+        """Return one page of scan(). To resume, repeat the arguments with its cursor."""
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
+        return self._form.page(await self.raw._run(pager.next_page()))
 
 
 class AsyncClient(BaseClient[AsyncKeyspace]):
@@ -297,11 +534,21 @@ class AsyncClient(BaseClient[AsyncKeyspace]):
 async def connect_async(
     profile: str | PathLike[str] | None = None,
     *,
+    seeds: Iterable[str] | None = None,
+    credentials: Credentials | None = None,
     dc: str | None = None,
     level: str | None = None,
     timeout: Duration | None = None,
     dc_failover: bool = False,
 ) -> AsyncClient:
     """Create a client and connect now, so that a wrong profile fails at startup."""
-    client = AsyncClient(profile, dc=dc, level=level, timeout=timeout, dc_failover=dc_failover)
+    client = AsyncClient(
+        profile,
+        seeds=seeds,
+        credentials=credentials,
+        dc=dc,
+        level=level,
+        timeout=timeout,
+        dc_failover=dc_failover,
+    )
     return await client.__aenter__()

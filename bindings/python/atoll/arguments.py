@@ -1,8 +1,9 @@
 """The types of arguments, and their conversion for the native module."""
 
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum
-from typing import TypeAlias
+from typing import Final, TypeAlias
 from uuid import UUID
 
 from .errors import InvalidError
@@ -30,6 +31,37 @@ class Level(str, Enum):
     ALL = "ALL"
 
 
+class Decision(Enum):
+    """What the function of try_update() can return instead of a new value."""
+
+    KEEP = "keep"
+    DELETE = "delete"
+
+
+KEEP: Final = Decision.KEEP
+DELETE: Final = Decision.DELETE
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class Credentials:
+    """The contents of the PEM files that a profile names. repr() does not show them."""
+
+    ca: str | bytes
+    certificate: str | bytes
+    key: str | bytes
+    node_ca: str | bytes | None = None
+    revoked: str | bytes | None = None
+
+    def _encoded(self) -> tuple[bytes, bytes, bytes, bytes | None, bytes | None]:
+        return (
+            _pem("ca", self.ca),
+            _pem("certificate", self.certificate),
+            _pem("key", self.key),
+            _pem("node_ca", self.node_ca) if self.node_ca else None,
+            _pem("revoked", self.revoked) if self.revoked else None,
+        )
+
+
 def to_bytes(data: Data) -> bytes:
     if isinstance(data, str):
         return data.encode()
@@ -53,3 +85,9 @@ def to_seconds(duration: Duration | None) -> float | None:
 
 def seconds(duration: Duration) -> float:
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def _pem(name: str, text: str | bytes) -> bytes:
+    if not isinstance(text, (str, bytes)) or b"-----BEGIN " not in to_bytes(text):
+        raise InvalidError(f"credentials: {name} is not PEM text; pass the contents of the file")
+    return to_bytes(text)

@@ -3,17 +3,33 @@
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from os import PathLike
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Generic, cast
 
-from ._base import BaseClient, Call, Expiry, Resolver, T
-from ._edits import ByField, Number, of_map, of_set, of_sorted_set
+from ._base import BaseClient, Call, T
+from ._codecs import RAW, Codec, Format, SiblingRule
+from ._edits import ByField, Number
 from ._native import Lease, Request
-from .arguments import Data, Duration, RequestId
+from ._scans import Pager, Range
+from ._update import Resolver, Update
+from .arguments import Credentials, Data, Decision, Duration, RequestId
 from .errors import AtollError
 from .feeds import Feed, FeedSource
 from .mirrors import Mirror, load_mirror
-from .operations import Delete, Expected, Get, Operation, Put, Set, Touch
-from .results import Item, Result, TypedItem, TypedVersions, Versions, Written
+from .operations import (
+    Add,
+    Change,
+    Delete,
+    EditMap,
+    EditSet,
+    EditSortedSet,
+    Expected,
+    Get,
+    Operation,
+    Put,
+    Set,
+    Touch,
+)
+from .results import Item, Page, Result, TypedItem, TypedVersions, Updated, Versions, Written
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -23,6 +39,16 @@ class Keyspace(FeedSource[Feed]):
     """The keys of one keyspace."""
 
     _feed_class = Feed
+
+    def with_codec(
+        self, codec: Codec[T], *, siblings: SiblingRule[T] = "raise"
+    ) -> "CodecKeyspace[T]":
+        """Return a handle that encodes and decodes values, for example with atoll.JSON.
+
+        siblings says what its reads do with concurrent values: "raise" SiblingsError, return the
+        "newest", or call a function that merges a list of them.
+        """
+        return CodecKeyspace(self, Format(codec, siblings))
 
     def get(self, key: Data, *, level: str | None = None) -> bytes | None:
         """Return the value or None; raise SiblingsError if there are concurrent values."""
@@ -38,7 +64,7 @@ class Keyspace(FeedSource[Feed]):
 
     def get_many(self, keys: Iterable[Data], *, level: str | None = None) -> list[bytes | None]:
         """Like get() for each key, concurrently."""
-        return self._run(self._at(level).get_many(keys))
+        return self._run(self._at(level).get_many(keys, RAW))
 
     def set(
         self,
@@ -48,13 +74,22 @@ class Keyspace(FeedSource[Feed]):
         ttl: Duration | None = None,
         level: str | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
     ) -> Written:
         """Replace the current values of the key."""
         return self._run(
             self._at(level).write(
-                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version, flags=flags)
+                Set(
+                    key,
+                    value,
+                    ttl=ttl,
+                    if_absent=if_absent,
+                    if_present=if_present,
+                    if_version=if_version,
+                    flags=flags,
+                )
             )
         )
 
@@ -67,6 +102,7 @@ class Keyspace(FeedSource[Feed]):
         ttl: Duration | None = None,
         level: str | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
     ) -> Written:
@@ -79,6 +115,7 @@ class Keyspace(FeedSource[Feed]):
                     context=context,
                     ttl=ttl,
                     if_absent=if_absent,
+                    if_present=if_present,
                     if_version=if_version,
                     flags=flags,
                 )
@@ -91,10 +128,15 @@ class Keyspace(FeedSource[Feed]):
         *,
         context: str | None = None,
         level: str | None = None,
+        if_present: bool = False,
         if_version: Expected = ...,
     ) -> None:
         """Delete the current values, or those that the context covers."""
-        self._run(self._at(level).delete(Delete(key, context=context, if_version=if_version)))
+        self._run(
+            self._at(level).delete(
+                Delete(key, context=context, if_present=if_present, if_version=if_version)
+            )
+        )
 
     def add(
         self,
@@ -104,6 +146,7 @@ class Keyspace(FeedSource[Feed]):
         at_least: int | None = None,
         at_most: int | None = None,
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         level: str | None = None,
         once: RequestId | None = None,
     ) -> int:
@@ -111,8 +154,12 @@ class Keyspace(FeedSource[Feed]):
 
         The keyspace must be serial, which allows bounds, or merged, which allows once.
         Attempts with the same once=request_id() count once, so they are safe to retry.
+        renew_ttl is like ttl, but also extends the TTL of an existing key, as touch() does.
         """
-        return self._run(self._at(level).add(key, amount, at_least, at_most, ttl, once))
+        change = Add(
+            key, amount, at_least=at_least, at_most=at_most, ttl=ttl, renew_ttl=renew_ttl, once=once
+        )
+        return self.apply(change, level=level).sum
 
     def edit_map(
         self,
@@ -122,16 +169,19 @@ class Keyspace(FeedSource[Feed]):
         set: ByField[Data] | None = None,
         add: ByField[Number] | None = None,
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         once: RequestId | None = None,
         level: str | None = None,
     ) -> dict[bytes, float]:
         """Atomically remove, set and add to fields, in this order; return the sums of add.
 
-        The keyspace must be serial or merged. ttl and once are as for add(), and once
-        excludes remove and set.
+        The keyspace must be serial or merged. ttl, renew_ttl and once are as for add(), and once
+        excludes remove and set. An empty edit changes no field.
         """
-        changes = of_map(remove, set, add)
-        return self._run(self._at(level).edit(key, changes, ttl, once))
+        change = EditMap(
+            key, remove=remove, set=set, add=add, ttl=ttl, renew_ttl=renew_ttl, once=once
+        )
+        return self.apply(change, level=level).sums
 
     def edit_set(
         self,
@@ -140,10 +190,12 @@ class Keyspace(FeedSource[Feed]):
         remove: Iterable[Data] = (),
         insert: Iterable[Data] = (),
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         level: str | None = None,
     ) -> None:
         """Like edit_map(), for the members of a set."""
-        self._run(self._at(level).edit(key, of_set(remove, insert), ttl, None))
+        change = EditSet(key, remove=remove, insert=insert, ttl=ttl, renew_ttl=renew_ttl)
+        self.apply(change, level=level)
 
     def edit_sorted_set(
         self,
@@ -153,12 +205,43 @@ class Keyspace(FeedSource[Feed]):
         set: ByField[Number] | None = None,
         add: ByField[Number] | None = None,
         ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
         once: RequestId | None = None,
         level: str | None = None,
     ) -> dict[bytes, float]:
         """Like edit_map(), for the members and scores of a sorted set."""
-        changes = of_sorted_set(remove, set, add)
-        return self._run(self._at(level).edit(key, changes, ttl, once))
+        change = EditSortedSet(
+            key, remove=remove, set=set, add=add, ttl=ttl, renew_ttl=renew_ttl, once=once
+        )
+        return self.apply(change, level=level).sums
+
+    def apply(self, change: Change[T], *, level: str | None = None) -> T:
+        """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
+        return self._run(self._at(level).apply(change))
+
+    def field(self, key: Data, field: Data, *, level: str | None = None) -> bytes | None:
+        """Return one field of a map, or None."""
+        return self._run(self._at(level).field(key, field))
+
+    def contains(self, key: Data, member: Data, *, level: str | None = None) -> bool:
+        """Return whether a set has this member."""
+        return self._run(self._at(level).contains(key, member))
+
+    def score(self, key: Data, member: Data, *, level: str | None = None) -> float | None:
+        """Return the score of a member of a sorted set, or None."""
+        return self._run(self._at(level).score(key, member))
+
+    def rank(
+        self, key: Data, member: Data, *, lowest_first: bool = False, level: str | None = None
+    ) -> int | None:
+        """Return the rank of a member of a sorted set, or None. The highest score has rank 0."""
+        return self._run(self._at(level).rank(key, member, lowest_first=lowest_first))
+
+    def top(
+        self, key: Data, count: int, *, lowest_first: bool = False, level: str | None = None
+    ) -> list[tuple[bytes, float]]:
+        """Return up to count members of a sorted set with their scores, highest first."""
+        return self._run(self._at(level).top(key, count, lowest_first=lowest_first))
 
     @contextmanager
     def lease(
@@ -176,8 +259,38 @@ class Keyspace(FeedSource[Feed]):
             self._run(self._target.release(lease))
 
     def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> Versions:
-        """Extend the TTL to at least this duration, and return the values."""
+        """Extend the TTL to at least this duration, and return the values.
+
+        The value of a collection has no data here; touch_typed() returns it.
+        """
         return self._run(self._at(level).read(Touch(key, ttl)))
+
+    def touch_typed(self, key: Data, ttl: Duration, *, level: str | None = None) -> TypedVersions:
+        """Like touch(), with the result of get_typed()."""
+        return self._run(self._at(level).touch_typed(key, ttl))
+
+    def try_update(
+        self,
+        key: Data,
+        change: Callable[[list[bytes]], Data | Decision],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        level: str | None = None,
+    ) -> Updated[bytes]:
+        """Store change(values), which may also return atoll.KEEP or atoll.DELETE, or raise.
+
+        change receives every sibling, oldest first, and may be called several times. One timeout
+        covers all rounds.
+
+        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
+        With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
+        applies only to a new key.
+
+        In a merged keyspace, the newer string wins between replicas that have not heard of each
+        other's write, and the other update is lost.
+        """
+        return self._run(Update(self._at(level), key, ttl, keep_ttl).attempt(RAW, change))
 
     def update(
         self,
@@ -188,16 +301,8 @@ class Keyspace(FeedSource[Feed]):
         keep_ttl: bool = False,
         level: str | None = None,
     ) -> bytes | None:
-        """Store and return resolve(values); None deletes. resolve may be called several times.
-
-        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
-        With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
-        applies only to a new key.
-
-        In a merged keyspace, the newer string wins between replicas that have not heard of each
-        other's write, and the other update is lost.
-        """
-        return self._run(self._at(level).update(key, resolve, Expiry(ttl, keep_ttl)))
+        """Store and return resolve(values). None deletes the key, so prefer try_update()."""
+        return self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
 
     def batch(self, operations: Iterable[Operation], *, level: str | None = None) -> list[Result]:
         """Run operations concurrently, not atomically; raise BatchError if any fails."""
@@ -209,11 +314,19 @@ class Keyspace(FeedSource[Feed]):
         *,
         start: Data = b"",
         end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
         page_size: int = 1000,
         level: str | None = None,
     ) -> Iterator[Item]:
-        """Iterate over keys with their values, from start (inclusive) to end (exclusive)."""
-        return self._items(self._at(level).pages(prefix, start, end, page_size, "strings"))
+        """Iterate over at most limit keys with their values, where start <= key < end.
+
+        reverse returns the same keys in descending order, and needs a prefix within one group.
+        segment is (index, count), for parallel scans.
+        """
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        return self._items(Pager(self._at(level), keys, "strings", page_size, limit=limit))
 
     def scan_typed(
         self,
@@ -221,11 +334,15 @@ class Keyspace(FeedSource[Feed]):
         *,
         start: Data = b"",
         end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
         page_size: int = 1000,
         level: str | None = None,
     ) -> Iterator[TypedItem]:
         """Like scan(), including Redis collections and memcached flags."""
-        return self._items(self._at(level).pages(prefix, start, end, page_size, "typed"))
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        return self._items(Pager(self._at(level), keys, "typed", page_size, limit=limit))
 
     def keys(
         self,
@@ -233,12 +350,33 @@ class Keyspace(FeedSource[Feed]):
         *,
         start: Data = b"",
         end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
         page_size: int = 1000,
         level: str | None = None,
     ) -> Iterator[bytes]:
         """Like scan(), without transferring values."""
-        pages = self._at(level).pages(prefix, start, end, page_size, "keys")
-        return (item.key for item in self._items(pages))
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self._at(level), keys, "keys", page_size, limit=limit)
+        return (item.key for item in self._items(pager))
+
+    def scan_page(
+        self,
+        prefix: Data = b"",
+        *,
+        cursor: str | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        segment: tuple[int, int] = (0, 1),
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Page[TypedItem]:
+        """Return one page of scan_typed(). To resume, repeat the arguments with its cursor."""
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self._at(level), keys, "typed", page_size, cursor=cursor)
+        return self._run(pager.next_page())
 
     def mirror(
         self, prefix: Data, bytes_max: int, *, max_staleness: Duration = 3, level: str | None = None
@@ -249,13 +387,9 @@ class Keyspace(FeedSource[Feed]):
         """
         return self._run(load_mirror(self._at(level), prefix, bytes_max, max_staleness))
 
-    def _items(self, page_after: Callable[[str | None], Request]) -> Iterator[Any]:
-        cursor = None
-        while True:
-            items, cursor = self._connection.run(page_after(cursor))
-            yield from items
-            if cursor is None:
-                return
+    def _items(self, pager: Pager) -> Iterator[Any]:
+        while pager.has_more():
+            yield from self._run(pager.next_page()).items
 
     def _run(self, call: Call[T]) -> T:
         try:
@@ -269,6 +403,107 @@ class Keyspace(FeedSource[Feed]):
                     request = call.send(result)
         except StopIteration as finished:
             return cast(T, finished.value)
+
+
+class CodecKeyspace(Generic[T]):
+    """A keyspace whose values are of type T, returned by with_codec()."""
+
+    def __init__(self, raw: Keyspace, form: Format[T]) -> None:
+        self.raw = raw
+        """The same keyspace without the codec. Its methods describe the options."""
+        self._form = form
+
+    def get(self, key: Data, *, level: str | None = None) -> T | None:
+        """Return the value or None. The sibling rule changes nothing that is stored."""
+        return self._form.value(key, self.raw.get_versions(key, level=level))
+
+    def get_many(self, keys: Iterable[Data], *, level: str | None = None) -> list[T | None]:
+        """Like get() for each key, concurrently."""
+        return self.raw._run(self.raw._at(level).get_many(keys, self._form))
+
+    def set(
+        self,
+        key: Data,
+        value: T,
+        *,
+        ttl: Duration | None = None,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> Written:
+        """Replace the current values of the key."""
+        return self.raw.set(
+            key,
+            self._form.encode(value),
+            ttl=ttl,
+            level=level,
+            if_absent=if_absent,
+            if_present=if_present,
+            if_version=if_version,
+        )
+
+    def delete(
+        self,
+        key: Data,
+        *,
+        level: str | None = None,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> None:
+        """Delete the current values."""
+        self.raw.delete(key, level=level, if_present=if_present, if_version=if_version)
+
+    def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> T | None:
+        """Extend the TTL to at least this duration, and return the value or None."""
+        return self._form.value(key, self.raw.touch(key, ttl, level=level))
+
+    def try_update(
+        self,
+        key: Data,
+        change: Callable[[list[T]], T | Decision],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        level: str | None = None,
+    ) -> Updated[T]:
+        """Store change(values). It receives every sibling, whatever the sibling rule is."""
+        update = Update(self.raw._at(level), key, ttl, keep_ttl)
+        return self.raw._run(update.attempt(self._form, change))
+
+    def scan(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        segment: tuple[int, int] = (0, 1),
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Iterator[tuple[bytes, T]]:
+        """Iterate over keys with their values."""
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "strings", page_size, limit=limit)
+        return (self._form.pair(*item) for item in self.raw._items(pager))
+
+    def scan_page(
+        self,
+        prefix: Data = b"",
+        *,
+        cursor: str | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        segment: tuple[int, int] = (0, 1),
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Page[tuple[bytes, T]]:
+        """Return one page of scan(). To resume, repeat the arguments with its cursor."""
+        keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
+        return self._form.page(self.raw._run(pager.next_page()))
 
 
 class Client(BaseClient[Keyspace]):
@@ -291,11 +526,21 @@ class Client(BaseClient[Keyspace]):
 def connect(
     profile: str | PathLike[str] | None = None,
     *,
+    seeds: Iterable[str] | None = None,
+    credentials: Credentials | None = None,
     dc: str | None = None,
     level: str | None = None,
     timeout: Duration | None = None,
     dc_failover: bool = False,
 ) -> Client:
     """Create a client and connect now, so that a wrong profile fails at startup."""
-    client = Client(profile, dc=dc, level=level, timeout=timeout, dc_failover=dc_failover)
+    client = Client(
+        profile,
+        seeds=seeds,
+        credentials=credentials,
+        dc=dc,
+        level=level,
+        timeout=timeout,
+        dc_failover=dc_failover,
+    )
     return client.__enter__()

@@ -32,7 +32,11 @@ class InvalidError(AtollError, ValueError):
 
 
 class WrongTypeError(InvalidError):
-    """The key holds a collection where a string was asked for, or another type than an edit's."""
+    """The key holds another type than the request needs, or add() found no integer."""
+
+
+class DecodeError(InvalidError):
+    """The codec cannot decode a stored value. __cause__ is the codec's exception."""
 
 
 class DeniedError(AtollError):

@@ -1,9 +1,14 @@
 """The operations of a batch. Each is like the keyspace method of the same name."""
 
+from collections.abc import Iterable
 from types import EllipsisType
-from typing import TypeAlias
+from typing import Any, Generic, TypeAlias, TypeVar
 
-from .arguments import Data, Duration, check_range, to_bytes, to_seconds
+from ._edits import ByField, Changes, Number, of_map, of_set, of_sorted_set
+from .arguments import Data, Duration, RequestId, check_range, to_bytes, to_seconds, to_text
+from .results import Added, Edited
+
+R = TypeVar("R")
 
 FLAGS_MAX = 2**32 - 1
 VERSION_MAX = 2**64 - 1
@@ -15,6 +20,9 @@ Expected: TypeAlias = int | EllipsisType | None
 class Operation:
     """An operation on one key."""
 
+    # One of the Raw types in src/operation.rs; empty if there is nothing to send.
+    _encoded: tuple[object, ...]
+
     def __init__(
         self,
         verb: str,
@@ -24,6 +32,7 @@ class Operation:
         context: str | None = None,
         *,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
         _expires_at: float | None = None,
@@ -41,11 +50,15 @@ class Operation:
             None if _expires_at is None else round(_expires_at * 1e6),
             context,
             if_absent or if_version is None,
+            if_present,
             version,
         )
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r}>"
+
+    def _result(self, reply: Any) -> Any:
+        return reply
 
 
 class Get(Operation):
@@ -72,11 +85,19 @@ class Set(Operation):
         *,
         ttl: Duration | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
     ) -> None:
         super().__init__(
-            "set", key, value, ttl, if_absent=if_absent, if_version=if_version, flags=flags
+            "set",
+            key,
+            value,
+            ttl,
+            if_absent=if_absent,
+            if_present=if_present,
+            if_version=if_version,
+            flags=flags,
         )
 
 
@@ -91,11 +112,20 @@ class Put(Operation):
         context: str | None = None,
         ttl: Duration | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
     ) -> None:
         super().__init__(
-            "put", key, value, ttl, context, if_absent=if_absent, if_version=if_version, flags=flags
+            "put",
+            key,
+            value,
+            ttl,
+            context,
+            if_absent=if_absent,
+            if_present=if_present,
+            if_version=if_version,
+            flags=flags,
         )
 
 
@@ -103,9 +133,16 @@ class Delete(Operation):
     """Delete a key. The result is None."""
 
     def __init__(
-        self, key: Data, *, context: str | None = None, if_version: Expected = ...
+        self,
+        key: Data,
+        *,
+        context: str | None = None,
+        if_present: bool = False,
+        if_version: Expected = ...,
     ) -> None:
-        super().__init__("delete", key, context=context, if_version=if_version)
+        super().__init__(
+            "delete", key, context=context, if_present=if_present, if_version=if_version
+        )
 
 
 class Touch(Operation):
@@ -113,3 +150,122 @@ class Touch(Operation):
 
     def __init__(self, key: Data, ttl: Duration) -> None:
         super().__init__("touch", key, ttl=ttl)
+
+
+class TouchTyped(Operation):
+    """Extend a key's TTL, and read it whatever its type. The result is a TypedVersions."""
+
+    def __init__(self, key: Data, ttl: Duration) -> None:
+        super().__init__("touch_typed", key, ttl=ttl)
+
+
+class Change(Operation, Generic[R]):
+    """An addition or an edit, whose result is an R."""
+
+    def __init__(
+        self,
+        verb: str,
+        key: Data,
+        change: object,
+        ttl: Duration | None,
+        renew_ttl: Duration | None,
+        once: RequestId | None,
+    ) -> None:
+        self.key = to_bytes(key)
+        self._encoded = (
+            verb,
+            self.key,
+            change,
+            to_seconds(ttl),
+            to_seconds(renew_ttl),
+            to_text(once),
+        )
+
+
+class Add(Change[Added]):
+    """Add to a counter. The result is an Added."""
+
+    def __init__(
+        self,
+        key: Data,
+        amount: int = 1,
+        *,
+        at_least: int | None = None,
+        at_most: int | None = None,
+        ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
+        once: RequestId | None = None,
+    ) -> None:
+        for name, number in (("amount", amount), ("at_least", at_least), ("at_most", at_most)):
+            check_range(name, number, -(2**63), 2**63 - 1)
+        super().__init__("add", key, (amount, at_least, at_most), ttl, renew_ttl, once)
+
+
+class Edit(Change[Edited]):
+    """An edit of a collection. Without changes, it only renews the TTL, if asked to."""
+
+    def __init__(
+        self,
+        key: Data,
+        changes: Changes,
+        ttl: Duration | None,
+        renew_ttl: Duration | None,
+        once: RequestId | None,
+    ) -> None:
+        super().__init__("edit", key, changes, ttl, renew_ttl, once)
+        self._changes = changes
+        if changes.is_empty():
+            self._encoded = () if renew_ttl is None else Touch(key, renew_ttl)._encoded
+
+    def _result(self, reply: Any) -> Edited:
+        sums, repeated = ([], False) if self._changes.is_empty() else reply
+        return Edited(self._changes.by_field(sums), repeated)
+
+
+class EditMap(Edit):
+    """Edit a map. The result is an Edited."""
+
+    def __init__(
+        self,
+        key: Data,
+        *,
+        remove: Iterable[Data] = (),
+        set: ByField[Data] | None = None,
+        add: ByField[Number] | None = None,
+        ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
+        once: RequestId | None = None,
+    ) -> None:
+        super().__init__(key, of_map(remove, set, add), ttl, renew_ttl, once)
+
+
+class EditSet(Edit):
+    """Edit a set. The result is an Edited."""
+
+    def __init__(
+        self,
+        key: Data,
+        *,
+        remove: Iterable[Data] = (),
+        insert: Iterable[Data] = (),
+        ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
+    ) -> None:
+        super().__init__(key, of_set(remove, insert), ttl, renew_ttl, None)
+
+
+class EditSortedSet(Edit):
+    """Edit a sorted set. The result is an Edited."""
+
+    def __init__(
+        self,
+        key: Data,
+        *,
+        remove: Iterable[Data] = (),
+        set: ByField[Number] | None = None,
+        add: ByField[Number] | None = None,
+        ttl: Duration | None = None,
+        renew_ttl: Duration | None = None,
+        once: RequestId | None = None,
+    ) -> None:
+        super().__init__(key, of_sorted_set(remove, set, add), ttl, renew_ttl, once)

@@ -1,10 +1,13 @@
 """What requests return."""
 
-from dataclasses import dataclass
-from typing import Literal, NamedTuple, TypeAlias
+from collections.abc import Iterator
+from dataclasses import astuple, dataclass
+from typing import Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
 from ._native import version_of
 from .errors import SiblingsError, WrongTypeError
+
+T = TypeVar("T")
 
 
 class Value(NamedTuple):
@@ -13,6 +16,22 @@ class Value(NamedTuple):
     data: bytes
     written_at: float
     expires_at: float | None
+
+
+class TouchedCollection(Value):
+    """What touch() returns for a collection: its times, but no string."""
+
+    __slots__ = ()
+
+    @property
+    def data(self) -> bytes:
+        raise WrongTypeError("the key holds a collection; use touch_typed() to read it", True)
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter((self.data, self.written_at, self.expires_at))
+
+    def __getnewargs__(self) -> tuple[object, ...]:
+        return self[:]
 
 
 @dataclass(slots=True)
@@ -37,6 +56,9 @@ class Versions:
             raise _siblings_error(self)
         return self.values[0].data if self.values else None
 
+    def _oldest_first(self) -> list[bytes]:
+        return [value.data for value in sorted(self.values, key=lambda value: value.written_at)]
+
 
 class Written(NamedTuple):
     """A write that has met its consistency level."""
@@ -51,6 +73,44 @@ class Written(NamedTuple):
         return version_of(self.context)
 
 
+@dataclass(frozen=True, slots=True)
+class Added:
+    """The result of an Add."""
+
+    sum: int
+    repeated: bool
+    """Whether the ID in once= had counted already. The sum is then the current value."""
+
+
+@dataclass(frozen=True, slots=True)
+class Edited:
+    """The result of an EditMap, EditSet or EditSortedSet."""
+
+    sums: dict[bytes, float]
+    """The value of each field in add=. A whole number in a map is an exact int."""
+    repeated: bool
+    """As in Added."""
+
+
+@dataclass(frozen=True)
+class Updated(Generic[T]):
+    """The result of try_update()."""
+
+    value: T | None
+    """The key's value now. Of kept siblings: the newest, unless the handle has a merge function."""
+    changed: bool
+    """Whether anything was written or deleted."""
+
+
+@dataclass(frozen=True)
+class Page(Generic[T]):
+    """One page of a scan. It can be empty before the scan is complete."""
+
+    items: list[T]
+    cursor: str | None
+    """Continues the same scan, in any process and at any time. None after the last page."""
+
+
 class Item(NamedTuple):
     """A key that a scan has found."""
 
@@ -60,7 +120,7 @@ class Item(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TypedValue:
-    """A string with its memcached flags, or a Redis collection."""
+    """A string with its memcached flags, or a collection. Each type has a subclass."""
 
     type: Literal["string", "hash", "set", "list", "zset"]
     data: bytes | dict[bytes, bytes] | set[bytes] | list[bytes] | dict[bytes, float]
@@ -69,12 +129,60 @@ class TypedValue:
     written_at: float
     expires_at: float | None
 
+    def __eq__(self, other: object) -> bool:
+        # The generated method would tell a subclass from an equal TypedValue.
+        return astuple(self) == astuple(other) if isinstance(other, TypedValue) else NotImplemented
+
+
+class StringValue(TypedValue):
+    """A string or a counter."""
+
+    __slots__ = ()
+    type: Literal["string"]
+    data: bytes
+
+
+class MapValue(TypedValue):
+    """A map, which Redis calls a hash."""
+
+    __slots__ = ()
+    type: Literal["hash"]
+    data: dict[bytes, bytes]
+
+
+class SetValue(TypedValue):
+    """A set."""
+
+    __slots__ = ()
+    type: Literal["set"]
+    data: set[bytes]
+
+
+class ListValue(TypedValue):
+    """A list, from head to tail."""
+
+    __slots__ = ()
+    type: Literal["list"]
+    data: list[bytes]
+
+
+class SortedSetValue(TypedValue):
+    """Members with their scores, lowest first."""
+
+    __slots__ = ()
+    type: Literal["zset"]
+    data: dict[bytes, float]
+
+
+AnyValue: TypeAlias = StringValue | MapValue | SetValue | ListValue | SortedSetValue
+"""A test of .type, isinstance() or match narrows it, and with it the type of .data."""
+
 
 @dataclass(slots=True)
 class TypedVersions:
     """All values of a key: one collection, or any number of strings. False if there is none."""
 
-    values: tuple[TypedValue, ...]
+    values: tuple[AnyValue, ...]
     context: str
     """As in Versions."""
 
@@ -86,7 +194,7 @@ class TypedVersions:
         """The version for if_version. None without a value, or if the keyspace is not serial."""
         return version_of(self.context) if self.values else None
 
-    def single(self) -> TypedValue | None:
+    def single(self) -> AnyValue | None:
         """Return the only value or None; raise SiblingsError if there are several."""
         if len(self.values) > 1:
             raise _siblings_error(self._strings())
@@ -157,13 +265,14 @@ class FeedPage:
     """Set if this page completes a pass."""
 
 
-Result: TypeAlias = Versions | TypedVersions | Written | None
+Result: TypeAlias = Versions | TypedVersions | Written | Added | Edited | None
 
 
 def _siblings_error(versions: Versions) -> SiblingsError:
     error = SiblingsError(
         f"the key has {len(versions.values)} concurrent values; "
-        "merge them with update(), or replace them with set()"
+        "merge them with try_update(), replace them with set(), "
+        'or read them through with_codec(..., siblings="newest")'
     )
     error.versions = versions
     return error

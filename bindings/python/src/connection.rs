@@ -7,16 +7,17 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use atoll_client::{
-    Client, ClientBuilder, DcFailover, Error, ErrorKind, ProfileFile, Role, Session, SessionToken,
-    find_profile,
+    Client, ClientBuilder, CredentialPem, DcFailover, Error, ErrorKind, ProfileFile, Role, Session,
+    SessionToken, find_profile,
 };
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use tokio::sync::OnceCell;
 
+use crate::options::{duration, parse, with};
 use crate::outcome::{Outcome, exception, invalid};
 use crate::process::{PerProcess, lock, runtime};
-use crate::request::{Plan, Request, duration, parse, with};
+use crate::request::{Plan, Request};
 
 /// How often a blocked caller runs Python's signal handlers.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,6 +31,9 @@ const NOT_CONNECTED: Error = Error::Deadline {
     outcome: atoll_client::Outcome::NotApplied,
     last: None,
 };
+
+/// CA, certificate, key, node CA, revocation lists.
+type RawCredentials = (Vec<u8>, Vec<u8>, Vec<u8>, Option<Vec<u8>>, Option<Vec<u8>>);
 
 #[pyclass(frozen, module = "atoll._native")]
 pub(crate) struct Connection {
@@ -54,16 +58,27 @@ impl Connection {
     #[new]
     fn new(
         profile: Option<PathBuf>,
+        seeds: Option<Vec<String>>,
+        credentials: Option<RawCredentials>,
         dc: Option<String>,
         level: Option<String>,
         timeout: Option<f64>,
         dc_failover: bool,
     ) -> PyResult<Self> {
-        // A forked worker may connect from another working directory.
-        let path = std::path::absolute(find_profile(profile.as_deref()).map_err(invalid)?)?;
-        let file = ProfileFile::load(&path).map_err(invalid)?;
+        let base = match profile {
+            Some(path) => find_profile(Some(&path))
+                .and_then(|path| Client::from_profile(&ProfileFile::load(&path)?, Role::Client))
+                .map_err(invalid)?,
+            None if seeds.is_some() && credentials.is_some() => Client::builder(),
+            None => Client::from_env().map_err(invalid)?,
+        };
+        let credentials = credentials.map(|(ca, certificate, key, node_ca, revoked)| {
+            with!(CredentialPem::new(ca, certificate, key), node_ca(node_ca), revoked(revoked))
+        });
         let settings = with!(
-            Client::from_profile(&file, Role::Client).map_err(invalid)?,
+            base,
+            seeds(seeds),
+            credentials_pem(credentials),
             dc(dc),
             level(parse(level)?),
             deadline(duration("timeout", timeout)?),

@@ -8,6 +8,9 @@
 mod completions;
 mod connection;
 mod request;
+mod operation;
+mod lookup;
+mod options;
 mod feed;
 mod mirror;
 mod outcome;

@@ -23,11 +23,8 @@ pub(crate) enum Outcome {
     Batch(Vec<Outcome>),
     Page(Page, Form),
     FeedPage(FeedPage),
-    /// An object of a higher module.
+    /// A built-in object, or one of a higher module.
     Deferred(Box<Convert>),
-    Sum(i64),
-    /// The sums of an edit, as decimal text.
-    Sums(Vec<String>),
     Lease(Lease),
     Failed(Error),
 }
@@ -52,6 +49,10 @@ macro_rules! class {
 }
 
 impl Outcome {
+    pub(crate) fn of<T: for<'py> IntoPyObject<'py> + Send + 'static>(value: T) -> Self {
+        Self::Deferred(Box::new(move |py| value.into_bound_py_any(py)))
+    }
+
     /// The Python object; for a failure, an exception that is not raised yet.
     pub(crate) fn into_object(self, py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
         match self {
@@ -60,6 +61,12 @@ impl Outcome {
             }
             Self::Key(BatchResult::Written(written), _) => {
                 class!(py, "Written").call1((written.context().to_base64url(), written.siblings()))
+            }
+            Self::Key(BatchResult::Added(added), _) => {
+                class!(py, "Added").call1((added.sum(), added.is_repeat()))
+            }
+            Self::Key(BatchResult::Edited(edited), _) => {
+                (edited.sums().to_vec(), edited.is_repeat()).into_bound_py_any(py)
             }
             Self::Done | Self::Key(..) => Ok(py.None().into_bound(py)),
             Self::Batch(outcomes) => outcomes
@@ -80,8 +87,6 @@ impl Outcome {
             }
             Self::FeedPage(page) => feed_page(py, &page),
             Self::Deferred(convert) => convert(py),
-            Self::Sum(sum) => sum.into_bound_py_any(py),
-            Self::Sums(sums) => sums.into_bound_py_any(py),
             Self::Lease(lease) => lease.into_bound_py_any(py),
             Self::Failed(error) if error.is_typed_value() => {
                 // The node's own advice is for clients that cannot read collections.
@@ -150,6 +155,7 @@ fn class_of<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'py, PyAny>> 
         Some(ErrorCode::RequestExpired) => "RequestExpiredError",
         Some(ErrorCode::TooManyTallies) => "TooManyTalliesError",
         Some(ErrorCode::StaleContext) => "StaleContextError",
+        _ if matches!(error, Error::NotAnInteger) => "WrongTypeError",
         _ => return error_class(py, error.kind()),
     };
     py.import("atoll.errors")?.getattr(name)
@@ -212,12 +218,22 @@ pub(crate) fn versions<'py>(
 fn value<'py>(py: Python<'py>, value: &Value, form: Form) -> PyResult<Bound<'py, PyAny>> {
     let written_at = seconds(value.written_at());
     let expires_at = value.expires_at().map(seconds);
-    let data = data(py, value)?;
+    let value_type = value.value_type();
     let Form::Typed = form else {
-        return class!(py, "Value").call1((data, written_at, expires_at));
+        // Only a touch returns a collection that was not asked for.
+        if value_type.is_collection() {
+            return class!(py, "TouchedCollection").call1((py.None(), written_at, expires_at));
+        }
+        return class!(py, "Value").call1((data(py, value)?, written_at, expires_at));
     };
-    let flags = if let ValueType::String(flags) = value.value_type() { flags } else { 0 };
-    class!(py, "TypedValue").call1((value.value_type().name(), data, flags, written_at, expires_at))
+    let (class, flags) = match value_type {
+        ValueType::String(flags) => (class!(py, "StringValue"), flags),
+        ValueType::Hash => (class!(py, "MapValue"), 0),
+        ValueType::Set => (class!(py, "SetValue"), 0),
+        ValueType::List => (class!(py, "ListValue"), 0),
+        ValueType::SortedSet => (class!(py, "SortedSetValue"), 0),
+    };
+    class.call1((value_type.name(), data(py, value)?, flags, written_at, expires_at))
 }
 
 /// The bytes of a string, or a collection as a dict, set or list.

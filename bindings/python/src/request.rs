@@ -1,24 +1,18 @@
 //! Validated requests, and how the SDK executes them.
 
-use std::fmt::Display;
-use std::str::FromStr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use atoll_client::{
-    Batch, BatchRequest, BatchResult, Context, Cursor, Error, FieldEdit, Keyspace, Level,
-    Precondition, RequestId, TraceContext, ValueType, Version,
-};
-use bytes::Bytes;
+use atoll_client::{Batch, Cursor, Error, Keyspace};
 use pyo3::prelude::*;
 
 use crate::feed::{Feed, NextPage};
 use crate::lease::Lease;
+use crate::lookup::{Lookup, RawLookup};
 use crate::mirror::{Mirror, staleness};
+use crate::operation::Operation;
+use crate::options::{Options, duration, parse, with};
 use crate::outcome::{Form, Outcome, invalid};
-
-/// A century, as on the command line.
-const SECONDS_MAX: f64 = 100.0 * 365.0 * 86_400.0;
 
 /// What to send. It holds no Python object.
 #[pyclass(frozen, module = "atoll._native")]
@@ -37,58 +31,14 @@ pub(crate) enum Work {
     Page(Range),
     FeedPage(NextPage),
     Mirror { prefix: Vec<u8>, bytes_max: usize, max_staleness: Duration },
-    Add(Addition),
-    Edit(Edit),
+    Lookup(Lookup),
+    Timeout,
     Acquire { key: Vec<u8>, ttl: Duration, wait: Option<Duration>, label: Option<String> },
     Release(Option<Arc<atoll_client::Lease>>),
 }
 
-pub(crate) struct Options {
-    level: Option<Level>,
-    timeout: Option<Duration>,
-    trace: Option<TraceContext>,
-    is_sloppy: bool,
-}
-
-pub(crate) struct Operation {
-    verb: Verb,
-    key: Vec<u8>,
-    value: Bytes,
-    value_type: ValueType,
-    ttl: Option<Duration>,
-    expires_at: Option<SystemTime>,
-    after: Option<Context>,
-    condition: Precondition,
-}
-
-enum Verb {
-    Get,
-    GetTyped,
-    Set,
-    Put,
-    Delete,
-    Touch(Duration),
-}
-
-pub(crate) struct Addition {
-    key: Vec<u8>,
-    amount: i64,
-    min: Option<i64>,
-    max: Option<i64>,
-    ttl: Option<Duration>,
-    once: Option<RequestId>,
-}
-
-pub(crate) struct Edit {
-    key: Vec<u8>,
-    value_type: ValueType,
-    fields: Vec<(Bytes, FieldEdit)>,
-    ttl: Option<Duration>,
-    once: Option<RequestId>,
-}
-
 pub(crate) struct Range {
-    bounds: [Vec<u8>; 3],
+    keys: RawRange,
     page_size: u32,
     form: Form,
     cursor: Option<Cursor>,
@@ -97,27 +47,8 @@ pub(crate) struct Range {
 /// Keyspace, level, timeout, traceparent, sloppy.
 type RawTarget = (String, Option<String>, Option<f64>, Option<String>, bool);
 
-/// Verb, key, value, flags, TTL, expiry in Unix microseconds, context, if absent, if version.
-type RawOperation =
-    (String, Vec<u8>, Vec<u8>, u32, Option<f64>, Option<u64>, Option<String>, bool, Option<u64>);
-
-/// Type, fields to remove, fields with values to set, fields with amounts to add.
-type RawChanges = (String, Vec<Vec<u8>>, Vec<(Vec<u8>, Vec<u8>)>, Vec<(Vec<u8>, Vec<u8>)>);
-
-/// Prefix, start, end, page size, form.
-type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, u32, String);
-
-/// Calls each named method of an SDK builder whose argument is `Some`. The builders share no trait.
-macro_rules! with {
-    ($request:expr $(, $method:ident($value:expr))*) => {{
-        let mut request = $request;
-        $(if let Some(value) = $value {
-            request = request.$method(value);
-        })*
-        request
-    }};
-}
-pub(crate) use with;
+/// Prefix, start, end, segment, reverse.
+type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, (u32, u32), bool);
 
 #[pymethods]
 impl Request {
@@ -132,54 +63,27 @@ impl Request {
     }
 
     #[staticmethod]
-    fn one(target: RawTarget, operation: RawOperation) -> PyResult<Self> {
+    fn one(target: RawTarget, operation: &Bound<'_, PyAny>) -> PyResult<Self> {
         Self::data(target, Work::One(Operation::parse(operation)?))
     }
 
     #[staticmethod]
-    fn batch(target: RawTarget, operations: Vec<RawOperation>) -> PyResult<Self> {
+    fn batch(target: RawTarget, operations: Vec<Bound<'_, PyAny>>) -> PyResult<Self> {
         Self::data(
             target,
-            Work::Batch(operations.into_iter().map(Operation::parse).collect::<PyResult<_>>()?),
+            Work::Batch(operations.iter().map(Operation::parse).collect::<PyResult<_>>()?),
         )
     }
 
     #[staticmethod]
-    fn add(
-        target: RawTarget,
-        key: Vec<u8>,
-        amount: i64,
-        min: Option<i64>,
-        max: Option<i64>,
-        ttl: Option<f64>,
-        once: Option<String>,
-    ) -> PyResult<Self> {
-        let (ttl, once) = (duration("ttl", ttl)?, parse(once)?);
-        Self::data(target, Work::Add(Addition { key, amount, min, max, ttl, once }))
+    fn lookup(target: RawTarget, lookup: RawLookup) -> PyResult<Self> {
+        Self::data(target, Work::Lookup(Lookup::parse(lookup)?))
     }
 
+    /// Connects if necessary, and returns the seconds that a request to `target` may take.
     #[staticmethod]
-    fn edit(
-        target: RawTarget,
-        key: Vec<u8>,
-        changes: RawChanges,
-        ttl: Option<f64>,
-        once: Option<String>,
-    ) -> PyResult<Self> {
-        let (type_name, remove, set, add) = changes;
-        let value_type = match type_name.as_str() {
-            "hash" => ValueType::Hash,
-            "set" => ValueType::Set,
-            "zset" => ValueType::SortedSet,
-            other => return Err(invalid(format!("unknown type `{other}`"))),
-        };
-        let remove = remove.into_iter().map(|field| (field, FieldEdit::Remove));
-        let set = set.into_iter().map(|(field, value)| (field, FieldEdit::Set(value.into())));
-        let add = add.into_iter().map(|(field, amount)| (field, FieldEdit::Add(amount.into())));
-        let all = remove.chain(set).chain(add);
-        let fields = all.map(|(field, edit)| (Bytes::from(field), edit)).collect();
-        let (ttl, once) = (duration("ttl", ttl)?, parse(once)?);
-        Self::data(target, Work::Edit(Edit { key, value_type, fields, ttl, once }))
+    fn timeout(target: RawTarget) -> PyResult<Self> {
+        Self::data(target, Work::Timeout)
     }
 
     #[staticmethod]
@@ -219,9 +123,14 @@ impl Request {
     }
 
     #[staticmethod]
-    fn page(target: RawTarget, range: RawRange, cursor: Option<String>) -> PyResult<Self> {
-        let (prefix, start, end, page_size, form) = range;
-        let form = match form.as_str() {
+    fn page(
+        target: RawTarget,
+        range: RawRange,
+        size: u32,
+        form: &str,
+        cursor: Option<String>,
+    ) -> PyResult<Self> {
+        let form = match form {
             "keys" => Form::Keys,
             "strings" => Form::Strings,
             "typed" => Form::Typed,
@@ -229,12 +138,7 @@ impl Request {
         };
         Self::data(
             target,
-            Work::Page(Range {
-                bounds: [prefix, start, end],
-                page_size,
-                form,
-                cursor: parse(cursor)?,
-            }),
+            Work::Page(Range { keys: range, page_size: size, form, cursor: parse(cursor)? }),
         )
     }
 }
@@ -275,8 +179,11 @@ impl Work {
                     operations.iter().zip(results).map(|(of, result)| of.outcome(result));
                 Ok(Outcome::Batch(outcomes.collect()))
             }
-            Self::Add(addition) => addition.execute(keyspace, options).await,
-            Self::Edit(edit) => edit.execute(keyspace, options).await,
+            Self::Lookup(lookup) => lookup.execute(keyspace, options).await,
+            Self::Timeout => {
+                let timeout = options.timeout.unwrap_or_else(|| keyspace.default_deadline());
+                Ok(Outcome::of(timeout.as_secs_f64()))
+            }
             Self::Acquire { key, ttl, wait, label } => {
                 let acquire = with!(keyspace.lease(key, *ttl), wait(*wait), label(label));
                 Ok(Outcome::Lease(Lease::new(acquire.await?)))
@@ -298,8 +205,11 @@ impl Work {
                 let load = with!(load, level(options.level), deadline(options.timeout));
                 Ok(Mirror::outcome(load.await))
             }
-            Self::Page(Range { bounds: [prefix, start, end], page_size, form, cursor }) => {
+            Self::Page(Range { keys, page_size, form, cursor }) => {
+                let (prefix, start, end, (index, count), is_reverse) = keys;
                 let scan = keyspace.scan().prefix(prefix).from(start).to(end).page_size(*page_size);
+                let scan = scan.segment(*index, *count);
+                let scan = if *is_reverse { scan.reverse() } else { scan };
                 let scan = match form {
                     Form::Keys => scan.keys_only(),
                     Form::Strings => scan,
@@ -314,111 +224,5 @@ impl Work {
                 scan.page().await.map(|page| Outcome::Page(page, *form))
             }
         }
-    }
-}
-
-impl Addition {
-    async fn execute(&self, keyspace: &Keyspace, options: &Options) -> Result<Outcome, Error> {
-        let add = keyspace.add(&self.key, self.amount);
-        let add = with!(add, at_least(self.min), at_most(self.max), ttl(self.ttl), once(self.once));
-        let add = with!(add, level(options.level), deadline(options.timeout), trace(options.trace));
-        Ok(Outcome::Sum(add.await?.sum()))
-    }
-}
-
-impl Edit {
-    async fn execute(&self, keyspace: &Keyspace, options: &Options) -> Result<Outcome, Error> {
-        let edit = keyspace.edit(&self.key, self.value_type, self.fields.clone());
-        let edit = with!(edit, ttl(self.ttl), once(self.once), level(options.level));
-        let edit = with!(edit, deadline(options.timeout), trace(options.trace));
-        Ok(Outcome::Sums(edit.await?.sums().to_vec()))
-    }
-}
-
-impl Operation {
-    fn parse(raw: RawOperation) -> PyResult<Self> {
-        let (verb, key, value, flags, ttl, expiry, context, if_absent, if_version) = raw;
-        let condition = match (if_absent, if_version) {
-            (false, None) => Precondition::Always,
-            (true, Some(_)) => return Err(invalid("pass either if_absent or if_version")),
-            (_, version) => Precondition::unchanged(version.map(Version)),
-        };
-        let ttl = duration("ttl", ttl)?;
-        let verb = match verb.as_str() {
-            "get" => Verb::Get,
-            "get_typed" => Verb::GetTyped,
-            "set" => Verb::Set,
-            "put" => Verb::Put,
-            "delete" => Verb::Delete,
-            "touch" => Verb::Touch(ttl.ok_or_else(|| invalid("a touch needs a ttl"))?),
-            other => return Err(invalid(format!("unknown operation `{other}`"))),
-        };
-        Ok(Self {
-            verb,
-            key,
-            value: value.into(),
-            value_type: ValueType::String(flags),
-            ttl,
-            expires_at: expiry.map(|micros| UNIX_EPOCH + Duration::from_micros(micros)),
-            after: parse(context)?,
-            condition,
-        })
-    }
-
-    fn outcome(&self, result: Result<BatchResult, Error>) -> Outcome {
-        let form = if let Verb::GetTyped = self.verb { Form::Typed } else { Form::Strings };
-        result.map_or_else(Outcome::Failed, |result| Outcome::Key(result, form))
-    }
-
-    fn build(&self, keyspace: &Keyspace, options: &Options) -> BatchRequest {
-        macro_rules! read {
-            ($request:expr) => {
-                with!(
-                    $request,
-                    level(options.level),
-                    deadline(options.timeout),
-                    trace(options.trace)
-                )
-                .into()
-            };
-        }
-        macro_rules! write {
-            ($request:expr) => {
-                read!(
-                    if options.is_sloppy { $request.sloppy() } else { $request }
-                        .only_if(self.condition)
-                )
-            };
-        }
-        let Self { verb, key, value, ttl, after, .. } = self;
-        match verb {
-            Verb::Get => read!(keyspace.get(key)),
-            Verb::GetTyped => read!(keyspace.get(key).with_types()),
-            Verb::Touch(ttl) => read!(keyspace.touch(key, *ttl)),
-            Verb::Set => write!(with!(
-                keyspace.set(key, value.clone()).value_type(self.value_type),
-                ttl(*ttl)
-            )),
-            Verb::Put => write!(with!(
-                keyspace.put(key, value.clone()).value_type(self.value_type),
-                ttl(*ttl),
-                expires_at(self.expires_at),
-                after(after)
-            )),
-            Verb::Delete => write!(with!(keyspace.delete(key), after(after))),
-        }
-    }
-}
-
-pub(crate) fn parse<T: FromStr<Err: Display>>(text: Option<String>) -> PyResult<Option<T>> {
-    text.map(|text| text.parse().map_err(invalid)).transpose()
-}
-
-pub(crate) fn duration(name: &str, seconds: Option<f64>) -> PyResult<Option<Duration>> {
-    match seconds {
-        Some(seconds) if !(1e-6..=SECONDS_MAX).contains(&seconds) => Err(invalid(format!(
-            "{name} must be positive and at most a century, not {seconds} seconds"
-        ))),
-        _ => Ok(seconds.map(Duration::from_secs_f64)),
     }
 }

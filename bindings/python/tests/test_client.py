@@ -8,7 +8,6 @@ import re
 import signal
 import socket
 import threading
-import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
@@ -25,12 +24,7 @@ def client():
 
 @pytest.fixture
 def keys(client):
-    return client.keyspace(level=atoll.Level.QUORUM)
-
-
-@pytest.fixture
-def key():
-    return uuid.uuid4().hex.encode()
+    return client.keyspace(level=atoll.Level.QUORUM, timeout=30)
 
 
 def union(*new):
@@ -170,7 +164,7 @@ def test_client_and_session_survive_fork(client, key):
 
 
 def test_asyncio_on_several_loops_with_cancellation(key):
-    keys = atoll.AsyncClient().keyspace()
+    keys = atoll.AsyncClient(timeout=30).keyspace()
 
     async def use():
         cancelled = asyncio.create_task(keys.get(key))

@@ -1,6 +1,7 @@
 """Counters, maps, sets and sorted sets."""
 
 import asyncio
+import pickle
 import uuid
 from collections.abc import Iterator
 from decimal import Decimal
@@ -62,7 +63,7 @@ def test_wrong_arguments_write_nothing(client: atoll.Client) -> None:
     for wrong in [{"remove": "abc"}, {"add": ["a"]}, {"add": {"a": "1"}}, {"set": {"a": 1}}]:
         with pytest.raises(TypeError):
             keys.edit_map("wrong", **wrong)
-    for wrong in [{}, {"add": {"a": float("nan")}}, {"set": {"a": ""}, "once": atoll.request_id()}]:
+    for wrong in [{"add": {"a": float("nan")}}, {"set": {"a": ""}, "once": atoll.request_id()}]:
         with pytest.raises(atoll.InvalidError):
             keys.edit_map("wrong", **wrong)
     assert not keys.get_typed("wrong")
@@ -80,3 +81,63 @@ def test_asyncio_has_the_same_edits() -> None:
             assert (await keys.get_typed("async/set")).single().data == {b"a"}
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("keyspace", ["merging", "serial"])
+def test_the_ttl_of_a_cart_is_renewed(either: atoll.Client, key: bytes, keyspace: str) -> None:
+    keys = either.keyspace(keyspace)
+    keys.edit_map(key, add={"a": 1}, ttl=1000)
+    first = keys.get_typed(key).single().expires_at
+    renewals = [
+        lambda ttl: keys.touch(key, ttl),
+        lambda ttl: keys.batch([atoll.TouchTyped(key, ttl)]),
+        lambda ttl: keys.edit_map(key, renew_ttl=ttl),
+        lambda ttl: keys.edit_map(key, add={"a": 1}, renew_ttl=ttl),
+    ]
+    for step, renew in enumerate(renewals, 1):
+        renew(10_000 * step + 2000)
+        assert keys.get_typed(key).single().expires_at > first + 10_000 * step
+    cart = keys.touch_typed(key, 60).single()
+    assert isinstance(cart, atoll.MapValue)
+    assert cart == atoll.TypedValue("hash", {b"a": b"2"}, 0, cart.written_at, cart.expires_at)
+    assert pickle.loads(pickle.dumps(keys.touch(key, 60))).values[0].expires_at == cart.expires_at
+    keys.add(key + b"n", renew_ttl=600)
+    assert keys.get_typed(key + b"n").single().expires_at is not None
+
+
+@pytest.mark.parametrize("keyspace", ["merging", "serial"])
+def test_parts_are_read_alone(either: atoll.Client, key: bytes, keyspace: str) -> None:
+    keys, cart, tags = either.keyspace(keyspace), key + b"c", key + b"t"
+    assert keys.top(key, 10) == []
+    keys.edit_map(cart, set={"a": b"\xff"})
+    keys.edit_set(tags, insert=["a"])
+    keys.edit_sorted_set(key, set={"a": 1.5, "b": 3, "c": 2})
+    assert [keys.field(cart, name) for name in "az"] == [b"\xff", None]
+    assert [keys.contains(tags, name) for name in "az"] == [True, False]
+    assert [keys.score(key, name) for name in "az"] == [1.5, None]
+    assert [keys.rank(key, name) for name in "az"] == [2, None]
+    assert keys.rank(key, "a", lowest_first=True) == 0
+    assert keys.top(key, 2) == [(b"b", 3), (b"c", 2)]
+    assert keys.top(key, 1, lowest_first=True) == [(b"a", 1.5)]
+    for wrong in [lambda: keys.top(cart, 1), lambda: keys.add(cart)]:
+        with pytest.raises(atoll.WrongTypeError):
+            wrong()
+
+
+def test_batches_take_edits_and_report_repeats(either: atoll.Client, key: bytes) -> None:
+    keys, once = either.keyspace("merging"), atoll.request_id()
+    empty = atoll.EditSet(key + b"e", insert=[])
+    add = atoll.Add(key + b"n", 2**53 + 1, once=once)
+    edit = atoll.EditMap(key, add={"a": 2}, once=once)
+    assert keys.batch([empty, add, edit]) == [
+        atoll.Edited({}, repeated=False),
+        atoll.Added(2**53 + 1, repeated=False),
+        atoll.Edited({b"a": 2}, repeated=False),
+    ]
+    assert keys.apply(add) == atoll.Added(2**53 + 1, repeated=True)
+    assert keys.apply(edit) == atoll.Edited({b"a": 2}, repeated=True)
+    with pytest.raises(atoll.BatchError) as raised:
+        keys.batch([empty, atoll.EditSortedSet(key, set={"a": 1})])
+    assert list(map(type, raised.value.results)) == [atoll.Edited, atoll.WrongTypeError]
+    keys.edit_set(empty.key, insert=[])
+    assert not keys.get_typed(empty.key)

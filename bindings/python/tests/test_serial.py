@@ -108,3 +108,16 @@ def test_a_number_beyond_64_bits_is_invalid(keys: atoll.Keyspace, name: str) -> 
 def test_a_negative_version_is_invalid(keys: atoll.Keyspace) -> None:
     with pytest.raises(atoll.InvalidError, match="if_version"):
         keys.delete("name", if_version=-1)
+
+
+def test_if_present_needs_a_value(either: atoll.Client, key: bytes) -> None:
+    keys = either.keyspace("serial")
+    for write, value in [(keys.set, ["b"]), (keys.put, ["b"]), (keys.delete, [])]:
+        with pytest.raises(atoll.ConditionFailedError):
+            write(key, *value, if_present=True)
+        keys.set(key, "a", if_absent=True)
+        write(key, *value, if_present=True)
+        assert keys.get(key) != b"a"
+        keys.delete(key)
+    with pytest.raises(atoll.InvalidError, match="only one"):
+        keys.set(key, "a", if_present=True, if_absent=True)

@@ -63,7 +63,7 @@ def test_a_collection_is_never_returned_as_a_string(keys: atoll.Keyspace) -> Non
         keys.get,
         keys.get_versions,
         lambda key: keys.get_many([key]),
-        lambda key: keys.touch(key, 60),
+        lambda key: keys.touch(key, 60).single(),
         lambda key: list(keys.scan(key)),
         lambda key: keys.update(key, lambda _: b"lost"),
     ]:
