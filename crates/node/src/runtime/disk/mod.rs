@@ -12,6 +12,7 @@
 
 mod folder;
 mod meter;
+mod smooth;
 mod space;
 
 #[cfg(test)]
@@ -28,6 +29,7 @@ use crate::runtime::env::Env;
 
 pub use folder::DiskFolder;
 pub use meter::SyncMeter;
+pub(crate) use smooth::SmoothDisk;
 pub use space::DiskSpace;
 
 /// The extension of a file that was not renamed to its final name yet.

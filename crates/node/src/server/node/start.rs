@@ -29,6 +29,7 @@ use crate::healing::handoff::HandoffLimits;
 use crate::healing::purge::PurgePacing;
 use crate::healing::repair::RepairPacing;
 use crate::request::service::ProcessFacts;
+use crate::runtime::disk::SmoothDisk;
 use crate::runtime::disk::SyncMeter;
 use crate::runtime::env::Env;
 use crate::runtime::throttle::RateLimit;
@@ -305,7 +306,7 @@ fn open_data(
     let claim = Claim { owner: owner(config, &topology), topology };
     let places = DataDisks {
         root: Arc::new(RealDisk::new(data)),
-        storage: Arc::new(RealDisk::new(&storage)),
+        storage: Arc::new(SmoothDisk::start(env.clone(), &storage)),
     };
     Data::open(env, places, options.clone(), |name: &str| Meta::open(&data.join(name)), claim)
 }
