@@ -184,43 +184,29 @@ impl Database {
     /// One reply for each operation.
     pub(super) async fn execute(
         &self,
-        slot: Slot,
+        slot: &mut Slot,
         key: &Bytes,
-        operations: Vec<Operation>,
+        operations: &[Operation],
     ) -> Vec<Reply> {
         let size = |replies: &Vec<Reply>| replies.iter().map(Reply::size).sum();
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);
-        let is_read: bool = operations.iter().any(Operation::may_return_value);
-        let (service, client, sent) = (&self.backend.service, &self.identity, &operations);
-        let result = self.send(slot, self.at_rate_limit, size, |deadline| async move {
-            let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
-            let run = || {
-                service.execute_in(
-                    client,
-                    expected,
-                    self.request(key, right),
-                    sent.clone(),
-                    deadline,
-                )
-            };
-            match is_read {
-                true => {
-                    service.within_read_memory(client, &self.open, &self.reads, deadline, run).await
-                }
-                false => run().await,
-            }
-        });
-        let mut replies = result.await.unwrap_or_else(|error| vec![error; operations.len()]);
+        let submit = move |deadline| {
+            let (request, operations) = (self.request(key, right), operations.to_vec());
+            let Self { backend, identity, open, reads, .. } = self;
+            backend.service.submit(identity, open, reads, request, operations, deadline)
+        };
+        let result = self.send(slot, self.at_rate_limit, size, submit).await;
+        let mut replies = result.unwrap_or_else(|error| vec![error; operations.len()]);
         replies.iter_mut().for_each(|reply| self.share.charge(reply));
         replies
     }
 
     /// Runs one part of a command.
     pub(crate) async fn run(&self, key: &Bytes, operation: Operation) -> Result<Reply, Reply> {
-        let slot: Slot = Window::default().enter(0);
+        let mut slot: Slot = Window::default().enter(0);
         match self
             .for_parts()
-            .execute(slot, key, vec![operation])
+            .execute(&mut slot, key, &[operation])
             .await
             .pop()
             .unwrap_or(Reply::Null)
@@ -329,13 +315,13 @@ impl Database {
         &self,
         request: impl Fn(MonoTime) -> F,
     ) -> Result<T, Reply> {
-        self.send(Window::default().enter(0), AtRateLimit::Retry, |_| 0, request).await
+        self.send(&mut Window::default().enter(0), AtRateLimit::Retry, |_| 0, request).await
     }
 
     /// Repeats a request that had no effect and may soon succeed. Few client libraries would. The window handles an overload.
     async fn send<T, F: Future<Output = Result<T, Failure>>>(
         &self,
-        mut slot: Slot,
+        slot: &mut Slot,
         at_rate_limit: AtRateLimit,
         size: fn(&T) -> usize,
         request: impl Fn(MonoTime) -> F,

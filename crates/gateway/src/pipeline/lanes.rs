@@ -329,9 +329,9 @@ fn request(
     let bytes = |of: &Operation| {
         if of.right() == Right::Read { READ_BYTES } else { database.window_bytes(of.size()) }
     };
-    let slot = window.enter(operations.iter().map(bytes).sum());
+    let mut slot = window.enter(operations.iter().map(bytes).sum());
     Box::pin(async move {
-        let replies = database.execute(slot, &id.1, operations).await;
+        let replies = database.execute(&mut slot, &id.1, &operations).await;
         (database, id, replies)
     })
 }

@@ -5,6 +5,7 @@ mod batch;
 mod channels;
 mod flush;
 mod statistics;
+mod redis_request;
 mod redis;
 mod feed;
 mod records;

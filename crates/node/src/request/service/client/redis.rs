@@ -32,7 +32,7 @@ use crate::request::coordinator::{
 use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
-use crate::runtime::read_memory::{ReadKind, ReadQueue};
+use crate::runtime::read_memory::ReadKind;
 use crate::telemetry::Arrival;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::request_latency::RequestKind;
@@ -140,29 +140,7 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
-        let run = |request, operations, params| self.start(request, operations, params);
-        self.run_admitted(client, expected, request, operations, deadline, run).await
-    }
-
-    /// Runs `read` once there is memory for its replies.
-    ///
-    /// # Errors
-    /// Those of `read`, and [`Failure::Overloaded`] if there is no room in time.
-    pub async fn within_read_memory<F: Future<Output = Result<Vec<Reply>, Failure>>>(
-        &self,
-        client: &Identity,
-        open: &OpenDatabase,
-        connection: &ReadQueue,
-        deadline: MonoTime,
-        read: impl FnOnce() -> F,
-    ) -> Result<Vec<Reply>, Failure> {
-        let (parts, kind) = (&self.0.parts, ReadKind::key(&open.keyspace));
-        let reader = parts.coordinator.read_memory().client(&client.role);
-        let mut memory = reader.reserve_in(connection, &parts.deps.env, kind, deadline).await?;
-        let replies: Vec<Reply> = read().await?;
-        // This only updates the estimate. From here on, the gateway's own budget applies.
-        memory.settle(replies.iter().map(Reply::size).sum());
-        Ok(replies)
+        self.begin(client, expected, request, operations, deadline, None).await
     }
 
     /// Moves the value of a key to the key `to`, and replies `OK`. Concurrent writes stay under the old key. Nothing changes if
@@ -181,37 +159,11 @@ impl RedisService {
         check_key(to)?;
         let request = RedisRequest { right: Right::Write, ..request };
         let dump = vec![Operation::Single(Step::Dump)];
-        let run = |request, dump, params| self.0.rename(request, dump, to, params);
-        self.run_admitted(client, expected, request, dump, deadline, run).await
-    }
-
-    async fn run_admitted<F: Future<Output = Result<Vec<Reply>, Failure>>>(
-        &self,
-        client: &Identity,
-        expected: Option<ExpectedKeyspace>,
-        request: RedisRequest,
-        operations: Vec<Operation>,
-        deadline: MonoTime,
-        run: impl FnOnce(RedisRequest, Vec<Operation>, RequestParams) -> F,
-    ) -> Result<Vec<Reply>, Failure> {
-        let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
-        let mut requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
-        requirements.count = operations.len();
-        requirements.keys = Some(KeyRequest {
-            level: request.level,
-            bytes: bytes_of(&operations),
-            deadline,
-            priority: Priority::Normal,
-            is_step: false,
-        });
+        let requirements: Requirements = requirements_of(&request, &dump, deadline);
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
-        let params = RequestParams { expected, ..params };
         self.0.parts.deps.replica.pacer().note_request(params.arrival.at);
-        let result: Result<Vec<Reply>, Failure> = run(request, operations, params).await;
-        if let Some(slot) = slot {
-            let now = || self.0.parts.deps.env.mono();
-            self.0.admin.reports.accounts.release(slot, &client.role, result.as_ref().err(), now);
-        }
+        let result = self.0.rename(request, dump, to, RequestParams { expected, ..params }).await;
+        self.release(slot, client, result.as_ref().err());
         result
     }
 
@@ -241,10 +193,14 @@ impl RedisService {
         operation: &Operation,
     ) -> Option<Reply> {
         let (service, parts) = (&self.0, &self.0.parts);
-        let (cluster, at) = (&parts.deps.cluster, parts.deps.env.mono());
-        if operation.right() != Right::Read {
+        // Most reads need a quorum of several replicas. Rule them out before any lookup.
+        let needs_one =
+            matches!(level.or(open.database.modes.read_level), Some(Level::One | Level::LocalOne));
+        let is_replicated = || open.keyspace.replication_factor.values().any(|factor| *factor > 1);
+        if !needs_one && is_replicated() || operation.right() != Right::Read {
             return None;
         }
+        let (cluster, at) = (&parts.deps.cluster, parts.deps.env.mono());
         let target = check_key(key)
             .and_then(|()| Target::locate(cluster, &open.keyspace.name, key.clone()))
             .ok()?;
@@ -356,7 +312,7 @@ impl RedisService {
         ))
     }
 
-    async fn wait_or_refuse(
+    pub(super) async fn wait_or_refuse(
         &self,
         obstacle: NotAdmitted,
         client: &Identity,
@@ -593,4 +549,22 @@ pub(super) fn database_of(
     database.ok_or_else(|| Invalid::Keyspace {
         detail: format!("keyspace `{name}` is not database {number}; see `atoll redis list`"),
     })
+}
+
+pub(super) fn requirements_of(
+    request: &RedisRequest,
+    operations: &[Operation],
+    deadline: MonoTime,
+) -> Requirements {
+    let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
+    let mut requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
+    requirements.count = operations.len();
+    requirements.keys = Some(KeyRequest {
+        level: request.level,
+        bytes: bytes_of(operations),
+        deadline,
+        priority: Priority::Normal,
+        is_step: false,
+    });
+    requirements
 }
