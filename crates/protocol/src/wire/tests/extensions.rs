@@ -45,6 +45,7 @@ const ALL: Extensions = Extensions {
     session: None,
     rename_to: None,
     is_bulk: false,
+    is_lookup: false,
     order: Order::Forward,
 };
 
