@@ -1,0 +1,23 @@
+// The public API. See docs/clients/typescript.md.
+
+export { Client, type ClientOptions } from "./client.js";
+export { bytes, type Codec, type Data, json, text } from "./codecs.js";
+export type { Collection, Entry, SiblingRule } from "./entry.js";
+export { AtollError, BatchError } from "./errors.js";
+export type { FeedOptions, FeedPage, Keyspace, KeyspaceOptions, ScanOptions, ScanPage } from "./keyspace.js";
+export type {
+  Added,
+  AddOptions,
+  Condition,
+  Edit,
+  Edited,
+  EditOptions,
+  Operation,
+  Result,
+  SetOptions,
+  Written,
+} from "./operations.js";
+export { requestId } from "./operations.js";
+export type { CallOptions, Level } from "./scope.js";
+export { Session } from "./session.js";
+export { DELETE, KEEP, type UpdateOptions, type Updater } from "./update.js";

@@ -1,0 +1,313 @@
+// The operations of one keyspace.
+
+import { bytes, type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
+import { Deadline } from "./deadline.js";
+import { Entry, type Format, type SiblingRule } from "./entry.js";
+import { AtollError, BatchError, invalid } from "./errors.js";
+import type { Failover } from "./failover.js";
+import type {
+  Added,
+  AddOptions,
+  Condition,
+  Edit,
+  Edited,
+  EditOptions,
+  Operation,
+  Result,
+  SetOptions,
+  Written,
+} from "./operations.js";
+import { resultOf, stepOf } from "./operations.js";
+import { type CallOptions, lookup, runBatch, runOne, type Scope, send } from "./scope.js";
+import type { Session } from "./session.js";
+import { Update, type UpdateOptions, type Updater } from "./update.js";
+import {
+  bytesOf,
+  type Params,
+  parse,
+  refuseUnknown,
+  scoreOf,
+  scoresOf,
+  type WireLookup,
+  type WireResult,
+} from "./wire.js";
+
+/** Enough for a hedge after 1 s, or several refusals with `Retry-After: 1`. */
+const TIMEOUT_MS = 5000;
+
+/** How long a feed's poll waits for a change, and so how long a frozen gateway goes unnoticed. */
+const POLL_MS = 5000;
+
+export interface KeyspaceOptions<T> extends Omit<CallOptions, "signal"> {
+  codec?: Codec<T>;
+  /** How reads treat concurrent values. The default is `"error"`. */
+  siblings?: SiblingRule<T>;
+  /** It covers all calls except scans and feeds. */
+  session?: Session;
+}
+
+interface PageOptions extends CallOptions {
+  prefix?: Data;
+  /** Continue after the page that had this cursor. The other options must be the same. */
+  cursor?: string;
+  /** The most keys in one request. The default is 1,000. */
+  pageSize?: number;
+  /** Read one of several equal parts, numbered from 0. */
+  segment?: { index: number; of: number };
+}
+
+export interface ScanOptions extends PageOptions {
+  /** The lower bound (inclusive). */
+  from?: Data;
+  /** The upper bound (exclusive). */
+  to?: Data;
+  /** Descending order. The prefix must lie within one group. */
+  reverse?: boolean;
+  keysOnly?: boolean;
+}
+
+export interface FeedOptions extends PageOptions {
+  /** Follow one key, instead of a prefix. */
+  key?: Data;
+  /** Begin with all existing keys. Ignored with a cursor. */
+  fromStart?: boolean;
+}
+
+export interface ScanPage<T> {
+  /** May be empty although the scan continues. */
+  entries: Entry<T>[];
+  /** Undefined on the last page. */
+  cursor: string | undefined;
+}
+
+export interface FeedPage<T> {
+  /** Each replaces the earlier states of its key. May be empty. */
+  entries: Entry<T>[];
+  cursor: string;
+  /** If the page completes a pass: the feed covers the writes that these datacenters acknowledged before `time`. */
+  mark: { time: string; datacenters: string[] } | null;
+}
+
+type Order = CallOptions & { lowestFirst?: boolean };
+type Results<T, O extends readonly Operation<T>[]> = { -readonly [I in keyof O]: Result<T, O[I]["op"]> };
+
+/** A handle for one keyspace, with values of type `T`. Handles are cheap, and share their client's connections. */
+export class Keyspace<T> {
+  readonly name: string;
+  readonly #failover: Failover;
+  readonly #format: Format<T>;
+  readonly #defaults: KeyspaceOptions<T>;
+
+  constructor(failover: Failover, name: string, options: KeyspaceOptions<T>) {
+    const {
+      codec = bytes as Codec<unknown> as Codec<T>,
+      siblings = "error",
+      level,
+      timeoutMs,
+      session,
+      ...unknown
+    } = options;
+    refuseUnknown(unknown);
+    if (siblings !== "error" && siblings !== "newest" && typeof siblings !== "function") {
+      throw invalid(`siblings must be "error", "newest" or a function, not ${siblings}`);
+    }
+    this.name = name;
+    this.#failover = failover;
+    this.#format = { codec, siblings };
+    this.#defaults = { level, timeoutMs, session };
+  }
+
+  /** Returns the value, or undefined if the key is missing. */
+  async get(key: Data, options: CallOptions = {}): Promise<T | undefined> {
+    return (await this.read(key, options)).value();
+  }
+
+  /** Returns the key's siblings or collection, with its context, version and expiry. */
+  read(key: Data, options: CallOptions = {}): Promise<Entry<T>> {
+    return this.#run({ op: "get", key }, options);
+  }
+
+  /** Replaces the current values. */
+  set(key: Data, value: T, options: SetOptions & CallOptions = {}): Promise<Written> {
+    return this.#run({ op: "set", key, value }, options);
+  }
+
+  /** Deletes the key. A missing key is not an error. */
+  delete(key: Data, options: Condition & CallOptions = {}): Promise<Written> {
+    return this.#run({ op: "delete", key }, options);
+  }
+
+  /** Extends the TTL to at least `ttlMs`, and reads the key. */
+  touch(key: Data, ttlMs: number, options: CallOptions = {}): Promise<Entry<T>> {
+    return this.#run({ op: "touch", key, ttlMs }, options);
+  }
+
+  /** Adds to a counter in a merged or serial keyspace. */
+  add(key: Data, by: number | bigint, options: AddOptions & CallOptions = {}): Promise<Added> {
+    return this.#run({ op: "add", key, by }, options);
+  }
+
+  /** Changes a map, set or sorted set in a merged or serial keyspace. */
+  edit(key: Data, edit: Edit, options: EditOptions & CallOptions = {}): Promise<Edited> {
+    return this.#run({ op: "edit", key, edit }, options);
+  }
+
+  /**
+   * Replaces the key's values with the result of `change`, which may run several times. Returns whether it has written.
+   * Only a serial keyspace makes this atomic; with siblings, `change` must be a merge, such as a set union.
+   */
+  async update(key: Data, change: Updater<T>, options: UpdateOptions & CallOptions = {}): Promise<boolean> {
+    const [scope, rest] = this.#begin(options);
+    return new Update(scope, this.#format, toBuffer(key), change, rest).run();
+  }
+
+  /** Runs up to 1,000 operations, not atomically. Throws a `BatchError` with all results if some fail. */
+  async batch<const O extends readonly Operation<T>[]>(
+    operations: O,
+    options: CallOptions = {},
+  ): Promise<Results<T, O>> {
+    const [scope, unknown] = this.#begin(options);
+    refuseUnknown(unknown);
+    const steps = operations.map((operation) => stepOf(operation, this.#format.codec));
+    const replies = await runBatch(scope, steps);
+    const results = steps.map((step, index) => {
+      const reply = replies[index] ?? {};
+      return reply.error ? new AtollError(reply.error) : resultOf(step, reply, this.#format);
+    });
+    const errors = results.filter((result) => result instanceof AtollError);
+    if (!errors[0]) return results as Results<T, O>;
+    const detail = `${errors.length} of ${steps.length} operations failed; the first: ${errors[0].message}`;
+    const may_have_applied = replies.some(({ error }, index) => error?.may_have_applied ?? steps[index]?.op !== "get");
+    throw new BatchError({ code: "batch", detail, may_have_applied }, results);
+  }
+
+  /** Returns one field of a map. */
+  async field(key: Data, field: Data, options: CallOptions = {}): Promise<Buffer | undefined> {
+    const result = await this.#lookup(key, { field: toBuffer(field) }, options);
+    return result.found ? bytesOf(result, "value") : undefined;
+  }
+
+  /** Returns whether a set has the member. */
+  async contains(key: Data, member: Data, options: CallOptions = {}): Promise<boolean> {
+    return (await this.#lookup(key, { contains: toBuffer(member) }, options)).found;
+  }
+
+  /** Returns a member's score in a sorted set. */
+  async score(key: Data, member: Data, options: CallOptions = {}): Promise<number | undefined> {
+    const result = await this.#lookup(key, { score: toBuffer(member) }, options);
+    return result.found ? scoreOf(result) : undefined;
+  }
+
+  /** Returns a member's position in a sorted set; 0 has the highest score. */
+  async rank(key: Data, member: Data, options: Order = {}): Promise<number | undefined> {
+    return (await this.#lookup(key, { rank: toBuffer(member) }, options)).rank;
+  }
+
+  /** Returns the first members of a sorted set, with the highest score first. */
+  async top(key: Data, count: number, options: Order = {}): Promise<[member: Buffer, score: number][]> {
+    return scoresOf((await this.#lookup(key, { top: count }, options)).elements);
+  }
+
+  /** Iterates over at most `limit` keys. They are sorted only within a group. */
+  async *scan({ limit = Infinity, ...options }: ScanOptions & { limit?: number } = {}): AsyncGenerator<Entry<T>, void> {
+    if (!(limit >= 0)) throw invalid(`limit must be 0 or more, not ${limit}`);
+    for (let { cursor } = options, left = limit; left >= 1; ) {
+      const page = await this.scanPage({ ...options, cursor, pageSize: Math.min(options.pageSize ?? 1000, left) });
+      yield* page.entries.slice(0, left);
+      if (!page.cursor) return;
+      [cursor, left] = [page.cursor, left - page.entries.length];
+    }
+  }
+
+  /** Returns one page of a scan, with the cursor of the next. */
+  async scanPage(options: ScanOptions = {}): Promise<ScanPage<T>> {
+    const [scope, { prefix, from, to, cursor, pageSize, segment, reverse, keysOnly, ...unknown }] =
+      this.#begin(options);
+    refuseUnknown(unknown);
+    const range = {
+      prefix,
+      from,
+      to,
+      reverse: reverse || undefined,
+      segment: segment && `${segment.index}/${segment.of}`,
+    };
+    return send(scope, {
+      method: "GET",
+      route: "scan",
+      params: { ...range, cursor, limit: pageSize, keys_only: keysOnly, types: true },
+      effect: "read",
+      decode: ({ body }) => {
+        const page = parse<{ items: WireResult[]; cursor: string | null }>(body);
+        return { entries: this.#entries(page.items), cursor: page.cursor ?? undefined };
+      },
+    });
+  }
+
+  /**
+   * Follows the change feed without end. After its first page, it waits out outages.
+   * To resume it later, save each page's cursor after processing its entries.
+   */
+  async *changes(options: FeedOptions = {}): AsyncGenerator<FeedPage<T>, void> {
+    const { key, prefix, cursor: first, fromStart, pageSize, segment, ...call } = options;
+    const [key_base64, prefix_base64] = [key, prefix].map((data) => (data === undefined ? data : toBase64(data)));
+    // The first poll does not wait: until there is a cursor, a retry would skip changes.
+    for (let cursor = first, waitMs = 0; ; waitMs = POLL_MS) {
+      const [scope, unknown] = this.#begin(call, waitMs);
+      refuseUnknown(unknown);
+      const page: FeedPage<T> | undefined = await send(scope, {
+        method: "POST",
+        route: "changes",
+        params: { limit: pageSize },
+        body: JSON.stringify({
+          key_base64,
+          prefix_base64,
+          segment,
+          cursor,
+          from_start: fromStart,
+          wait_seconds: waitMs / 1000,
+        }),
+        effect: "read",
+        waitMs,
+        decode: ({ body }) => {
+          const { states, cursor, mark } = parse<FeedPage<T> & { states: WireResult[] }>(body);
+          return { entries: this.#entries(states), cursor, mark };
+        },
+      }).catch((error: unknown) => {
+        if (waitMs === 0 || !(error instanceof AtollError) || error.retryAfterMs === undefined) throw error;
+        return scope.deadline.race<undefined>([]);
+      });
+      if (!page) continue;
+      cursor = page.cursor;
+      yield page;
+    }
+  }
+
+  /** Starts the deadline of a call, and returns the options that remain. A long poll may wait at two gateways. */
+  #begin<O extends CallOptions>(options: O, waitMs = 0): [Scope, Omit<O, keyof CallOptions>] {
+    if (typeof options !== "object") throw invalid(`options must be an object, not ${typeof options}`);
+    const {
+      level = this.#defaults.level,
+      timeoutMs = this.#defaults.timeoutMs ?? TIMEOUT_MS,
+      signal,
+      ...rest
+    } = options;
+    const deadline = new Deadline(timeoutMs + 2 * waitMs, signal);
+    return [{ failover: this.#failover, keyspace: this.name, level, session: this.#defaults.session, deadline }, rest];
+  }
+
+  async #run<O extends Operation<T>>(operation: O, options: CallOptions): Promise<Result<T, O["op"]>> {
+    const [scope, rest] = this.#begin(options);
+    const step = stepOf({ ...rest, ...operation }, this.#format.codec);
+    return resultOf(step, await runOne(scope, step), this.#format) as Result<T, O["op"]>;
+  }
+
+  #lookup(key: Data, params: Params, options: Order): Promise<WireLookup> {
+    const [scope, { lowestFirst, ...unknown }] = this.#begin(options);
+    refuseUnknown(unknown);
+    return lookup(scope, { ...params, key: toBuffer(key), lowest_first: lowestFirst || undefined });
+  }
+
+  #entries(items: WireResult[]): Entry<T>[] {
+    return items.map((item) => new Entry(bytesOf(item, "key"), item, this.#format));
+  }
+}

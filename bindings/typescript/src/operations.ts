@@ -1,0 +1,189 @@
+// Operations on one key: their options, their results, and their form on the wire.
+
+import { randomUUID } from "node:crypto";
+import { type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
+import { Entry, type Format } from "./entry.js";
+import { AtollError, invalid } from "./errors.js";
+import { decimal, duration, refuseUnknown, type WireResult } from "./wire.js";
+
+type ByField<V> = Record<string, V> | ReadonlyMap<Data, V>;
+type Members = readonly Data[] | ReadonlySet<Data>;
+type Amount = number | bigint;
+
+/** What a write may replace. The `if` options need a serial keyspace. */
+export interface Condition {
+  /** Replace only the values of the read that returned this context; `"none"` replaces nothing. */
+  context?: string;
+  /** Null means that the key must have no value. */
+  ifVersion?: bigint | null;
+  ifAbsent?: boolean;
+  ifPresent?: boolean;
+}
+
+export interface SetOptions extends Condition {
+  ttlMs?: number;
+  /** The memcached flags to store. */
+  flags?: number;
+}
+
+export interface EditOptions {
+  /** The TTL of a new key. */
+  ttlMs?: number;
+  /** The TTL of a new key; it also extends an existing TTL. */
+  renewTtlMs?: number;
+  /** From `requestId()`. In a merged keyspace, additions with the same ID count once, and are retried. */
+  once?: string;
+}
+
+/** Bounds are inclusive, and need a serial keyspace. */
+export interface AddOptions extends EditOptions {
+  min?: Amount;
+  max?: Amount;
+}
+
+/** An atomic change to one collection. Removals apply first, and additions last. */
+export type Edit =
+  | { type: "map"; remove?: Members; set?: ByField<Data>; add?: ByField<Amount> }
+  | { type: "set"; remove?: Members; insert?: Members }
+  | { type: "zset"; remove?: Members; set?: ByField<number>; add?: ByField<number> };
+
+/** One operation of a batch. */
+export type Operation<T> = { key: Data } & (
+  | { op: "get" }
+  | { op: "touch"; ttlMs: number }
+  | ({ op: "set"; value: T } & SetOptions)
+  | ({ op: "delete" } & Condition)
+  | ({ op: "add"; by: Amount } & AddOptions)
+  | ({ op: "edit"; edit: Edit } & EditOptions)
+);
+
+export interface Written {
+  context: string;
+  /** The new version, in a serial keyspace. */
+  version: bigint | null;
+  /** After a set, the number of values that the key has. */
+  siblings: number;
+}
+
+export interface Added {
+  sum: bigint;
+  /** Whether the request ID had been counted before. */
+  repeated: boolean;
+}
+
+export interface Edited {
+  /** Returns the new value of a field in `add` as exact decimal text, for `BigInt()` or `Number()`. */
+  sum(field: Data): string;
+  /** Whether the request ID had been counted before. */
+  repeated: boolean;
+}
+
+/** The result of an operation, by its `op`. */
+export type Result<T, Op extends Operation<T>["op"] = Operation<T>["op"]> = {
+  get: Entry<T>;
+  touch: Entry<T>;
+  set: Written;
+  delete: Written;
+  add: Added;
+  edit: Edited;
+}[Op];
+
+/** An encoded operation. `params` have the names that a batch uses. */
+export interface Step {
+  op: Operation<unknown>["op"];
+  key: Buffer;
+  value?: Buffer;
+  edit?: object;
+  params: Record<string, string | number | boolean | undefined>;
+}
+
+type AnyOperation<T> = Pick<Operation<T>, "op" | "key"> &
+  SetOptions &
+  AddOptions & { value?: T; by?: Amount; edit?: Edit };
+type AnyEdit = {
+  type: string;
+  remove?: Members;
+  insert?: Members;
+  set?: ByField<Data | Amount>;
+  add?: ByField<Amount>;
+};
+
+/** Creates an ID for the option `once`: a version 7 UUID, valid for ten minutes. */
+export function requestId(): string {
+  const time = Date.now().toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
+export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
+  const { op, key, value, edit, by, min, max, once, ...options } = operation;
+  const { ttlMs, renewTtlMs, context, flags, ifVersion, ifAbsent, ifPresent, ...unknown } = options;
+  refuseUnknown(unknown);
+  const params = {
+    context,
+    flags: flags || undefined,
+    ttl: optional(ttlMs, duration),
+    renew_ttl: optional(renewTtlMs, duration),
+    by: optional(by, decimal),
+    min: optional(min, decimal),
+    max: optional(max, decimal),
+    request_id: once,
+    if_version: optional(ifVersion ?? undefined, decimal),
+    if_absent: ifAbsent || ifVersion === null || undefined,
+    if_present: ifPresent || undefined,
+  };
+  const encoded = op === "set" ? encodeValue(value as T, codec) : undefined;
+  return { op, key: toBuffer(key), value: encoded, edit: optional(edit, encodeEdit), params };
+}
+
+export function resultOf<T>({ op, key }: Step, result: WireResult, format: Format<T>): Result<T> {
+  const { context = "", version, siblings = 0, sum, repeated = false, edit } = result;
+  if (op === "get" || op === "touch") return new Entry(key, result, format);
+  if (sum !== undefined) return { sum: BigInt(sum), repeated };
+  if (!edit) return { context, version: version ? BigInt(version) : null, siblings };
+  const sums = new Map(Object.entries(edit.sums));
+  const sumOf = (field: Data): string => {
+    const found = sums.get(toBase64(field));
+    if (found === undefined) throw new RangeError(`the edit did not add to \`${field}\``);
+    return found.replace("inf", "Infinity");
+  };
+  return { sum: sumOf, repeated: edit.repeated };
+}
+
+function optional<A, B>(value: A | undefined, convert: (value: A) => B): B | undefined {
+  return value === undefined ? undefined : convert(value);
+}
+
+function encodeValue<T>(value: T, codec: Codec<T>): Buffer {
+  try {
+    return toBuffer(codec.encode(value));
+  } catch (cause) {
+    throw new AtollError({ code: "codec", detail: `the value cannot be encoded: ${cause}` }, cause);
+  }
+}
+
+function encodeEdit({ type, remove = [], insert = [], set = {}, add = {}, ...unknown }: AnyEdit): object {
+  refuseUnknown(unknown);
+  const score = (value: unknown): string => String(value).replace("Infinity", "inf");
+  return {
+    type,
+    base64: true,
+    remove: encodeMembers(remove),
+    insert: encodeMembers(insert),
+    set: encodeFields(set, type === "zset" ? score : (value) => toBase64(value as Data)),
+    add: encodeFields(add, type === "zset" ? score : decimal),
+  };
+}
+
+function encodeMembers(members: Members): string[] {
+  if (!(Array.isArray(members) || members instanceof Set))
+    throw invalid("`insert` and `remove` take an array or a Set");
+  return Array.from(members, toBase64);
+}
+
+function encodeFields<V>(fields: ByField<V>, encode: (value: V) => string): Record<string, string> {
+  if (typeof fields !== "object" || Array.isArray(fields)) throw invalid("`set` and `add` take an object or a Map");
+  const pairs: [Data, V][] = fields instanceof Map ? [...fields] : Object.entries(fields);
+  const encoded = Object.fromEntries(pairs.map(([field, value]) => [toBase64(field), encode(value)]));
+  if (Object.keys(encoded).length < pairs.length) throw invalid("a Map has the same field twice; combine the two");
+  return encoded;
+}

@@ -1,0 +1,118 @@
+// The read-modify-write loop, as in crates/client/src/request/update.rs.
+//
+// Invariants: the function sees every value that its result replaces, and one deadline covers all rounds.
+
+import { Entry, type Format } from "./entry.js";
+import { AtollError, hasCode, invalid } from "./errors.js";
+import { type Condition, type Step, stepOf } from "./operations.js";
+import { runOne, type Scope } from "./scope.js";
+import { refuseUnknown } from "./wire.js";
+
+/** Return it from an update to leave the key as it is. */
+export const KEEP: unique symbol = Symbol("KEEP");
+
+/** Return it from an update to delete the key. */
+export const DELETE: unique symbol = Symbol("DELETE");
+
+/** A key that has siblings after this many writes is too contended for merging. */
+const WRITES_MAX = 5;
+
+type Decision<T> = T | typeof KEEP | typeof DELETE;
+
+/** Gets all values of a key, oldest first: none if it is missing, several after concurrent writes. */
+export type Updater<T> = (values: T[]) => Decision<T> | Promise<Decision<T>>;
+
+export interface UpdateOptions {
+  /** The TTL of the result. With `keepTtl`, it applies only to a new key. */
+  ttlMs?: number;
+  /** Keep the remaining TTL, as measured by this machine's clock. */
+  keepTtl?: boolean;
+}
+
+export class Update<T> {
+  #writes = 0;
+
+  constructor(
+    private readonly scope: Scope,
+    private readonly format: Format<T>,
+    private readonly key: Buffer,
+    private readonly change: Updater<T>,
+    private readonly options: UpdateOptions,
+  ) {
+    const { ttlMs, keepTtl, ...unknown } = options;
+    refuseUnknown(unknown);
+  }
+
+  /** Returns whether it has written. */
+  async run(): Promise<boolean> {
+    const { failover, keyspace, deadline } = this.scope;
+    const found = await this.#read();
+    const isSerial = found.exists
+      ? found.version !== null
+      : (await failover.settings(keyspace, deadline)).conflict === "serial";
+    if (isSerial) return this.#compareAndSet(found);
+    try {
+      await this.#merge(found);
+      return this.#writes > 0;
+    } catch (cause) {
+      if (this.#writes === 0) throw cause;
+      const detail = `the update was written, but siblings may remain: ${cause}`;
+      throw new AtollError({ code: "conflict", detail, may_have_applied: true }, cause);
+    }
+  }
+
+  async #merge(first: Entry<T>): Promise<void> {
+    for (let found = first; this.#writes < WRITES_MAX; ) {
+      const step = await this.#decide(found, { context: found.context });
+      if (!step) return;
+      const siblings = await this.#write(step);
+      if (siblings !== undefined && siblings <= 1) return;
+      found = await this.#read();
+      // The sibling was a deletion, or another client has merged already.
+      if (siblings !== undefined && found.values().length <= 1) return;
+    }
+    throw new Error(`other writers came in between ${WRITES_MAX} times; use a serial keyspace for this key`);
+  }
+
+  async #compareAndSet(first: Entry<T>): Promise<boolean> {
+    // A read below QUORUM may be stale, and only a write would notice that.
+    for (let found = first, isCurrent = this.scope.level === "QUORUM"; ; isCurrent = true) {
+      const step = await this.#decide(found, { ifVersion: found.version }).catch((error: unknown) => {
+        if (isCurrent) throw error;
+      });
+      if (!step && isCurrent) return false;
+      if (step && (await this.#write(step)) !== undefined) return true;
+      found = await this.#read("QUORUM");
+    }
+  }
+
+  async #read(level = this.scope.level): Promise<Entry<T>> {
+    const { scope, key, format } = this;
+    return new Entry(key, await runOne({ ...scope, level }, { op: "get", key, params: {} }), format);
+  }
+
+  /** Returns the number of siblings, or undefined if another write came first. */
+  async #write(step: Step): Promise<number | undefined> {
+    try {
+      const { siblings = 0 } = await runOne(this.scope, step);
+      this.#writes++;
+      return siblings;
+    } catch (error) {
+      if (hasCode(error, "condition-failed", "stale-context")) return undefined;
+      throw error;
+    }
+  }
+
+  async #decide(found: Entry<T>, condition: Condition): Promise<Step | undefined> {
+    const { key, format, options, scope } = this;
+    const decided = await scope.deadline.race([Promise.all([this.change(found.values())])]);
+    if (!decided) throw scope.deadline.error();
+    const value = decided[0] as Decision<T>;
+    if (value === undefined) throw invalid("the update function returned undefined; return a value, KEEP or DELETE");
+    if (value === KEEP || (value === DELETE && !found.exists)) return undefined;
+    if (value === DELETE) return stepOf({ op: "delete", key, ...condition }, format.codec);
+    const leftMs = found.expiresAt && Math.max(1, found.expiresAt.getTime() - Date.now());
+    const ttlMs = options.keepTtl && found.exists ? leftMs : options.ttlMs;
+    return stepOf({ op: "set", key, value, ttlMs, flags: found.flags, ...condition }, format.codec);
+  }
+}

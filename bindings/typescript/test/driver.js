@@ -1,0 +1,128 @@
+// The TypeScript driver of tests/conformance.
+
+import { createInterface } from "node:readline";
+import { AtollError, BatchError, Client, DELETE, json, KEEP, requestId, Session, text } from "atoll";
+
+/** @typedef {"op" | "keyspace" | "key" | "value" | "field" | "ttl" | "renew" | "condition" | "context"} Argument */
+/** @typedef {Record<Argument | "max" | "once" | "mode" | "cursor", string>} Request */
+/** @typedef {import("atoll").Keyspace<Uint8Array>} Keys */
+
+const ABORTED = new Error("aborted");
+
+/** @type {Record<string, string>} */
+const KINDS = { "condition-failed": "condition", "out-of-bounds": "condition", "outcome-unknown": "unknown" };
+
+/** @type {(result: unknown) => string} */
+function show(result) {
+  if (result instanceof AtollError)
+    return [400, 404, 413].includes(result.status ?? 0) ? "invalid" : (KINDS[result.code] ?? result.code);
+  if (Array.isArray(result)) return result.map(show).join("=");
+  return Buffer.isBuffer(result) ? result.toString("latin1") : String(result);
+}
+
+/** @param {import("atoll").Entry<Uint8Array>} entry */
+function contents(entry) {
+  if (entry.type === undefined || entry.type === "string") return entry.values();
+  const found = entry.collection();
+  return found?.type === "map" ? found.fields : found?.type === "zset" ? found.scores : (found?.members ?? []);
+}
+
+/** @type {(r: Request) => import("atoll").Updater<string[]>} */
+const updater = (r) => (lists) => {
+  if (r.mode === "fail") throw ABORTED;
+  return r.mode === "keep" ? KEEP : r.mode === "delete" ? DELETE : [...new Set([r.value, ...lists.flat()])].sort();
+};
+
+/** @type {(keys: Keys, key: string, by: bigint) => Promise<unknown[]>} */
+async function batch(keys, key, by) {
+  const [written, added, found, edited] = await keys
+    .batch([
+      { op: "set", key, value: Buffer.from("1"), ifAbsent: true },
+      { op: "add", key: `${key}sum`, by },
+      { op: "get", key: `${key}text` },
+      { op: "edit", key: `${key}map`, edit: { type: "map", add: { n: by } } },
+    ])
+    .catch((error) => (error instanceof BatchError ? error.results : Promise.reject(error)));
+  return [written instanceof AtollError ? written : "written", added.sum, found.value(), edited.sum("n")];
+}
+
+/** @type {(client: Client, r: Request, options: object) => Record<string, () => Promise<unknown>>} */
+function calls(client, r, options) {
+  const keys = client.keyspace(r.keyspace, options);
+  const siblings = r.mode === "join" ? (/** @type {string[]} */ all) => all.join("") : r.mode ? "newest" : "error";
+  const lists = client.keyspace(r.keyspace, { ...options, codec: json(), siblings: "newest" });
+  const key = Buffer.from(r.key, "latin1");
+  const value = Buffer.from(r.value, "latin1");
+  const field = Buffer.from(r.field, "latin1");
+  const [ttlMs, renewTtlMs] = [r.ttl, r.renew].map((seconds) => Number(seconds) * 1000 || undefined);
+  const [cursor, once] = [r.cursor || undefined, r.once || undefined];
+  const [max, ifVersion] = [r.max, r.condition].map((digits) => (/^\d/.test(digits) ? BigInt(digits) : undefined));
+  const condition = { ifVersion, ifAbsent: r.condition === "absent", ifPresent: r.condition === "present" };
+  return {
+    connect: async () => [],
+    "new-id": async () => [requestId()],
+    get: async () => [await client.keyspace(r.keyspace, { ...options, codec: text, siblings }).get(key)],
+    set: () => keys.set(key, value, { ttlMs, ...condition }),
+    put: () => keys.set(key, value, { context: r.context }),
+    delete: () => keys.delete(key, condition),
+    touch: () => keys.touch(key, ttlMs ?? 0),
+    update: async () => [await lists.update(key, updater(r), { keepTtl: true })],
+    add: () => keys.add(key, BigInt(r.value), { max, once }).then(({ sum, repeated }) => [sum, repeated]),
+    "edit-set": () => keys.edit(key, { type: "set", insert: [field] }),
+    remove: () => keys.edit(key, { type: "set", remove: [field] }),
+    "edit-zset": () => keys.edit(key, { type: "zset", set: new Map([[field, Number(r.value)]]) }),
+    field: async () => [await keys.field(key, field)],
+    contains: async () => [await keys.contains(key, field)],
+    score: async () => [await keys.score(key, field)],
+    rank: async () => [await keys.rank(key, field)],
+    top: () => keys.top(key, 2),
+    batch: () => batch(keys, r.key, BigInt(r.value)),
+    async "edit-map"() {
+      const edited = await keys.edit(key, { type: "map", add: new Map([[field, BigInt(r.value)]]) }, { renewTtlMs });
+      return [edited.sum(field)];
+    },
+    async read() {
+      const entry = await keys.read(key);
+      return [entry.version ?? 0, entry.context, Math.floor(Number(entry.expiresAt ?? 0) / 1000), ...contents(entry)];
+    },
+    async scan() {
+      const found = [];
+      for await (const entry of keys.scan({ prefix: key, pageSize: 2, reverse: !!r.mode })) found.push(entry.key);
+      return found;
+    },
+    async page() {
+      const page = await keys.scanPage({ prefix: key, pageSize: 2, cursor });
+      return [page.cursor ?? "", ...page.entries.map((entry) => entry.key)];
+    },
+    async changes() {
+      for await (const page of keys.changes({ prefix: key, cursor, fromStart: true })) {
+        if (page.entries.length > 0) return [page.cursor, ...page.entries.map((entry) => [entry.key, entry.exists])];
+      }
+    },
+  };
+}
+
+/** @type {Client | undefined} */
+let client;
+for await (const line of createInterface({ input: process.stdin })) {
+  const r = JSON.parse(line);
+  if (!client || r.op === "connect") {
+    client?.close();
+    client = new Client({ gateways: r.gateways.split(","), password: r.password });
+  }
+  const session = r.session ? new Session(r.session) : undefined;
+  const call = calls(client, r, { level: r.level, timeoutMs: r.timeout * 1000, session })[r.op];
+  if (!call) throw new Error(`unknown op ${r.op}`);
+  const reply = await call().then(
+    (results) => {
+      const all = [...(Array.isArray(results) ? results : []), session?.token];
+      return { ok: all.filter((result) => result !== undefined).map(show) };
+    },
+    (error) => ({
+      error: error === ABORTED ? "aborted" : show(error),
+      may_have_applied: !!error.mayHaveApplied,
+      detail: error.message,
+    }),
+  );
+  console.log(JSON.stringify(reply));
+}
