@@ -1,0 +1,70 @@
+package atoll
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"time"
+)
+
+// Option modifies an operation. One that does not apply to it fails with [ErrInvalid].
+type Option struct {
+	name  string // as in a batch
+	value any
+}
+
+// TTL sets the time to live of a Set or Update, or of a key that an Add or Edit creates.
+func TTL(ttl time.Duration) Option { return Option{"ttl", duration(ttl)} }
+
+// RenewTTL is like [TTL] for Add and Edit, and also extends an existing TTL.
+func RenewTTL(ttl time.Duration) Option { return Option{"renew_ttl", duration(ttl)} }
+
+// KeepTTL makes an Update keep the remaining TTL, as measured by this machine's clock.
+// [TTL] then applies only to a new key.
+func KeepTTL() Option { return Option{"keep_ttl", true} }
+
+// Replacing makes a Set or Delete replace only the values of the read that returned context.
+// The context "none" replaces nothing.
+func Replacing(context string) Option { return Option{"context", context} }
+
+// Flags stores memcached flags with a Set.
+func Flags(flags uint32) Option { return Option{"flags", flags} }
+
+// IfAbsent makes a Set in a serial keyspace fail if the key has a value.
+func IfAbsent() Option { return Option{"if_absent", true} }
+
+// IfPresent makes a Set or Delete in a serial keyspace fail if the key has no value.
+func IfPresent() Option { return Option{"if_present", true} }
+
+// IfVersion makes a Set or Delete in a serial keyspace fail unless the key has this version.
+// The version of a missing key is 0.
+func IfVersion(version uint64) Option {
+	if version == 0 {
+		return IfAbsent()
+	}
+	return Option{"if_version", fmt.Sprint(version)}
+}
+
+// AtLeast makes an Add in a serial keyspace fail if the sum would be lower.
+func AtLeast(sum int64) Option { return Option{"min", sum} }
+
+// AtMost makes an Add in a serial keyspace fail if the sum would be higher.
+func AtMost(sum int64) Option { return Option{"max", sum} }
+
+// LowestFirst reverses the order of Rank and Top.
+func LowestFirst() Option { return Option{"lowest_first", true} }
+
+// Once gives an Add or Edit in a merged keyspace an ID from [NewRequestID].
+// Additions with the same ID count once, so the client retries them after an unknown outcome.
+func Once(id string) Option { return Option{"request_id", id} }
+
+// NewRequestID creates an ID for [Once]: a version 7 UUID, valid for ten minutes.
+func NewRequestID() string {
+	var id [16]byte
+	binary.BigEndian.PutUint64(id[:], uint64(time.Now().UnixMilli())<<16)
+	if _, err := rand.Read(id[6:]); err != nil {
+		panic(err) // as rand.Read itself does since Go 1.24
+	}
+	id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+}

@@ -1,0 +1,150 @@
+package atoll
+
+// The read-modify-write loop, as in crates/client/src/request/update.rs.
+//
+// Invariants: the function sees every value that its result replaces, and one deadline covers all rounds.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// A key that has siblings after this many writes is too contended for merging.
+const writesMax = 5
+
+// Decision is returned by an update function in place of an error, like [io/fs.SkipDir].
+type Decision string
+
+// The alternatives to writing a value.
+const (
+	Keep   Decision = "keep"   // leave the key as it is
+	Delete Decision = "delete" // delete the key
+)
+
+func (d Decision) Error() string { return "atoll: " + string(d) + " the key" }
+
+type update[T any] struct {
+	keyspace Keyspace[T]
+	key      string
+	change   func([]T) (T, error)
+	ttl      []Option
+	keepsTTL bool
+	writes   int
+}
+
+// Update replaces the key's values with the result of change, and reports whether it has written.
+//
+// change may run several times. It gets all siblings, oldest first, or none for a missing key. It returns
+// a value, [Keep], [Delete], or an error that Update returns. Only a serial keyspace makes this atomic;
+// with siblings, change must be a merge, such as a set union. The options are [TTL] and [KeepTTL].
+func (k Keyspace[T]) Update(ctx context.Context, key string, change func(values []T) (T, error), options ...Option) (bool, error) {
+	u := update[T]{keyspace: k, key: key, change: change}
+	for _, option := range options {
+		switch option.name {
+		case "ttl":
+			u.ttl = []Option{option}
+		case "keep_ttl":
+			u.keepsTTL = true
+		default:
+			return false, ErrInvalid.with("Update takes only TTL and KeepTTL, not %s", option.name)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, k.scope.timeout)
+	defer cancel()
+	err := u.run(ctx)
+	if err != nil && u.writes > 0 {
+		const detail = "the update was written, but siblings may remain"
+		err = &Error{Code: ErrConflict, Detail: detail, MayHaveApplied: true, cause: err}
+	}
+	return u.writes > 0, err
+}
+
+func (u *update[T]) run(ctx context.Context) error {
+	var kind settings
+	found, err := u.keyspace.Read(ctx, u.key)
+	if err == nil && !found.Exists() {
+		kind, err = u.keyspace.scope.settings(ctx)
+	}
+	switch {
+	case err != nil:
+		return err
+	case found.Version != 0 || kind.Conflict == "serial":
+		return u.compareAndSet(ctx, found)
+	}
+	return u.merge(ctx, found)
+}
+
+func (u *update[T]) merge(ctx context.Context, found Entry[T]) error {
+	for u.writes < writesMax {
+		write, err := u.decide(found, Replacing(found.Context))
+		if write == nil {
+			return err
+		}
+		siblings, err := u.write(ctx, *write)
+		isStale := errors.Is(err, ErrStaleContext)
+		if !isStale && siblings <= 1 {
+			return err
+		}
+		// One value is left if the sibling was a deletion, or another client has merged already.
+		if found, err = u.keyspace.Read(ctx, u.key); err != nil || !isStale && len(found.stored) <= 1 {
+			return err
+		}
+	}
+	return fmt.Errorf("other writers came in between %d times; use a serial keyspace for this key", writesMax)
+}
+
+func (u *update[T]) compareAndSet(ctx context.Context, found Entry[T]) error {
+	// A read below QUORUM may be stale, and only a write would notice that.
+	for isCurrent := u.keyspace.scope.level == Quorum; ; isCurrent = true {
+		write, err := u.decide(found, IfVersion(found.Version))
+		if write != nil {
+			if _, err = u.write(ctx, *write); !errors.Is(err, ErrConditionFailed) {
+				return err
+			}
+		} else if isCurrent {
+			return err
+		}
+		if found, err = u.keyspace.WithLevel(Quorum).Read(ctx, u.key); err != nil {
+			return err
+		}
+	}
+}
+
+func (u *update[T]) write(ctx context.Context, write operation) (siblings int, err error) {
+	result, err := u.keyspace.scope.runOne(ctx, write)
+	if err == nil {
+		u.writes++
+	}
+	return result.Siblings, err
+}
+
+// decide returns nil if there is nothing to write.
+func (u *update[T]) decide(found Entry[T], condition Option) (*operation, error) {
+	values, err := found.Values()
+	if err != nil {
+		return nil, err
+	}
+	value, err := u.change(values)
+	switch {
+	case errors.Is(err, Keep), errors.Is(err, Delete) && !found.Exists():
+		return nil, nil
+	case errors.Is(err, Delete):
+		write := newOperation("delete", u.key, nil, condition)
+		return &write, nil
+	case err != nil:
+		return nil, err
+	}
+	options := []Option{condition}
+	if found.Flags != 0 {
+		options = append(options, Flags(found.Flags))
+	}
+	if !u.keepsTTL || !found.Exists() {
+		options = append(options, u.ttl...)
+	} else if !found.ExpiresAt.IsZero() {
+		options = append(options, TTL(max(1, time.Until(found.ExpiresAt))))
+	}
+	write := u.keyspace.setOperation(u.key, value, options)
+	return &write, nil
+}
