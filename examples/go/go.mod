@@ -1,3 +1,7 @@
 module sessionstore
 
-go 1.19
+go 1.23
+
+require atoll v0.0.0
+
+replace atoll => ../../bindings/go

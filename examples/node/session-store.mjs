@@ -1,93 +1,37 @@
-// @ts-check
 // A session store that survives the loss of a datacenter. See examples/README.md.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
+import { AtollError, Client, json, KEEP } from "atoll";
 
 /** @typedef {Record<string, string>} Fields */
-/** @typedef {{ value: string, written_at: string }} Sibling */
-/** @typedef {{ status: number, headers: Headers, text: string }} Reply */
 
-const TTL = "30m";
-const RETRY_MS = 30_000;
-// Longer than the gateway's timeout, so that a live gateway can report its own error.
-const ATTEMPT_MS = 5_000;
-const DEFAULTS = { level: "QUORUM", timeout: "3s" };
-
-/** One keyspace, reached through any of several gateways. */
-class Keyspace {
-  #current = 0;
-
-  /**
-   * @param {string[]} gateways
-   * @param {string} password
-   * @param {string} name
-   */
-  constructor(gateways, password, name) {
-    this.urls = gateways.map((gateway) => new URL(`/v1/keyspaces/${name}`, gateway));
-    this.headers = { Authorization: `Bearer ${password}` };
-  }
-
-  /**
-   * Sends an idempotent request, failing over after connection errors and retryable errors.
-   * @param {string} method
-   * @param {"keys" | "touch"} route
-   * @param {Record<string, string>} params
-   * @param {string} [body]
-   * @returns {Promise<Reply>}
-   */
-  async request(method, route, params, body) {
-    const query = new URLSearchParams({ ...DEFAULTS, ...params });
-    const deadline = performance.now() + RETRY_MS;
-    for (let attempt = 1; ; attempt++) {
-      const index = this.#current;
-      let cause;
-      let waitSeconds = 1;
-      try {
-        const response = await fetch(`${this.urls[index]}/${route}?${query}`, {
-          method,
-          body,
-          headers: this.headers,
-          signal: AbortSignal.timeout(ATTEMPT_MS),
-        });
-        const { status, headers } = response;
-        const reply = { status, headers, text: await response.text() };
-        if (!headers.has("Retry-After")) return reply;
-        waitSeconds = Number(headers.get("Retry-After")) || waitSeconds;
-        cause = errorOf(reply);
-      } catch (error) {
-        cause = error;
-      }
-      if (performance.now() > deadline) throw new Error("all gateways failed", { cause });
-      console.error(`retrying after ${cause}`);
-      this.#current = (index + 1) % this.urls.length;
-      // Wait only once every gateway has had its turn.
-      if (attempt % this.urls.length === 0) await sleep(waitSeconds * 1000);
-    }
-  }
-}
+const TTL_MS = 30 * 60_000;
+const ATTEMPTS = 5;
 
 /** Sessions as JSON objects, at QUORUM: every write is in two of three datacenters. */
 class SessionStore {
-  /** @param {Keyspace} keys */
-  constructor(keys) {
-    this.keys = keys;
+  /**
+   * @param {Client} client
+   * @param {string} keyspace
+   */
+  constructor(client, keyspace) {
+    this.keys = client.keyspace(keyspace, { codec: json(), siblings: merge, level: "QUORUM" });
   }
 
   /** @param {Fields} fields */
   async create(fields) {
     const key = `session:${randomUUID()}`;
-    await this.#put(key, fields, "none");
+    await repeat(() => this.keys.set(key, fields, { ttlMs: TTL_MS }));
     return key;
   }
 
   /**
-   * Returns the session or null, and restarts its TTL.
+   * Returns the session or undefined, and restarts its TTL.
    * @param {string} key
    */
   async load(key) {
-    return fieldsOf(await this.keys.request("POST", "touch", { key, ttl: TTL }));
+    return (await repeat(() => this.keys.touch(key, TTL_MS))).value();
   }
 
   /**
@@ -96,58 +40,40 @@ class SessionStore {
    * @param {Fields} changes
    */
   async update(key, changes) {
-    const reply = await this.keys.request("GET", "keys", { key });
-    const fields = fieldsOf(reply);
-    const context = reply.headers.get("Atoll-Context") ?? "none";
-    if (fields) await this.#put(key, { ...fields, ...changes }, context);
+    /** @type {import("atoll").Updater<Fields>} */
+    const change = (values) => (values.length > 0 ? merge([...values, changes]) : KEEP);
+    await repeat(() => this.keys.update(key, change, { ttlMs: TTL_MS }));
   }
 
   /** @param {string} key */
   async logOut(key) {
-    const reply = await this.keys.request("DELETE", "keys", { key });
-    if (reply.status !== 204) throw errorOf(reply);
-  }
-
-  /**
-   * The context makes retries safe: they cannot replace a write that came in between.
-   * @param {string} key
-   * @param {Fields} fields
-   * @param {string} context
-   */
-  async #put(key, fields, context) {
-    const body = JSON.stringify(fields);
-    const reply = await this.keys.request("PUT", "keys", { key, context, ttl: TTL }, body);
-    if (reply.status !== 204) throw errorOf(reply);
+    await repeat(() => this.keys.delete(key));
   }
 }
 
 /**
- * @param {Reply} reply
- * @returns {Fields | null}
- */
-function fieldsOf(reply) {
-  if (reply.status === 200) return JSON.parse(reply.text);
-  if (reply.text && reply.headers.get("Content-Type") === "application/problem+json") {
-    const problem = JSON.parse(reply.text);
-    if (problem.code === "key-not-found") return null;
-    if (problem.code === "siblings") return merge(problem.values);
-  }
-  throw errorOf(reply);
-}
-
-/**
- * Combines concurrent values. If they disagree on a field, the newest wins.
- * @param {Sibling[]} siblings
+ * Combines values, oldest first. If they disagree on a field, the newest wins.
+ * @param {Fields[]} values
  * @returns {Fields}
  */
-function merge(siblings) {
-  siblings.sort((a, b) => a.written_at.localeCompare(b.written_at));
-  return Object.assign({}, ...siblings.map(({ value }) => JSON.parse(value)));
+function merge(values) {
+  return Object.assign({}, ...values);
 }
 
-/** @param {Reply} reply */
-function errorOf({ status, text }) {
-  return new Error(`HTTP ${status}: ${text.trim()}`);
+/**
+ * The client never repeats a write that may have been applied. This store can: its writes are idempotent.
+ * @template T
+ * @param {() => Promise<T>} write
+ */
+async function repeat(write) {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await write();
+    } catch (error) {
+      const isTemporary = error instanceof AtollError && (error.mayHaveApplied || error.retryAfterMs !== undefined);
+      if (!isTemporary || attempt === ATTEMPTS) throw error;
+    }
+  }
 }
 
 /** @param {SessionStore} store */
@@ -180,16 +106,9 @@ async function main(store) {
   for (const [key, fields] of expected) {
     assert.deepEqual(await store.load(key), fields, `${key} is lost or outdated`);
     await store.logOut(key);
-    assert.equal(await store.load(key), null, `${key} has survived its logout`);
+    assert.equal(await store.load(key), undefined, `${key} has survived its logout`);
   }
   console.log(`ok: ${expected.size} sessions survived`);
 }
 
-const { ATOLL_HTTP_ALL, ATOLL_HTTP, ATOLL_PASSWORD, ATOLL_KEYSPACE } = process.env;
-const gateways = ATOLL_HTTP_ALL || ATOLL_HTTP;
-if (!gateways || !ATOLL_PASSWORD) {
-  console.error('ATOLL_HTTP and ATOLL_PASSWORD must be set; run: eval "$(atoll dev env)"');
-  process.exit(1);
-}
-const keys = new Keyspace(gateways.split(","), ATOLL_PASSWORD, ATOLL_KEYSPACE || "default");
-await main(new SessionStore(keys));
+await main(new SessionStore(new Client(), process.env.ATOLL_KEYSPACE || "default"));
