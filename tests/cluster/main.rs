@@ -18,7 +18,8 @@
 //! | `gateway` | the HTTP API, its logins and its limits |
 //! | `console` | the web console shows nothing without a login, obeys grants, and follows faults |
 //! | `redis` | the Redis and memcached gateways answer as the real servers do, or refuse with the reason |
-//! | `languages` | the Python package works, and the examples survive the loss of a datacenter |
+//! | `languages` | the packages install and work, and the examples survive the loss of a datacenter |
+//! | `conformance` | all four SDKs behave alike, also with a killed node, a frozen node and a lost reply |
 //! | `manual` | the commands of the tutorials work as written |
 //! | `scans` | keys are found, exported and loaded again |
 //! | `feeds` | feeds, watches and mirrors deliver every change, or say why they cannot |
@@ -121,6 +122,7 @@ mod console;
 mod gateway;
 mod redis;
 mod languages;
+mod conformance;
 mod large_reads;
 mod manual;
 

@@ -1,0 +1,152 @@
+"""The Python driver of the conformance suite."""
+
+import json
+import sys
+from types import SimpleNamespace
+from typing import Any
+
+import atoll
+
+
+class AbortedError(Exception):
+    pass
+
+
+KINDS = {
+    AbortedError: "aborted",
+    atoll.DecodeError: "codec",
+    atoll.SiblingsError: "siblings",
+    atoll.ConflictError: "conflict",
+    atoll.WrongTypeError: "wrong-type",
+    atoll.ConditionFailedError: "condition",
+    atoll.UnknownOutcomeError: "unknown",
+    atoll.InvalidError: "invalid",
+    Exception: "other",
+}
+
+
+def show(result: object) -> str:
+    match result:
+        case Exception():
+            return next(kind for error, kind in KINDS.items() if isinstance(result, error))
+        case atoll.Written():
+            return "written"
+        case tuple():
+            return "=".join(map(show, result))
+        case bytes():
+            return result.decode("latin-1")
+        case float():
+            return f"{result:g}"
+    return result if isinstance(result, str) else json.dumps(result)
+
+
+def number(text: str) -> int | None:
+    return int(text) if text else None
+
+
+def condition(text: str) -> dict[str, Any]:
+    if text.isdigit():
+        return {"if_version": int(text)}
+    return {f"if_{text}": True} if text else {}
+
+
+def read(keys: atoll.Keyspace, key: bytes) -> list[object]:
+    found = keys.get_typed(key)
+    expiry = max((value.expires_at or 0 for value in found.values), default=0)
+    results = [found.version or 0, found.context, int(expiry)]
+    for value in found.values:
+        data = [value.data] if value.type == "string" else value.data
+        results += data.items() if isinstance(data, dict) else data
+    return results
+
+
+def decide(r: SimpleNamespace, lists: list[list[str]]) -> Any:
+    if r.mode == "fail":
+        raise AbortedError
+    return {"keep": atoll.KEEP, "delete": atoll.DELETE, "": sorted({r.value}.union(*lists))}[r.mode]
+
+
+def batch(keys: atoll.Keyspace, key: str, amount: int) -> list[object]:
+    operations = [
+        atoll.Set(key, "1", if_absent=True),
+        atoll.Add(key + "sum", amount),
+        atoll.Get(key + "text"),
+        atoll.EditMap(key + "map", add={"n": amount}),
+    ]
+    try:
+        results = keys.batch(operations)
+    except atoll.BatchError as error:
+        results = error.results
+    return [results[0], results[1].sum, results[2].single(), results[3].sums[b"n"]]
+
+
+def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+    key, value, field = (text.encode("latin-1") for text in (r.key, r.value, r.field))
+    match r.op:
+        case "new-id":
+            return [str(atoll.request_id())]
+        case "read":
+            return read(keys, key)
+        case "get":
+            rule = "".join if r.mode == "join" else r.mode or "raise"
+            return [keys.with_codec(atoll.TEXT, siblings=rule).get(key)]
+        case "set":
+            keys.set(key, value, ttl=number(r.ttl), **condition(r.condition))
+        case "put":
+            keys.put(key, value, context=r.context)
+        case "delete":
+            keys.delete(key, **condition(r.condition))
+        case "touch":
+            keys.touch(key, int(r.ttl))
+        case "update":
+            lists = keys.with_codec(atoll.JSON, siblings="newest")
+            return [lists.try_update(key, lambda found: decide(r, found), keep_ttl=True).changed]
+        case "add":
+            add = atoll.Add(key, int(value), at_most=number(r.max), once=r.once or None)
+            added = keys.apply(add)
+            return [added.sum, added.repeated]
+        case "edit-map":
+            return [keys.edit_map(key, add={field: int(value)}, renew_ttl=number(r.renew))[field]]
+        case "edit-set":
+            keys.edit_set(key, insert=[field])
+        case "remove":
+            keys.edit_set(key, remove=[field])
+        case "edit-zset":
+            keys.edit_sorted_set(key, set={field: int(value)})
+        case "top":
+            return keys.top(key, 2)
+        case "batch":
+            return batch(keys, r.key, int(value))
+        case "scan":
+            return list(keys.keys(key, page_size=2, reverse=r.mode == "reverse"))
+        case "page":
+            page = keys.scan_page(key, page_size=2, cursor=r.cursor or None)
+            return [page.cursor or "", *(item.key for item in page.items)]
+        case "changes":
+            pages = keys.changes(key, cursor=r.cursor or None, from_start=True).pages()
+            page = next(page for page in pages if page.states)
+            return [page.cursor, *((state.key, not state.deleted) for state in page.states)]
+        case lookup:
+            return [getattr(keys, lookup)(key, field)]
+    return []
+
+
+def answer(client: atoll.Client, r: SimpleNamespace) -> dict[str, object]:
+    scope = client.session(None if r.session == "new" else r.session) if r.session else client
+    try:
+        results = execute(scope.keyspace(r.keyspace, level=r.level, timeout=int(r.timeout)), r)
+    except (atoll.AtollError, AbortedError) as error:
+        applied = getattr(error, "may_have_applied", False)
+        return {"error": show(error), "may_have_applied": applied, "detail": str(error)}
+    results.append(scope.token if r.session else None)
+    return {"ok": [show(result) for result in results if result is not None]}
+
+
+if __name__ == "__main__":
+    for line in sys.stdin:
+        request = SimpleNamespace(**json.loads(line))
+        if request.op == "connect":
+            client, reply = atoll.connect(request.profile), {"ok": []}
+        else:
+            reply = answer(client, request)
+        print(json.dumps(reply), flush=True)

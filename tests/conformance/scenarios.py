@@ -1,0 +1,342 @@
+"""What every SDK must do. The scenarios run in this order, and the last one kills a node."""
+
+import json
+import signal
+from collections.abc import Callable
+from functools import partial
+
+from nodes import KINDS, Cluster, eventually
+from relays import MARK
+from sdks import Failure, Sdk, at_once
+
+Scenario = Callable[[Cluster, list[Sdk]], None]
+SCENARIOS: dict[str, Scenario] = {}
+
+ALL_BYTES = bytes(range(256)).decode("latin-1")
+# The first integer that a float cannot hold.
+LARGE = 2**53 + 1
+HOUR = 3600
+
+
+def together(scenario: Scenario) -> None:
+    SCENARIOS[scenario.__name__] = scenario
+
+
+def each(scenario: Callable[[Sdk, str], None]) -> None:
+    """Each SDK gets a key of its own, which is also the prefix of a group."""
+    name = scenario.__name__
+    SCENARIOS[name] = lambda _, sdks: at_once(sdks, lambda s: scenario(s, f"{s.name}:{name}/"))
+
+
+class Read:
+    def __init__(self, sdk: Sdk, keyspace: str, key: str) -> None:
+        self.version, self.context, expiry, *values = sdk("read", keyspace, key)
+        self.expiry, self.values = int(expiry), sorted(values)
+
+
+@together
+def keys_and_values_are_any_bytes_in_every_sdk(_: Cluster, sdks: list[Sdk]) -> None:
+    for writer in sdks:
+        for key, value in {ALL_BYTES: ALL_BYTES, "..": "", "a+b %2F\xc3\xa9": "x"}.items():
+            writer("set", "siblings", key, value=value)
+            for reader in sdks:
+                reader.expect(Read(reader, "siblings", key).values, [value])
+            writer("delete", "siblings", key)
+            writer.expect(writer("get", "siblings", key), [])
+
+
+@each
+def bad_input_is_refused(sdk: Sdk, key: str) -> None:
+    sdk.fails("invalid", "set", "siblings", "", value="x")
+    sdk.fails("invalid", "set", "missing", key, value="x")
+    sdk.fails("invalid", "set", "siblings", key, value="x" * 20_000)
+    sdk.fails("invalid", "set", "siblings", key, value="x", condition="absent")
+    sdk.expect(sdk("get", "siblings", key), [])
+
+
+@each
+def siblings_follow_the_rule_and_the_context(sdk: Sdk, key: str) -> None:
+    context = Read(sdk, "siblings", key).context
+    for value in ("older", "newer"):
+        sdk("put", "siblings", key, value=value, context=context)
+    sdk.fails("siblings", "get", "siblings", key)
+    sdk.expect(sdk("get", "siblings", key, mode="newest"), ["newer"])
+    sdk.expect(sdk("get", "siblings", key, mode="join"), ["oldernewer"])
+    both = Read(sdk, "siblings", key).context
+    sdk("put", "siblings", key, value="unseen", context=context)
+    sdk("put", "siblings", key, value="merged", context=both)
+    sdk.expect(Read(sdk, "siblings", key).values, ["merged", "unseen"])
+
+
+@each
+def conditions_are_enforced(sdk: Sdk, key: str) -> None:
+    sdk.fails("condition", "set", "serial", key, value="a", condition="present")
+    sdk("set", "serial", key, value="a", condition="absent")
+    sdk.fails("condition", "set", "serial", key, value="b", condition="absent")
+    version = Read(sdk, "serial", key).version
+    sdk("set", "serial", key, value="c", condition=version)
+    sdk.fails("condition", "delete", "serial", key, condition=version)
+    sdk.expect(sdk("get", "serial", key), ["c"])
+    sdk("delete", "serial", key, condition="present")
+    sdk.expect(sdk("get", "serial", key), [])
+
+
+@each
+def an_update_writes_keeps_fails_or_deletes(sdk: Sdk, key: str) -> None:
+    for kind in KINDS:
+        sdk.expect(sdk("update", kind, key, value="a"), ["true"])
+        sdk.expect(sdk("update", kind, key, mode="keep", level="LOCAL_QUORUM"), ["false"])
+        sdk.fails("aborted", "update", kind, key, mode="fail")
+        sdk.expect(sdk("get", kind, key), ['["a"]'])
+        sdk.expect(sdk("update", kind, key, mode="delete"), ["true"])
+        sdk.expect(sdk("get", kind, key), [])
+        sdk("set", kind, key, value="not JSON")
+        sdk.fails("codec", "update", kind, key, value="a")
+        sdk.expect(sdk("get", kind, key), ["not JSON"])
+
+
+@each
+def an_update_sees_every_sibling_despite_the_rule(sdk: Sdk, key: str) -> None:
+    context = Read(sdk, "siblings", key).context
+    for value in ('["a"]', '["b"]'):
+        sdk("put", "siblings", key, value=value, context=context)
+    sdk("update", "siblings", key, value="c")
+    sdk.expect(json.loads(*sdk("get", "siblings", key)), ["a", "b", "c"])
+
+
+@together
+def concurrent_updates_lose_nothing(_: Cluster, sdks: list[Sdk]) -> None:
+    def insert(kind: str, sdk: Sdk) -> None:
+        for number in range(5):
+            try:
+                sdk("update", kind, "tags", value=f"{sdk.name}{number}")
+            except Failure as failure:
+                if (kind, failure.kind, failure.may_have_applied) != ("siblings", "conflict", True):
+                    raise
+
+    for kind in ("siblings", "serial"):
+        at_once(sdks, partial(insert, kind))
+        tags = {tag for value in Read(sdks[0], kind, "tags").values for tag in json.loads(value)}
+        assert len(tags) == 5 * len(sdks), tags
+
+
+@each
+def a_ttl_is_kept_and_extended(sdk: Sdk, key: str) -> None:
+    sdk("set", "siblings", key, value="[]", ttl=HOUR)
+    first = Read(sdk, "siblings", key).expiry
+    sdk("update", "siblings", key, value="a")
+    sdk.expect(round((Read(sdk, "siblings", key).expiry - first) / HOUR), 0)
+    sdk("touch", "siblings", key, ttl=9000 * HOUR)
+    sdk.expect(round((Read(sdk, "siblings", key).expiry - first) / HOUR), 8999)
+
+
+@each
+def integers_are_exact(sdk: Sdk, key: str) -> None:
+    for kind in ("merged", "serial"):
+        sdk.expect(sdk("add", kind, key, value=LARGE), [str(LARGE), "false"])
+        sdk.expect(sdk("edit-map", kind, key + "m", field="\xff", value=-LARGE), [str(-LARGE)])
+    sdk.fails("condition", "add", "serial", key, value=1, max=LARGE)
+    sdk.expect(sdk("add", "serial", key, value=2**63 - 1 - LARGE)[0], str(2**63 - 1))
+
+
+@each
+def a_request_id_counts_once_or_is_refused(sdk: Sdk, key: str) -> None:
+    [once] = sdk("new-id", "merged")
+    sdk.expect(sdk("add", "merged", key, value=2, once=once), ["2", "false"])
+    sdk.expect(sdk("add", "merged", key, value=2, once=once), ["2", "true"])
+    sdk.fails("invalid", "add", "serial", key, value=2, once=once)
+
+
+def create_collections(sdk: Sdk, key: str) -> None:
+    sdk("edit-map", "merged", key + "map", field="\xff", value=2)
+    for member, score in {"ada": 9, "bob": 3, "\xfe": 5}.items():
+        sdk("edit-set", "merged", key + "set", field=member)
+        sdk("edit-zset", "merged", key + "zset", field=member, value=score)
+
+
+@each
+def collections_are_edited_and_read(sdk: Sdk, key: str) -> None:
+    create_collections(sdk, key)
+    sdk("remove", "merged", key + "set", field="bob")
+    sdk.expect(Read(sdk, "merged", key + "map").values, ["\xff=2"])
+    sdk.expect(Read(sdk, "merged", key + "set").values, ["ada", "\xfe"])
+    sdk.expect(Read(sdk, "merged", key + "zset").values, ["ada=9", "bob=3", "\xfe=5"])
+    sdk.fails("wrong-type", "edit-set", "merged", key + "map", field="a")
+    sdk.fails("wrong-type", "get", "merged", key + "map")
+
+
+@each
+def parts_of_collections_are_read_alone(sdk: Sdk, key: str) -> None:
+    create_collections(sdk, key)
+    for op, name, field, found, missing in [
+        ("field", "map", "\xff", ["2"], []),
+        ("contains", "set", "\xfe", ["true"], ["false"]),
+        ("score", "zset", "bob", ["3"], []),
+        ("rank", "zset", "ada", ["0"], []),
+        ("top", "zset", "", ["ada=9", "\xfe=5"], []),
+    ]:
+        sdk.expect(sdk(op, "merged", key + name, field=field), found)
+        sdk.expect(sdk(op, "merged", key + "missing", field=field), missing)
+    sdk.fails("wrong-type", "field", "merged", key + "set", field="a")
+
+
+@each
+def edits_and_touches_renew_the_ttl_of_a_collection(sdk: Sdk, key: str) -> None:
+    sdk("edit-map", "merged", key, field="a", value=1, renew=HOUR)
+    first = Read(sdk, "merged", key).expiry
+    sdk("edit-map", "merged", key, field="a", value=1, renew=2 * HOUR)
+    sdk.expect(round((Read(sdk, "merged", key).expiry - first) / HOUR), 1)
+    sdk("touch", "merged", key, ttl=3 * HOUR)
+    sdk.expect(round((Read(sdk, "merged", key).expiry - first) / HOUR), 2)
+
+
+@each
+def a_batch_has_a_result_for_each_operation(sdk: Sdk, key: str) -> None:
+    sdk("set", "serial", key + "text", value="x")
+    # Set the key if it is absent, add to "sum", read "text", and add to a field of "map".
+    for first, total in (("written", str(LARGE)), ("condition", str(2 * LARGE))):
+        sdk.expect(sdk("batch", "serial", key, value=LARGE), [first, total, "x", total])
+
+
+def create_group(sdk: Sdk, prefix: str) -> list[str]:
+    keys = [prefix + suffix for suffix in "\0abc\xff"]
+    for key in keys:
+        sdk("set", "siblings", key, value="x")
+    return keys
+
+
+@each
+def a_scan_pages_and_resumes(sdk: Sdk, prefix: str) -> None:
+    keys = create_group(sdk, prefix)
+    sdk.expect(sdk("scan", "siblings", prefix), keys)
+    cursor, *found = sdk("page", "siblings", prefix)
+    while cursor and len(found) <= len(keys):
+        cursor, *more = sdk("page", "siblings", prefix, cursor=cursor)
+        found += more
+    sdk.expect(found, keys)
+
+
+@each
+def a_group_is_scanned_in_reverse(sdk: Sdk, prefix: str) -> None:
+    keys = create_group(sdk, prefix)
+    sdk.expect(sdk("scan", "siblings", prefix, mode="reverse"), keys[::-1])
+    sdk.fails("invalid", "scan", "siblings", "", mode="reverse")
+
+
+@each
+def a_feed_resumes_and_reports_deletions(sdk: Sdk, key: str) -> None:
+    sdk("set", "siblings", key + "\xff", value="x")
+    cursor, *states = sdk("changes", "siblings", key)
+    sdk.expect(set(states), {f"{key}\xff=true"})
+    sdk("delete", "siblings", key + "\xff")
+    # A feed may repeat a state.
+    for _ in range(10):
+        cursor, *states = sdk("changes", "siblings", key, cursor=cursor)
+        if states[-1].endswith("false"):
+            break
+    sdk.expect(states[-1], f"{key}\xff=false")
+
+
+@together
+def a_session_continues_in_every_sdk(_: Cluster, sdks: list[Sdk]) -> None:
+    token = "new"
+    for writer in sdks:
+        key = f"{writer.name}:session"
+        [token] = writer("set", "siblings", key, value="x", level="ONE", session=token)
+        for reader in sdks:
+            get = partial(reader, "get", "siblings", key, level="ONE", session=token)
+            reader.expect(get()[0], "x")
+            [continued] = reader("get", "siblings", "missing", session=token)
+            [fresh] = reader("get", "siblings", "missing", session="new")
+            assert len(continued) > len(fresh), f"{reader.name} has dropped the token"
+
+
+def add_without_reply(cluster: Cluster, sdk: Sdk, kind: str, key: str, once: str = "") -> str:
+    """Return the sum, or the kind of the error."""
+    sdk.connect(cluster, [node.relayed_url for node in cluster.nodes])
+    sdk("add", kind, key, value=10)
+    cluster.loss.is_armed = True
+    try:
+        return sdk("add", kind, key, value=1, once=once, timeout=3)[0]
+    except Failure as failure:
+        assert failure.may_have_applied, failure
+        return failure.kind
+    finally:
+        victim, cluster.loss.victim, cluster.loss.is_armed = cluster.loss.victim, None, False
+        assert victim, f"{sdk.name}: no reply was lost"
+
+
+def expect_sum(sdk: Sdk, kind: str, key: str, total: int) -> None:
+    eventually(lambda: sdk.expect(sdk("get", kind, key, level="ALL"), [str(total)]))
+
+
+@together
+def a_lost_reply_is_reported_and_the_write_not_repeated(cluster: Cluster, sdks: list[Sdk]) -> None:
+    for sdk in sdks:
+        sdk.expect(add_without_reply(cluster, sdk, "serial", sdk.name + MARK), "unknown")
+    for sdk in sdks:
+        expect_sum(sdk, "serial", sdk.name + MARK, 11)
+
+
+@together
+def a_lost_reply_with_a_request_id_counts_once(cluster: Cluster, sdks: list[Sdk]) -> None:
+    for sdk in sdks:
+        key, [once] = sdk.name + MARK, sdk("new-id", "merged")
+        # Over QUIC, the silence can last until the deadline. A closed TCP connection is noticed.
+        permitted = {"11", "unknown"} if sdk.name in ("rust", "python") else {"11"}
+        outcome = add_without_reply(cluster, sdk, "merged", key, once)
+        assert outcome in permitted, f"{sdk.name}: {outcome}"
+        eventually(partial(sdk, "add", "merged", key, value=1, once=once))
+        expect_sum(sdk, "merged", key, 11)
+
+
+def survive(cluster: Cluster, sdks: list[Sdk], fault: signal.Signals) -> None:
+    """Signal the first node. Reads must go on, and writes recover without counting twice."""
+    # Enough groups that the node is the first choice for some.
+    keys = {sdk: [f"{sdk.name}:{fault.name}:{number}" for number in range(12)] for sdk in sdks}
+    sums = {key: [["11"]] for own in keys.values() for key in own}
+
+    def prepare(sdk: Sdk) -> None:
+        sdk.connect(cluster)
+        for key in keys[sdk]:
+            sdk("add", "merged", key, value=10)
+
+    def verify(sdk: Sdk) -> None:
+        for key in keys[sdk]:
+            found = sdk("get", "merged", key)
+            assert found in sums[key], f"{key} is {found}, not one of {sums[key]}"
+
+    def work(sdk: Sdk) -> None:
+        for key in keys[sdk]:
+            try:
+                sdk("add", "merged", key, value=1, timeout=3)
+            except Failure as failure:
+                sums[key] = [["10"], ["11"]] if failure.may_have_applied else [["10"]]
+        verify(sdk)
+        for key in keys[sdk]:
+            sdk("add", "merged", key + ":later", value=1)
+        # A new client knows nothing of the fault.
+        sdk.connect(cluster)
+        sdk("add", "merged", f"{sdk.name}:new", value=1)
+
+    cluster.wait_until_healthy()
+    at_once(sdks, prepare)
+    cluster.nodes[0].process.send_signal(fault)
+    try:
+        at_once(sdks, work)
+    finally:
+        cluster.nodes[0].process.send_signal(signal.SIGCONT)
+    if fault == signal.SIGSTOP:
+        # The node now finds the requests that it was sent.
+        cluster.wait_until_healthy()
+        at_once(sdks, verify)
+
+
+@together
+def a_frozen_node_is_avoided(cluster: Cluster, sdks: list[Sdk]) -> None:
+    survive(cluster, sdks, signal.SIGSTOP)
+
+
+@together
+def a_killed_node_is_avoided(cluster: Cluster, sdks: list[Sdk]) -> None:
+    survive(cluster, sdks, signal.SIGKILL)
