@@ -98,6 +98,7 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
         Step::new("python-package", "bindings/python/tests/install").after("scripts"),
         Step::new("programs", format!("cargo {}", compat::BUILD.join(" "))),
         Step::new(QUICK, "cargo test --workspace --no-fail-fast").needs(BUILD),
+        Step::new("client-tests", "bindings/check test"),
         Step::new("compat", format!("{reuse}; {checker} compat"))
             .needs("programs")
             .after("rustdoc"),
@@ -134,6 +135,8 @@ fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
         steps.push(Step::new("redis-suite", suite).needs(OPTIMIZED));
         steps
             .push(Step::new("benchmarks", r#"benches/smoke "$TARGET_DIR/debug""#).needs(OPTIMIZED));
+        let git = r#"tests/conformance/git-dependency "$TARGET_DIR/debug/atoll" "$TARGET_DIR/git""#;
+        steps.push(Step::new("git-dependency", git).needs(OPTIMIZED));
         steps.push(Step::new("arm", "tests/arm/run").needs(OPTIMIZED));
     } else {
         steps.push(simulator("mutants", &format!("mutants --time-per 3m --tenth {tenth}")));
@@ -168,6 +171,7 @@ fn lints() -> Vec<Step> {
                 then cargo deny check --hide-inclusion-graph bans licenses sources; \
                 else .ci/skip 'cargo deny' 'it needs `cargo install cargo-deny`'; fi";
     vec![
+        Step::new("client-lints", "bindings/check lint"),
         Step::new("clippy", "cargo clippy --workspace --all-targets --keep-going -- -D warnings"),
         other_workspace("clippy-rivals", "benches/rivals", "clippy --all-targets"),
         other_workspace("clippy-fuzz", "fuzz", "clippy --all-targets"),

@@ -96,6 +96,8 @@ fn every_step_says_what_it_runs() {
         "\" features",
         "\" lint-scripts",
         "bindings/python/tests/install",
+        "bindings/check lint",
+        "bindings/check test",
         "atoll-compat\" compat",
         "cargo test --workspace --no-fail-fast",
         "monitoring/tests/run quick",
