@@ -233,9 +233,7 @@ impl Extensions {
         fields.put_flag(accepts_large_reply.then_some(ACCEPTS_LARGE_REPLY));
         put_encoded(fields, KNOWN_TOPOLOGY, known_topology.as_ref())?;
         put_encoded(fields, EXPECTED_KEYSPACE, expected_keyspace.as_ref())?;
-        if let Some(count) = shed {
-            fields.put(SHED, &count.get().to_le_bytes());
-        }
+        put_encoded(fields, SHED, shed.as_ref())?;
         fields.put_flag(is_renewal.then_some(RENEWAL));
         fields.put_flag(is_step.then_some(STEP));
         put_encoded(fields, OTHER_OPERATIONS, other_operations.as_ref())?;
