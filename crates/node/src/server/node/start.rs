@@ -306,7 +306,7 @@ fn open_data(
     let claim = Claim { owner: owner(config, &topology), topology };
     let places = DataDisks {
         root: Arc::new(RealDisk::new(data)),
-        storage: Arc::new(SmoothDisk::start(env.clone(), &storage)),
+        storage: Arc::new(SmoothDisk::start(env, &storage)),
     };
     Data::open(env, places, options.clone(), |name: &str| Meta::open(&data.join(name)), claim)
 }

@@ -21,8 +21,8 @@ use crate::request::service::reply::ReplyTo;
 use crate::runtime::env::Env;
 use crate::runtime::pacer::{Pacer, WorkClass};
 
-/// The size of a step: 32 values of 1 KiB, which occupy the request thread for about 0.3 ms.
-const STEP_BYTES: usize = 48 << 10;
+/// The size of a step: 8 values of 1 KiB, or 24 reads. It occupies the request thread for less than half a millisecond.
+const STEP_BYTES: usize = 12 << 10;
 
 /// A request waits for at most one part in this many of its timeout.
 const WAIT_DIVISOR: u32 = 4;

@@ -2,7 +2,7 @@
 //! (decision 0092).
 //!
 //! 1. A new table or value file is synced after each [`SYNC_BYTES`].
-//! 2. The blocks of a removed file are freed in steps, on a thread of their own. With online discard, freeing 32 MiB at once
+//! 2. The blocks of a removed file are freed in steps, in the background. With online discard, freeing 32 MiB at once
 //!    stalls the device for tens of milliseconds.
 //!
 //! Invariants
@@ -18,19 +18,19 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use atoll_protocol::wire::SyncKind;
 use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 use parking_lot::Mutex;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::{TEMPORARY, kind_of};
 use crate::runtime::env::Env;
 
 /// Syncing this much takes about a millisecond on an SSD.
-const SYNC_BYTES: u64 = 1 << 20;
+const SYNC_BYTES: u64 = 256 << 10;
 
 /// Discarding this much takes about 2 ms.
 const FREE_BYTES: u64 = 2 << 20;
@@ -54,7 +54,7 @@ pub(crate) struct SmoothDisk {
     log: Arc<LogUse>,
     /// The files that were opened, by their final names.
     opened: Mutex<BTreeMap<String, Weak<Handles>>>,
-    to_free: SyncSender<File>,
+    to_free: Sender<File>,
 }
 
 struct LogUse {
@@ -65,7 +65,7 @@ struct LogUse {
 
 /// Shared by the handles of one file. Once the file is removed, it holds a last one, for truncating.
 #[derive(Default)]
-struct Handles(OnceLock<(File, SyncSender<File>)>);
+struct Handles(OnceLock<(File, Sender<File>)>);
 
 struct SmoothFile {
     inner: Box<dyn DiskFile>,
@@ -76,18 +76,21 @@ struct SmoothFile {
 }
 
 impl SmoothDisk {
-    /// A disk below `root`. Its thread ends after the disk and its files are dropped.
-    pub(crate) fn start(env: Env, root: &Path) -> Self {
-        let (disk, removed) = Self::new(env, root);
+    /// A disk below `root`. It owns its task, which ends after the disk and its files are dropped.
+    pub(crate) fn start(env: &Env, root: &Path) -> Self {
+        let (disk, mut removed) = Self::new(env.clone(), root);
         let (root, log) = (root.to_owned(), disk.log.clone());
-        // Without the thread, or after an error, closing a file frees it at once.
-        let free_all = move || removed.iter().for_each(|file| _ = free(&file, &root, &log));
-        _ = std::thread::Builder::new().name("background".to_owned()).spawn(free_all);
+        let free_all = async move {
+            while let Some(file) = removed.recv().await {
+                free(file, root.clone(), &log).await;
+            }
+        };
+        env.spawn("free-files", Box::pin(free_all));
         disk
     }
 
     fn new(env: Env, root: &Path) -> (Self, Receiver<File>) {
-        let (to_free, removed) = sync_channel(QUEUED_FILES_MAX);
+        let (to_free, removed) = channel(QUEUED_FILES_MAX);
         let log = Arc::new(LogUse { env, until: AtomicU64::new(0) });
         let (inner, root) = (RealDisk::new(root), root.to_owned());
         (Self { inner, root, log, opened: Mutex::default(), to_free }, removed)
@@ -101,7 +104,7 @@ impl SmoothDisk {
         handles
     }
 
-    /// Unlinks `path`, and keeps its blocks for the thread.
+    /// Unlinks `path`, and keeps its blocks for the task.
     fn remove_gradually(&self, path: &str) -> io::Result<()> {
         let handles: Arc<Handles> = self.handles(path);
         let file: io::Result<File> = File::options().write(true).open(self.root.join(path));
@@ -222,21 +225,22 @@ fn final_name(path: &str) -> &str {
     path.strip_suffix(TEMPORARY).unwrap_or(path)
 }
 
-/// Truncates a file that was removed from `directory`, in steps that take a third of the time.
-#[expect(clippy::disallowed_methods, reason = "the simulator has no real disk")]
-fn free(file: &File, directory: &Path, log: &LogUse) -> io::Result<()> {
-    let metadata = file.metadata()?;
-    let mut left: u64 = metadata.len();
-    if metadata.nlink() > 0 || left <= FREE_BYTES {
-        return Ok(());
+/// Truncates a file that was removed from `directory`, in steps that take a third of the time. After an error, closing the file
+/// frees the rest at once.
+async fn free(file: File, directory: PathBuf, log: &LogUse) {
+    let check = move || {
+        file.metadata().ok().filter(|of| of.nlink() == 0 && of.len() > FREE_BYTES)?;
+        // Each handle gets an error only once, so this must not be the engine's.
+        File::open(directory).and_then(|of| of.sync_all()).ok().map(|()| file)
+    };
+    let mut rest: Option<File> = log.env.blocking(check).await;
+    while let Some(file) = rest {
+        let (began, step) = (log.env.mono(), if log.is_active() { FREE_BYTES } else { u64::MAX });
+        let truncate = move || {
+            let left: u64 = file.metadata().ok()?.len().saturating_sub(step);
+            (file.set_len(left).is_ok() && left > 0).then_some(file)
+        };
+        rest = log.env.blocking(truncate).await;
+        log.env.sleep((2 * log.env.mono().since(began)).min(LOG_SYNC_MAX)).await;
     }
-    // Each handle gets an error only once, so this must not be the engine's.
-    File::open(directory)?.sync_all()?;
-    while left > 0 && log.is_active() {
-        let began = log.env.mono();
-        left = left.saturating_sub(FREE_BYTES);
-        file.set_len(left)?;
-        std::thread::sleep((2 * log.env.mono().since(began)).min(LOG_SYNC_MAX));
-    }
-    Ok(())
 }

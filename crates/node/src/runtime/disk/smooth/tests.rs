@@ -14,7 +14,7 @@ fn busy_disk(root: &Path) -> (SmoothDisk, Receiver<File>) {
 #[tokio::test]
 async fn a_removed_file_is_freed_after_its_last_handle() {
     let folder = tempfile::tempdir().unwrap();
-    let (disk, removed) = busy_disk(folder.path());
+    let (disk, mut removed) = busy_disk(folder.path());
     let writer = disk.open("1.wal.tmp", OpenHow::Create).unwrap();
     writer.set_len(LENGTH).unwrap();
     disk.rename("1.wal.tmp", "1.wal").unwrap();
@@ -26,18 +26,18 @@ async fn a_removed_file_is_freed_after_its_last_handle() {
         drop(handle);
     }
     let file = removed.try_recv().unwrap();
-    free(&file, folder.path(), &disk.log).unwrap();
+    free(file.try_clone().unwrap(), folder.path().into(), &disk.log).await;
     assert_eq!(file.metadata().unwrap().len(), 0);
 }
 
 #[tokio::test]
 async fn a_hard_link_keeps_its_content() {
     let folder = tempfile::tempdir().unwrap();
-    let (disk, removed) = busy_disk(folder.path());
+    let (disk, mut removed) = busy_disk(folder.path());
     disk.open("1.sst", OpenHow::Create).unwrap().set_len(LENGTH).unwrap();
     let link = folder.path().join("snapshot");
     std::fs::hard_link(folder.path().join("1.sst"), &link).unwrap();
     disk.remove_gradually("1.sst").unwrap();
-    free(&removed.try_recv().unwrap(), folder.path(), &disk.log).unwrap();
+    free(removed.try_recv().unwrap(), folder.path().into(), &disk.log).await;
     assert_eq!(link.metadata().unwrap().len(), LENGTH);
 }

@@ -31,4 +31,10 @@ async fn small_keyspaces_are_listed_once_the_stored_keys_were_read() {
     assert_eq!(found, ["stored", "early", "late"].map(|name| key(name).bytes().clone()).into());
     assert!(listed(large).iter().all(Option::is_none), "it has outgrown the index");
     assert!(index.parts.iter().all(|part| part.lock().bytes < 1_000));
+
+    let partition = key("stored").partition(replica.partitions());
+    let to_erase = || replica.indexed_keys(&[KEYSPACE, large].into(), partition);
+    assert_eq!(to_erase(), None, "the large keyspace needs a scan");
+    replica.forget_erased(partition, |id| id == large);
+    assert!(to_erase().unwrap().contains(key("stored").bytes()), "but only once");
 }
