@@ -25,10 +25,11 @@ pub struct Census {
     dead: Sample,
     /// The times at which no entry has to change its sample.
     valid: Range<WallTime>,
-    looked_up: LookedUp,
+    /// In bytes and in keys.
+    looked_up: [LookedUp; 2],
 }
 
-/// The records of unknown life that were looked up.
+/// The weight of the records of unknown life that were looked up recently.
 #[derive(Clone, Copy, Debug, Default)]
 struct LookedUp {
     all: u64,
@@ -43,7 +44,7 @@ pub struct Estimate {
     live: (u64, u64),
     dead: (u64, u64),
     unknown: (u64, u64),
-    looked_up: LookedUp,
+    looked_up: [LookedUp; 2],
 }
 
 impl Census {
@@ -100,19 +101,20 @@ impl Census {
         found: Option<Measurement>,
         now: WallTime,
     ) {
-        let before: Option<Measurement> = self.live.verify_measured(key, revision, found);
-        let (Some(before), Some(end)) = (before, found.and_then(|of| of.live_until)) else {
-            return;
-        };
+        let weights: Option<[u64; 2]> = self.live.verify_measured(key, revision, found);
+        let Some(end) = found.and_then(|of| of.live_until) else { return };
         self.valid.end = self.valid.end.min(end);
-        if before.live_until.is_none() {
-            self.looked_up.all += 1;
-            self.looked_up.live += u64::from(end > now);
+        for (sum, weight) in self.looked_up.iter_mut().zip(weights.unwrap_or_default()) {
+            sum.all += weight;
+            sum.live += weight * u64::from(end > now);
         }
     }
 
     /// Moves the entries that are dead at `now`. If a clock was set back, entries return.
     pub fn advance(&mut self, now: WallTime, capacity: usize) {
+        // Purges and expiries change the proportion, so earlier lookups fade.
+        self.looked_up =
+            self.looked_up.map(|of| LookedUp { all: of.all * 3 / 4, live: of.live * 3 / 4 });
         if self.valid.contains(&now) {
             return;
         }
@@ -141,18 +143,21 @@ impl Estimate {
                 *sum = (sum.0 + bytes, sum.1 + keys);
             }
         }
-        self.looked_up.all += census.looked_up.all;
-        self.looked_up.live += census.looked_up.live;
+        for (sum, own) in self.looked_up.iter_mut().zip(census.looked_up) {
+            *sum = LookedUp { all: sum.all + own.all, live: sum.live + own.live };
+        }
     }
 
     /// The result, for records in this many `partitions`.
     pub fn to_share(&self, partitions: u64) -> Share {
-        let LookedUp { all, live } = self.looked_up;
-        let live_part = |unknown: u64| {
+        let live_part = |unknown: u64, LookedUp { all, live }| {
             let part = (u128::from(unknown) * u128::from(live)).checked_div(all.into());
             part.and_then(|part| u64::try_from(part).ok()).unwrap_or(unknown)
         };
-        let (bytes, keys) = (live_part(self.unknown.0), live_part(self.unknown.1));
+        let (bytes, keys) = (
+            live_part(self.unknown.0, self.looked_up[0]),
+            live_part(self.unknown.1, self.looked_up[1]),
+        );
         Share {
             bytes: self.live.0 + bytes,
             keys: self.live.1 + keys,

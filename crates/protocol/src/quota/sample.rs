@@ -119,19 +119,19 @@ impl Sample {
         self.revision += 1;
     }
 
-    /// The `count` entries that have waited longest for [`verify`](Self::verify), with their revisions and stored keys.
+    /// The next `count` entries for [`verify`](Self::verify), with their revisions and stored keys. Those of unknown life come first,
+    /// in random order, and then those that have waited longest.
     pub fn unverified(&self, count: usize) -> Vec<(u64, SampleKey, Vec<u8>)> {
-        let mut all: Vec<(u64, SampleKey, &[u8])> = self
-            .entries
-            .iter()
-            .filter_map(|(key, entry)| Some((entry.revision, *key, entry.unverified.as_deref()?)))
-            .collect();
+        let mut all = Vec::from_iter(self.entries.iter().filter(|(_, of)| of.unverified.is_some()));
+        let rank =
+            |((_, hash), of): &(&SampleKey, &Entry)| (of.live_until.map(|_| of.revision), *hash);
         if all.len() > count {
-            all.select_nth_unstable_by_key(count, |(revision, ..)| *revision);
+            all.select_nth_unstable_by_key(count, rank);
+            all.truncate(count);
         }
+        all.sort_unstable_by_key(rank);
         all.into_iter()
-            .take(count)
-            .map(|(revision, key, stored)| (revision, key, stored.to_vec()))
+            .filter_map(|(key, of)| Some((of.revision, *key, of.unverified.as_deref()?.to_vec())))
             .collect()
     }
 
@@ -144,15 +144,15 @@ impl Sample {
         );
     }
 
-    /// Returns what the entry had before, if it was replaced.
+    /// If the entry's life was unknown, returns the bytes and records that it stood for, times [`UNIT`].
     pub(super) fn verify_measured(
         &mut self,
         key: SampleKey,
         revision: u64,
         found: Option<Measurement>,
-    ) -> Option<Measurement> {
+    ) -> Option<[u64; 2]> {
         let entry: &mut Entry = self.entries.get_mut(&key).filter(|of| of.revision == revision)?;
-        let before = Measurement::new(entry.bytes, entry.live_until);
+        let (before, weight) = (Measurement::new(entry.bytes, entry.live_until), entry.weight());
         Measurement { bytes: entry.bytes, live_until: entry.live_until } = found.unwrap_or(before);
         entry.unverified = None;
         self.bytes_max = self.bytes_max.max(entry.bytes);
@@ -160,7 +160,7 @@ impl Sample {
             self.entries.remove(&key);
         }
         self.revision += 1;
-        Some(before)
+        before.live_until.is_none().then_some([weight * u64::from(before.bytes), weight])
     }
 
     /// Estimates the total bytes and the number of the records whose token satisfies `counts`.
@@ -176,7 +176,7 @@ impl Sample {
         let (mut bytes, mut keys): (u64, u64) = (0, 0);
         for (key, entry) in &self.entries {
             if entry.is_selected(*key) && counts(key.0, entry.live_until) {
-                let weight: u64 = UNIT.max((UNIT << entry.level) / entry.biased_bytes());
+                let weight: u64 = entry.weight();
                 bytes = bytes.saturating_add(weight * u64::from(entry.bytes));
                 keys += weight;
             }
@@ -236,6 +236,10 @@ impl Sample {
 }
 
 impl Entry {
+    fn weight(&self) -> u64 {
+        UNIT.max((UNIT << self.level) / self.biased_bytes())
+    }
+
     fn biased_bytes(&self) -> u64 {
         u64::from(self.bytes) + BIAS_BYTES
     }

@@ -88,14 +88,22 @@ fn records_count_again_after_a_rewrite_or_a_clock_correction() {
 
 #[test]
 fn after_a_start_the_first_lookups_stand_for_the_rest() {
-    let (mut census, unknown) = (Census::default(), Measurement::new(100, None));
-    (0..1_000).for_each(|number| census.set(key(number), unknown, Some(b"k"), CAPACITY));
-    for (revision, key, _) in census.unverified(100) {
-        let end = if key.0.0.is_multiple_of(10) { 9 } else { 1 };
-        census.verify(key, revision, Some(until(end)), WallTime::from_micros(5));
+    let mut census = Census::default();
+    // As in a queue, the first keys are deleted, and smaller.
+    let record = |number| if number < 3_000 { (10, 0) } else { (2_000, 9) };
+    for number in 0..4_000 {
+        census.set(key(number), Measurement::new(record(number).0, None), Some(b"k"), CAPACITY);
+    }
+    for (revision, key, _) in census.unverified(256) {
+        let (bytes, end) = record(key.0.0);
+        let found = Measurement::new(bytes, Some(WallTime::from_micros(end)));
+        census.verify(key, revision, Some(found), WallTime::from_micros(5));
     }
     let share = measure(&mut census, 5);
-    assert_eq!((share.bytes, share.dead_bytes), (10_000, 90_000));
+    assert!(
+        share.bytes.abs_diff(2_000_000) < 40_000 && share.keys.abs_diff(1_000) < 300,
+        "{share:?}"
+    );
 }
 
 #[test]

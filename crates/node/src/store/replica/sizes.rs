@@ -222,8 +222,10 @@ impl Replica {
     pub(crate) fn verify_sizes(&self, keyspace: KeyspaceId, mut lookups: usize, round: usize) {
         let sizes: &Samples = &self.inner.sizes;
         let count: usize = sizes.shards.len();
+        let has_data = |shard: &&Mutex<Shard>| shard.lock().by_keyspace.contains_key(&keyspace);
+        let each: usize = lookups.div_ceil(sizes.shards.iter().filter(has_data).count().max(1));
         for shard in sizes.shards.iter().cycle().skip(round % count).take(count) {
-            let pending = shard.lock().by_keyspace.get(&keyspace).map(|of| of.unverified(lookups));
+            let pending = shard.lock().by_keyspace.get(&keyspace).map(|of| of.unverified(each));
             for (revision, key, stored) in pending.unwrap_or_default() {
                 // A damaged record keeps its presumed size, and the scrub reports it.
                 let Ok(encoded) = self.inner.engine.get(&stored) else { continue };
