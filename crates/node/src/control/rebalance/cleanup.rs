@@ -28,6 +28,13 @@ const BUSY_BATCH_KEYS: usize = 256;
 /// The same on an idle node. The longest keys still fit in one batch of the engine.
 const IDLE_BATCH_KEYS: usize = 2_048;
 
+/// The keyspaces that a cleanup looks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Strays {
+    All,
+    Erased,
+}
+
 /// Some records to drop.
 struct Page {
     keys: Vec<StoredKey>,
@@ -37,21 +44,31 @@ struct Page {
 
 impl Moves {
     /// Drops all records in `partition` of keyspaces for which this node does not own it.
-    pub(super) async fn drop_strays(&self, partition: Partition) -> Result<(), String> {
+    pub(super) async fn drop_strays(
+        &self,
+        partition: Partition,
+        strays: Strays,
+    ) -> Result<(), String> {
         let Deps { env, replica, frontiers, .. } = &self.inner.deps;
         let mut after = None;
         loop {
             let alone = self.inner.exclusive.lock().await;
             let view = self.view_for_cleanup()?;
             let others = view.keyspaces.iter().filter(|of| !self.owns(&view, of, partition));
-            let others: BTreeSet<KeyspaceId> = others.map(|keyspace| keyspace.id).collect();
+            let others: BTreeSet<KeyspaceId> = others
+                .map(|keyspace| keyspace.id)
+                .filter(|id| strays == Strays::All || view.topology.is_erased(*id))
+                .collect();
             if others.is_empty() {
                 return Ok(());
             }
             let is_dropped = |id| others.contains(&id) && !seeded_bug(Mutant::StrayFrontierKept);
             let guard = frontiers.begin_drop(&[partition], is_dropped).await?;
             let began = env.mono();
-            after = self.drop_page(others, partition, after).await.map_err(|of| of.to_string())?;
+            after = self
+                .drop_page(others, strays, partition, after)
+                .await
+                .map_err(|of| of.to_string())?;
             drop((guard, alone));
             replica.pace(WorkClass::Cleanup, began).await;
             if after.is_none() {
@@ -64,6 +81,7 @@ impl Moves {
     async fn drop_page(
         &self,
         keyspaces: BTreeSet<KeyspaceId>,
+        strays: Strays,
         partition: Partition,
         after: Option<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, ReplicaError> {
@@ -71,6 +89,10 @@ impl Moves {
         let (reader, indexed) = (replica.clone(), replica.indexed_keys(&keyspaces, partition));
         let Page { keys, last } = match indexed {
             Some(keys) if keys.is_empty() => return Ok(None),
+            // Erased keyspaces leave the index afterwards, so their keys are rarely listed twice.
+            Some(keys) if strays == Strays::Erased => {
+                Page { keys: keys.into_iter().filter_map(StoredKey::parse).collect(), last: None }
+            }
             Some(keys) => env.background(move || stored_among(&reader, keys)).await,
             None => {
                 env.background(move || scan_page(&reader, &keyspaces, partition, after)).await?

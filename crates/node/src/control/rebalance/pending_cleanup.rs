@@ -89,6 +89,11 @@ impl PendingCleanup {
         &self.owned
     }
 
+    /// Whether a move has queued `partition`, and not only an erasure.
+    pub(super) fn has_moved(&self, partition: Partition) -> bool {
+        self.since.contains_key(&partition)
+    }
+
     /// The number of queued partitions.
     pub(super) fn len(&self) -> usize {
         self.queued().count()

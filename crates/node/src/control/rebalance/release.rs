@@ -19,6 +19,7 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
 use super::Moves;
+use super::cleanup::Strays;
 use super::pending_cleanup::{Owned, PendingCleanup};
 use super::plan::factor_in;
 use crate::cluster::state::View;
@@ -117,7 +118,9 @@ impl Releaser {
             shared.truncate(shared.len().div_ceil(QUEUED_PER_CLEANED));
             wait_for_writes(replica, &shared).await;
             for &partition in &shared {
-                self.moves.drop_strays(partition).await?;
+                let strays =
+                    if self.leftovers.has_moved(partition) { Strays::All } else { Strays::Erased };
+                self.moves.drop_strays(partition, strays).await?;
             }
             shared
         } else {
