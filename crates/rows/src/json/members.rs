@@ -43,6 +43,20 @@ impl<'a> Members<'a> {
         }
     }
 
+    /// Whether all of `value`, which is at `path`, is in the lifted members. These follow the first `own` members.
+    pub(super) fn is_lifted(&self, own: usize, path: &str, value: &RawValue) -> bool {
+        let rests = || self.names().skip(own).filter_map(|lifted| lifted.strip_prefix(path));
+        let has_all = |inner: Members<'_>| {
+            inner
+                .0
+                .iter()
+                .all(|(name, value)| self.is_lifted(own, &format!("{path}.{name}"), value))
+        };
+        rests().any(str::is_empty)
+            || rests().any(|rest| rest.starts_with('.'))
+                && parse(value.get().as_bytes()).is_ok_and(has_all)
+    }
+
     fn at_path(&self, path: &str) -> Option<&'a RawValue> {
         if let Some(index) = position(path, self.names()) {
             return Some(self.at(index));

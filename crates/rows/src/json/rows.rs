@@ -103,7 +103,10 @@ impl<'a, 'b> Rows<'a, 'b> {
         let rest = rest.map_or(Ok(None), |rest| Rest::read(rest.get()))?;
         for (index, name) in members.names().enumerate() {
             let is_used = selection.includes(index) || (name == REST && rest.is_some());
-            if !is_used && !exports::is_own(origin, name) {
+            if !is_used
+                && !exports::is_own(origin, name)
+                && !members.is_lifted(own_members, name, members.at(index))
+            {
                 self.ledger.ignore(name);
             }
         }

@@ -78,3 +78,10 @@ fn nested_rows_are_read_from_every_page() {
     fails(&page[..page.len() - 1], &at("data.items"), "cut off");
     fails("id,n\n1,2\n", &at("data"), "--rows-at does not apply");
 }
+
+#[test]
+fn a_strict_load_accepts_an_object_whose_members_are_all_selected() {
+    let words = ["--strict", "--key-field", "p.k", "--value-field", "p.v"];
+    check(r#"{"p":{"k":"a","v":"b"}}"#, &words, "a=b", "");
+    fails(r#"{"p":{"k":"a","v":"b","w":1}}"#, &words, "more than key and value: p");
+}
