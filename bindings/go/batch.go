@@ -58,9 +58,7 @@ func (b *Batch[T]) Edit(key string, edit Edit, options ...Option) *Batch[T] {
 // Run returns a result for each operation, in their order. If some fail, it returns all results
 // and [ErrBatch]. With any other error, there are no results.
 func (b *Batch[T]) Run(ctx context.Context) ([]Result[T], error) {
-	responses, err := b.keyspace.scope.runBatch(ctx, b.operations, func(r response) bool {
-		return r.Error == nil || r.Error.RetryAfterSeconds == 0 || r.Error.MayHaveApplied
-	})
+	responses, err := b.keyspace.scope.runBatch(ctx, b.operations)
 	if err != nil {
 		return nil, err
 	}
@@ -74,6 +72,9 @@ func (b *Batch[T]) Run(ctx context.Context) ([]Result[T], error) {
 		}
 		o := b.operations[i]
 		mayHaveApplied = mayHaveApplied || o.effect() != reads
+		if o.isEmptyEdit {
+			o.op = "edit"
+		}
 		switch r.Key = o.key; o.op {
 		case "get", "touch":
 			results[i].Entry = b.keyspace.format.entry(r)

@@ -7,6 +7,7 @@ package atoll
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"net"
@@ -64,8 +65,11 @@ type Client struct {
 	transport *http.Transport
 
 	mutex      sync.Mutex
-	current    int         // index into config.Gateways
-	answeredAt []time.Time // by gateway; zero if it has failed since
+	current    int                        // index into config.Gateways
+	answeredAt []time.Time                // by gateway; zero if it has failed since
+	probes     map[int]context.CancelFunc // by gateway, while they run
+	probeTimes map[int]time.Duration      // by gateway: the round trip of the latest probe that it answered
+	probeEnded chan struct{}              // closed and replaced whenever a probe ends
 }
 
 // New validates the configuration. The client connects on first use.
@@ -95,11 +99,17 @@ func New(config Config) (*Client, error) {
 		MaxIdleConnsPerHost: connectionsMax,
 		DisableCompression:  true,
 	}
-	return &Client{config: config, transport: transport, answeredAt: make([]time.Time, len(config.Gateways))}, nil
+	return &Client{
+		config: config, transport: transport, answeredAt: make([]time.Time, len(config.Gateways)),
+		probes: map[int]context.CancelFunc{}, probeTimes: map[int]time.Duration{}, probeEnded: make(chan struct{}),
+	}, nil
 }
 
 // Close closes the idle connections. To end calls in progress, cancel their contexts.
 func (c *Client) Close() {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.endProbes()
 	c.transport.CloseIdleConnections()
 }
 

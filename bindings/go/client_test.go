@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,10 +24,14 @@ var ctx = context.Background()
 
 // gateways starts a and b, which answer probes and otherwise follow the script. They must be asked in this order.
 func gateways(t *testing.T, order string, script ...http.HandlerFunc) atoll.Keyspace[string] {
+	return probedGateways(t, 2, answer(200, "{}"), order, script...)
+}
+
+func probedGateways(t *testing.T, count int, probe http.HandlerFunc, order string, script ...http.HandlerFunc) atoll.Keyspace[string] {
 	var mutex sync.Mutex
 	var asked string
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler := answer(200, "{}")
+		handler := probe
 		mutex.Lock()
 		if !strings.HasSuffix(r.URL.Path, "/k") {
 			handler, asked = script[len(asked)%len(script)], asked+r.URL.Path[1:2]
@@ -41,8 +46,9 @@ func gateways(t *testing.T, order string, script ...http.HandlerFunc) atoll.Keys
 	roots := x509.NewCertPool()
 	roots.AddCert(server.Certificate())
 	urls := []string{server.URL + "/a", server.URL + "/b"}
-	client, err := atoll.New(atoll.Config{Gateways: urls, Password: "secret", TLS: &tls.Config{RootCAs: roots}, Timeout: 30 * time.Second})
+	client, err := atoll.New(atoll.Config{Gateways: urls[:count], Password: "secret", TLS: &tls.Config{RootCAs: roots}, Timeout: 30 * time.Second})
 	expect(t, err, nil)
+	t.Cleanup(client.Close)
 	return atoll.Open(client, "k", atoll.Text())
 }
 
@@ -160,4 +166,84 @@ func TestFeedWaitsOutAnOutage(t *testing.T) {
 	for _, last = range keys.Changes(ctx, atoll.Feed{}) {
 	}
 	expectError(t, last, atoll.ErrAborted)
+}
+
+func TestWriteDoesNotSpendItsTimeOnSlowProbes(t *testing.T) {
+	unwanted := func(http.ResponseWriter, *http.Request) { t.Error("the only gateway was probed") }
+	expect(t, probedGateways(t, 1, unwanted, "a", answer(204, "")).Delete(ctx, "key"), nil)
+	silent := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+	expect(t, probedGateways(t, 2, silent, "a", answer(204, "")).WithTimeout(10*time.Second).Delete(ctx, "key"), nil)
+}
+
+func TestWritesShareProbeButNotItsAbortOrError(t *testing.T) {
+	var probes atomic.Int32
+	first, abort := context.WithCancel(ctx)
+	defer abort()
+	release := make(chan struct{})
+	keys := probedGateways(t, 2, func(w http.ResponseWriter, r *http.Request) {
+		probes.Add(1)
+		abort()
+		<-release
+		answer(403, refusal("forbidden", 0))(w, r)
+	}, "aaa", answer(204, "")).WithTimeout(time.Hour)
+	aborted, ended := keys.Delete(first, "key"), make(chan error, 3)
+	for range 3 {
+		go func() { ended <- keys.Delete(ctx, "key") }()
+	}
+	close(release)
+	expectError(t, aborted, atoll.ErrAborted)
+	expect(t, errors.Join(<-ended, <-ended, <-ended), nil)
+	expect(t, probes.Load(), 1)
+}
+
+func TestEmptyEditOnlyRenewsTheTTL(t *testing.T) {
+	asked := make(chan string, 1)
+	keys := gateways(t, "aa", answer(200, `{"results":[{"sum":"7"}]}`), func(w http.ResponseWriter, r *http.Request) {
+		asked <- r.URL.Path + " " + r.URL.Query().Get("ttl")
+		answer(200, "")(w, r)
+	})
+	_, err := keys.Edit(ctx, "key", atoll.SetEdit{})
+	expect(t, err, nil)
+	results, err := keys.Batch().Edit("x", atoll.MapEdit{}).Add("y", 1).Run(ctx)
+	expect(t, err, nil)
+	expect(t, results[1].Added.Sum, 7)
+	_, err = keys.Edit(ctx, "key", atoll.SetEdit{}, atoll.RenewTTL(time.Second))
+	expect(t, err, nil)
+	expect(t, <-asked, "/a/v1/keyspaces/k/touch 1000ms")
+}
+
+func TestLongSessionTokenTravelsInBatch(t *testing.T) {
+	session := atoll.ResumeSession(strings.Repeat("t", 8001))
+	keys := gateways(t, "a", answer(200, `{"results":[{"values":[{"value":"b"}]}],"session":"next"}`))
+	value, err := keys.WithSession(session).Get(ctx, "key")
+	expect(t, err, nil)
+	expect(t, value, "b")
+	expect(t, session.Token(), "next")
+}
+
+func TestEntryOfKeysOnlyScanRefusesToGiveValue(t *testing.T) {
+	page, err := gateways(t, "a", answer(200, `{"items":[{"key":"x"}]}`)).ScanPage(ctx, atoll.Scan{KeysOnly: true})
+	expect(t, err, nil)
+	_, err = page.Entries[0].Value()
+	expectError(t, err, atoll.ErrInvalid)
+	_, err = page.Entries[0].Values()
+	expectError(t, err, atoll.ErrInvalid)
+	_, err = page.Entries[0].Members()
+	expectError(t, err, atoll.ErrInvalid)
+}
+
+func TestLookupAsksEachGatewayForItsRouteOnce(t *testing.T) {
+	old := answer(404, refusal("route-not-found", 0))
+	keys := gateways(t, "abab", old, old, old, answer(200, `{"found":true}`))
+	_, err := keys.Contains(ctx, "key", "x")
+	expectError(t, err, "route-not-found")
+	found, err := keys.Contains(ctx, "key", "x")
+	expect(t, err, nil)
+	expect(t, found, true)
+}
+
+func TestUpdateThatDeletesPartialReplyReadsAgain(t *testing.T) {
+	keys := gateways(t, "aaaa", answer(200, strings.Repeat("x", 4<<20)), answer(204, ""), answer(200, "rest"), answer(204, ""))
+	_, err := keys.Update(ctx, "key", func([]string) (string, error) { return "", atoll.Delete })
+	expect(t, err, nil)
 }

@@ -112,6 +112,10 @@ func editOperation(key string, edit Edit, options []Option) operation {
 	if body, o.err = edit.encode(); o.err == nil {
 		body.Base64, body.Remove, body.Insert = true, convert(body.Remove, toBase64), convert(body.Insert, toBase64)
 		o.body, o.err = json.Marshal(body)
+		o.isEmptyEdit = len(body.Remove)+len(body.Insert)+len(body.Set)+len(body.Add) == 0
+	}
+	if ttl := o.params["renew_ttl"]; o.isEmptyEdit && ttl != nil {
+		o.op, o.body, o.params = "touch", nil, map[string]any{"ttl": ttl}
 	}
 	return o
 }

@@ -56,14 +56,15 @@ type storedValue struct {
 
 // Exists is false if the key is missing, deleted or expired.
 func (e Entry[T]) Exists() bool {
-	return len(e.stored) > 0 || e.Truncated || e.stored == nil && e.Key != ""
+	return len(e.stored) > 0 || e.Truncated || e.isKeyOnly()
 }
 
 // Value returns the value by the handle's sibling rule. It fails with [ErrNotFound] if there is none.
+// After a scan with KeysOnly, all methods that return contents fail with [ErrInvalid].
 func (e Entry[T]) Value() (none T, err error) {
 	switch {
 	case len(e.stored) == 0:
-		return none, ErrNotFound.with("key %q has no value", e.Key)
+		return none, cmp.Or[error](e.checkFetched(), ErrNotFound.with("key %q has no value", e.Key))
 	case len(e.stored) == 1:
 		return e.newest()
 	case e.format.resolve == nil:
@@ -80,7 +81,7 @@ func (e Entry[T]) Values() (values []T, err error) {
 			return nil, err
 		}
 	}
-	return values, nil
+	return values, e.checkFetched()
 }
 
 // Map returns the fields of a map. A missing key is empty.
@@ -107,12 +108,30 @@ func (e Entry[T]) Scores() ([]Scored, error) {
 
 func (e Entry[T]) elements(types ...string) ([]element, error) {
 	if len(e.stored) == 0 {
-		return nil, nil
+		return nil, e.checkFetched()
 	}
 	if !slices.Contains(types, e.Type) {
 		return nil, ErrWrongType.with("key %q holds a %s, not a %s", e.Key, e.Type, types[0])
 	}
 	return e.stored[0].Elements, nil
+}
+
+func (e Entry[T]) checkFetched() error {
+	if e.isKeyOnly() {
+		return ErrInvalid.with("key %q was scanned without its value; omit KeysOnly, or use Get", e.Key)
+	}
+	return nil
+}
+
+func (e Entry[T]) isKeyOnly() bool {
+	return e.stored == nil && e.Key != ""
+}
+
+func (e Entry[T]) size() (bytes int) {
+	for _, stored := range e.stored {
+		bytes += len(stored.Value) + len(stored.ValueBase64)
+	}
+	return bytes
 }
 
 func (e Entry[T]) newest() (T, error) {

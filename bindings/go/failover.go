@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// After this much silence, a gateway must answer a read before it gets a write, which could not fail over.
+	// After this much silence, a gateway is probed before it gets a write, which could not fail over.
 	silenceMax = time.Second
 	// The next gateway is also asked after a fifth of the time.
 	hedgesMax  = 5
@@ -32,6 +32,8 @@ type scope struct {
 }
 
 type settings struct{ Conflict string }
+
+var settingsRequest = request[settings]{method: http.MethodGet, decode: decodeJSON[settings]}
 
 type outcome[R any] struct {
 	gateway int
@@ -72,7 +74,7 @@ func (r request[R]) send(ctx context.Context, s scope) (R, error) {
 
 func (f *flight[R]) run(ctx context.Context) (none R, err error) {
 	c, hedge := f.client, f.wait+max(backoffMin, (timeLeft(ctx)-f.wait)/hedgesMax)
-	next, _ := c.preferred()
+	next, outdated := c.preferred(), map[int]bool{}
 	due := time.After(0)
 	var last *Error
 	for failures := 0; ctx.Err() == nil; {
@@ -81,8 +83,8 @@ func (f *flight[R]) run(ctx context.Context) (none R, err error) {
 		case <-due:
 			if f.effect != writes {
 				due = time.After(hedge)
-			} else if next, err = f.responsive(ctx); err != nil {
-				return none, err
+			} else if next = f.responsive(ctx); ctx.Err() != nil {
+				continue
 			}
 			f.start(ctx, next)
 			next = c.after(next)
@@ -94,6 +96,12 @@ func (f *flight[R]) run(ctx context.Context) (none R, err error) {
 			}
 			f.mayHaveApplied = f.mayHaveApplied || ended.failure.MayHaveApplied
 			switch {
+			case ended.failure.Code == "route-not-found":
+				// During an upgrade, another gateway may have the route.
+				c.failed(ended.gateway)
+				if outdated[ended.gateway] = true; len(outdated) == len(c.config.Gateways) {
+					return none, ended.failure
+				}
 			case ended.failure.RetryAfter == 0:
 				c.answered(ended.gateway, f.running)
 				return none, ended.failure
@@ -128,24 +136,10 @@ func (f *flight[R]) start(ctx context.Context, gateway int) {
 	}()
 }
 
-func (s scope) settings(ctx context.Context) (settings, error) {
-	return request[settings]{method: http.MethodGet, decode: decodeJSON[settings]}.send(ctx, s)
-}
-
-// responsive returns a gateway that has just answered.
-func (s scope) responsive(ctx context.Context) (gateway int, err error) {
-	gateway, answeredAt := s.client.preferred()
-	if time.Since(answeredAt) > silenceMax {
-		_, err = s.settings(ctx)
-		gateway, _ = s.client.preferred()
-	}
-	return gateway, err
-}
-
-func (c *Client) preferred() (gateway int, answeredAt time.Time) {
+func (c *Client) preferred() int {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	return c.current, c.answeredAt[c.current]
+	return c.current
 }
 
 func (c *Client) after(gateway int) int {
@@ -156,7 +150,7 @@ func (c *Client) answered(gateway int, overtaken map[int]bool) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.answeredAt[gateway] = time.Now()
-	if overtaken[c.current] || time.Since(c.answeredAt[c.current]) > silenceMax {
+	if overtaken[c.current] || c.isSilent() {
 		c.current = gateway
 	}
 }
@@ -171,6 +165,11 @@ func (c *Client) suspect(gateway int) {
 func (c *Client) failed(gateway int) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
+	c.leave(gateway)
+}
+
+// leave moves on from a gateway that has failed. The caller holds the mutex.
+func (c *Client) leave(gateway int) {
 	c.answeredAt[gateway] = time.Time{}
 	if c.current == gateway {
 		c.current = c.after(gateway)

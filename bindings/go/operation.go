@@ -13,11 +13,16 @@ import (
 	"slices"
 )
 
+// A gateway accepts a longer session token only in the body of a batch.
+const headerTokenBytesMax = 8000
+
 type operation struct {
 	op, key string
 	body    []byte // a value, or the JSON of an edit
 	params  map[string]any
 	err     error // from encoding the body
+	// Gateways refuse an empty edit, so it becomes a touch if it renews the TTL, and is otherwise skipped.
+	isEmptyEdit bool
 }
 
 // response is the result of an operation, or a key of a scan or feed.
@@ -59,9 +64,13 @@ func newOperation(op, key string, options []Option, more ...Option) operation {
 	return operation{op: op, key: key, params: params}
 }
 
+func (o operation) isSkipped() bool {
+	return o.isEmptyEdit && o.op == "edit"
+}
+
 func (o operation) effect() effect {
 	switch {
-	case o.op == "get", o.op == "lookup":
+	case o.op == "get", o.op == "lookup", o.isSkipped():
 		return reads
 	case o.op == "touch", o.params["request_id"] != nil && (o.op == "add" || o.op == "edit"):
 		return idempotent
@@ -70,19 +79,20 @@ func (o operation) effect() effect {
 }
 
 func (s scope) runOne(ctx context.Context, o operation) (result response, err error) {
-	if o.err != nil {
+	if o.err != nil || o.isSkipped() {
 		return result, o.err
 	}
-	if o.params["request_id"] != nil {
-		// A batch enforces or refuses the ID. The route of add may ignore it, and a retry would count twice.
-		results, err := s.runBatch(ctx, []operation{o}, func(r response) bool { return r.Error == nil })
-		if err != nil {
-			return result, err
-		}
-		return results[0], nil
-	}
-	r := o.request()
 	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
+		// A batch enforces or refuses an ID. The route of add may ignore it, and a retry would count twice.
+		if o.params["request_id"] != nil || len(token) > headerTokenBytesMax && o.op != "lookup" {
+			batch, err := s.sendBatch(ctx, []operation{o}, token, func(r response) bool { return r.Error == nil })
+			if err == nil {
+				result = batch.Results[0]
+				result.Key, result.KeyBase64 = o.key, nil
+			}
+			return batch.Session, err
+		}
+		r := o.request()
 		if token != "" {
 			r.header.Set("Atoll-Session", token)
 		}
@@ -92,12 +102,32 @@ func (s scope) runOne(ctx context.Context, o operation) (result response, err er
 	return result, err
 }
 
-// runBatch treats a batch in which no result isDecided as one failed request, which may be retried.
-func (s scope) runBatch(ctx context.Context, operations []operation, isDecided func(response) bool) ([]response, error) {
+func (s scope) runBatch(ctx context.Context, operations []operation) (results []response, err error) {
+	sent := slices.DeleteFunc(slices.Clone(operations), operation.isSkipped)
+	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
+		batch, err := s.sendBatch(ctx, sent, token, func(r response) bool {
+			return r.Error == nil || r.Error.RetryAfterSeconds == 0 || r.Error.MayHaveApplied
+		})
+		results = batch.Results
+		return batch.Session, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range operations {
+		if o.isSkipped() {
+			results = slices.Insert(results, i, response{})
+		}
+	}
+	return results, nil
+}
+
+// sendBatch treats a batch in which no result isDecided as one failed request, which may be retried.
+func (s scope) sendBatch(ctx context.Context, operations []operation, token string, isDecided func(response) bool) (none batchResponse, err error) {
 	r := request[batchResponse]{method: http.MethodPost, route: "batch", query: url.Values{"types": {"true"}}}
 	for _, o := range operations {
 		if o.err != nil {
-			return nil, o.err
+			return none, o.err
 		}
 		r.effect = max(r.effect, o.effect())
 	}
@@ -111,18 +141,14 @@ func (s scope) runBatch(ctx context.Context, operations []operation, isDecided f
 		}
 		return batch, err
 	}
-	var batch batchResponse
-	err := s.inSession(ctx, func(ctx context.Context, token string) (_ string, err error) {
-		body := map[string]any{"operations": convert(operations, operation.members)}
-		if token != "" {
-			body["session"] = token
-		}
-		if r.body, err = json.Marshal(body); err == nil {
-			batch, err = r.send(ctx, s)
-		}
-		return batch.Session, err
-	})
-	return batch.Results, err
+	body := map[string]any{"operations": convert(operations, operation.members)}
+	if token != "" {
+		body["session"] = token
+	}
+	if r.body, err = json.Marshal(body); err != nil {
+		return none, err
+	}
+	return r.send(ctx, s)
 }
 
 // members returns the operation's JSON in a batch.

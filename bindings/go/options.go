@@ -20,7 +20,7 @@ func TTL(ttl time.Duration) Option { return Option{"ttl", duration(ttl)} }
 func RenewTTL(ttl time.Duration) Option { return Option{"renew_ttl", duration(ttl)} }
 
 // KeepTTL makes an Update keep the remaining TTL, as measured by this machine's clock.
-// [TTL] then applies only to a new key.
+// [TTL] then applies only to a new key. A key without a TTL gets the keyspace's default.
 func KeepTTL() Option { return Option{"keep_ttl", true} }
 
 // Replacing makes a Set or Delete replace only the values of the read that returned context.

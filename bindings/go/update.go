@@ -14,6 +14,9 @@ import (
 // A key that has siblings after this many writes is too contended for merging.
 const writesMax = 5
 
+// A reply with this many bytes of values may omit further siblings.
+const partialBytesMin = 4 << 20
+
 // Decision is returned by an update function in place of an error, like [io/fs.SkipDir].
 type Decision string
 
@@ -65,7 +68,7 @@ func (u *update[T]) run(ctx context.Context) error {
 	var kind settings
 	found, err := u.keyspace.Read(ctx, u.key)
 	if err == nil && !found.Exists() {
-		kind, err = u.keyspace.scope.settings(ctx)
+		kind, err = settingsRequest.send(ctx, u.keyspace.scope)
 	}
 	switch {
 	case err != nil:
@@ -84,11 +87,15 @@ func (u *update[T]) merge(ctx context.Context, found Entry[T]) error {
 		}
 		siblings, err := u.write(ctx, *write)
 		isStale := errors.Is(err, ErrStaleContext)
-		if !isStale && siblings <= 1 {
+		valuesMax := 1
+		if err == nil && write.op == "delete" && found.size() >= partialBytesMin {
+			// Any value that is left after deleting a partial reply needs a round of its own.
+			valuesMax = 0
+		} else if !isStale && siblings <= 1 {
 			return err
 		}
 		// One value is left if the sibling was a deletion, or another client has merged already.
-		if found, err = u.keyspace.Read(ctx, u.key); err != nil || !isStale && len(found.stored) <= 1 {
+		if found, err = u.keyspace.Read(ctx, u.key); err != nil || !isStale && len(found.stored) <= valuesMax {
 			return err
 		}
 	}

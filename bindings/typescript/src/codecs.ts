@@ -21,7 +21,19 @@ export const text: Codec<string> = { encode: (value) => value, decode: (stored) 
 
 /** Values as JSON. `validate`, such as a schema's `parse`, checks what is read. */
 export function json<T>(validate: (parsed: unknown) => T = (parsed) => parsed as T): Codec<T> {
-  return { encode: (value) => JSON.stringify(value), decode: (stored) => validate(JSON.parse(UTF8.decode(stored))) };
+  return {
+    encode: (value) => JSON.stringify(value, refuseLoss),
+    decode: (stored) => validate(JSON.parse(UTF8.decode(stored))),
+  };
+}
+
+/** `JSON.stringify` would store NaN as null, and a Set, Map or Promise as {}. It calls `toJSON` before this. */
+function refuseLoss(_name: string, value: unknown): unknown {
+  if (typeof value === "number" && !Number.isFinite(value)) throw invalid(`JSON has no ${value}; use null or a string`);
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
+  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (type !== "Object") throw invalid(`JSON has no ${type}; convert it to an array or a plain object`);
+  return value;
 }
 
 export function toBuffer(data: Data): Buffer {

@@ -35,7 +35,8 @@ export class Entry<T> {
   readonly flags: number;
   /** In a feed: some siblings were omitted for their size. */
   readonly truncated: boolean;
-  readonly #stored: WireValue[];
+  /** Undefined in a scan of keys only. */
+  readonly #values: WireValue[] | undefined;
   readonly #format: Format<T>;
 
   constructor(key: Buffer, found: WireResult, format: Format<T>) {
@@ -52,7 +53,7 @@ export class Entry<T> {
     this.version = found.version ? BigInt(found.version) : null;
     this.expiresAt = Number.isFinite(expiry) ? new Date(expiry) : undefined;
     this.flags = stored.at(-1)?.flags ?? 0;
-    this.#stored = stored;
+    this.#values = found.values && stored;
     this.#format = format;
   }
 
@@ -88,6 +89,12 @@ export class Entry<T> {
       default:
         throw this.#error("wrong-type", `holds a ${type ?? "string"}; use value()`);
     }
+  }
+
+  get #stored(): WireValue[] {
+    if (!this.#values)
+      throw this.#error("invalid-request", "was scanned without its value; omit keysOnly, or use get()");
+    return this.#values;
   }
 
   #decode(stored: WireValue): T {

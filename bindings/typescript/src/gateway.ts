@@ -27,6 +27,8 @@ export interface Request<R> {
   effect: "read" | "idempotent" | "write";
   /** How long a long poll may wait. */
   waitMs?: number;
+  /** Whether the process may exit before the reply. */
+  isBackground?: boolean;
   /** Converts a success. It may throw an `AtollError` to fail the attempt. */
   decode(reply: Reply): R;
 }
@@ -48,6 +50,8 @@ export interface Attempt<R> {
 export class Gateway {
   /** The time of its latest answer, unless it has failed since. */
   answeredAt = -Infinity;
+  /** The round trip of the latest probe that it answered. */
+  probeMs = 0;
   readonly #url: URL;
   readonly #agent: http.Agent;
   readonly #login: Record<string, string>;
@@ -76,6 +80,7 @@ export class Gateway {
     outgoing.once("socket", (socket) =>
       socket.pending ? socket.once(isTls ? "secureConnect" : "connect", connected) : connected(),
     );
+    if (request.isBackground) outgoing.once("socket", (socket) => socket.unref());
     const receive = async (): Promise<Outcome<R>> => {
       let code = "unreachable";
       try {

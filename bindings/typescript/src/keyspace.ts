@@ -17,7 +17,7 @@ import type {
   SetOptions,
   Written,
 } from "./operations.js";
-import { resultOf, stepOf } from "./operations.js";
+import { isSkipped, resultOf, stepOf } from "./operations.js";
 import { type CallOptions, lookup, runBatch, runOne, type Scope, send } from "./scope.js";
 import type { Session } from "./session.js";
 import { Update, type UpdateOptions, type Updater } from "./update.js";
@@ -177,7 +177,9 @@ export class Keyspace<T> {
     const errors = results.filter((result) => result instanceof AtollError);
     if (!errors[0]) return results as Results<T, O>;
     const detail = `${errors.length} of ${steps.length} operations failed; the first: ${errors[0].message}`;
-    const may_have_applied = replies.some(({ error }, index) => error?.may_have_applied ?? steps[index]?.op !== "get");
+    const may_have_applied = steps.some(
+      (step, index) => replies[index]?.error?.may_have_applied ?? (step.op !== "get" && !isSkipped(step)),
+    );
     throw new BatchError({ code: "batch", detail, may_have_applied }, results);
   }
 

@@ -14,7 +14,7 @@ type Amount = number | bigint;
 export interface Condition {
   /** Replace only the values of the read that returned this context; `"none"` replaces nothing. */
   context?: string;
-  /** Null means that the key must have no value. */
+  /** Null means that the key must have no value. Undefined is refused, as it is for `context`. */
   ifVersion?: bigint | null;
   ifAbsent?: boolean;
   ifPresent?: boolean;
@@ -94,6 +94,8 @@ export interface Step {
   key: Buffer;
   value?: Buffer;
   edit?: object;
+  /** Gateways refuse an empty edit, so it becomes a touch if it renews the TTL, and is otherwise skipped. */
+  isEmptyEdit?: boolean;
   params: Record<string, string | number | boolean | undefined>;
 }
 
@@ -118,6 +120,10 @@ export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
   const { op, key, value, edit, by, min, max, once, ...options } = operation;
   const { ttlMs, renewTtlMs, context, flags, ifVersion, ifAbsent, ifPresent, ...unknown } = options;
   refuseUnknown(unknown);
+  for (const name of ["ifVersion", "context"] as const) {
+    if (name in options && options[name] === undefined)
+      throw invalid(`\`${name}\` is undefined; pass that of a read, or omit the option to write unconditionally`);
+  }
   const params = {
     context,
     flags: flags || undefined,
@@ -132,10 +138,17 @@ export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
     if_present: ifPresent || undefined,
   };
   const encoded = op === "set" ? encodeValue(value as T, codec) : undefined;
-  return { op, key: toBuffer(key), value: encoded, edit: optional(edit, encodeEdit), params };
+  const step = { op, key: toBuffer(key), value: encoded, edit: optional(edit, encodeEdit), params };
+  if (op !== "edit" || !step.edit || hasChanges(step.edit)) return step;
+  return { op: params.renew_ttl ? "touch" : op, key: step.key, params: { ttl: params.renew_ttl }, isEmptyEdit: true };
 }
 
-export function resultOf<T>({ op, key }: Step, result: WireResult, format: Format<T>): Result<T> {
+export function isSkipped({ op, isEmptyEdit = false }: Step): boolean {
+  return isEmptyEdit && op === "edit";
+}
+
+export function resultOf<T>({ op, key, isEmptyEdit }: Step, result: WireResult, format: Format<T>): Result<T> {
+  if (isEmptyEdit) return resultOf({ op: "edit", key, params: {} }, { edit: { sums: {}, repeated: false } }, format);
   const { context = "", version, siblings = 0, sum, repeated = false, edit } = result;
   if (op === "get" || op === "touch") return new Entry(key, result, format);
   if (sum !== undefined) return { sum: BigInt(sum), repeated };
@@ -172,6 +185,10 @@ function encodeEdit({ type, remove = [], insert = [], set = {}, add = {}, ...unk
     set: encodeFields(set, type === "zset" ? score : (value) => toBase64(value as Data)),
     add: encodeFields(add, type === "zset" ? score : decimal),
   };
+}
+
+function hasChanges(encoded: object): boolean {
+  return Object.values(encoded).some((part) => typeof part === "object" && Object.keys(part).length > 0);
 }
 
 function encodeMembers(members: Members): string[] {

@@ -4,7 +4,7 @@ import type { Deadline } from "./deadline.js";
 import { AtollError } from "./errors.js";
 import type { Failover } from "./failover.js";
 import type { Reply, Request } from "./gateway.js";
-import type { Step } from "./operations.js";
+import { isSkipped, type Step } from "./operations.js";
 import { inTurn, type Session } from "./session.js";
 import { type Params, parse, type WireLookup, type WireResult } from "./wire.js";
 
@@ -29,6 +29,11 @@ export interface Scope {
 
 type Routed<R> = Omit<Request<R>, "keyspace">;
 
+type InSession<R> = Routed<[R, token?: string]>;
+
+/** A gateway accepts a longer session token only in the body of a batch. */
+const HEADER_TOKEN_BYTES_MAX = 8000;
+
 const METHODS = { get: "GET", set: "PUT", delete: "DELETE", touch: "POST", add: "POST", edit: "POST" };
 
 export function send<R>({ failover, keyspace, level, deadline }: Scope, request: Routed<R>): Promise<R> {
@@ -36,15 +41,27 @@ export function send<R>({ failover, keyspace, level, deadline }: Scope, request:
 }
 
 export async function runOne(scope: Scope, step: Step): Promise<WireResult> {
+  if (isSkipped(step)) return {};
+  const [result = {}] = await sendInSession(scope, (token) =>
+    // A batch enforces or refuses an ID. The route of `add` may ignore it, and a retry would count twice.
+    step.params.request_id !== undefined || (token?.length ?? 0) > HEADER_TOKEN_BYTES_MAX
+      ? batchRequest([step], token, (error) => error !== undefined)
+      : withToken(token, singleRequest(step)),
+  );
+  return result;
+}
+
+export async function runBatch(scope: Scope, steps: Step[]): Promise<WireResult[]> {
+  const sent = steps.filter((step) => !isSkipped(step));
+  const results = await sendInSession(scope, (token) => batchRequest(sent, token, isRefusal));
+  return steps.map((step) => (isSkipped(step) ? {} : (results.shift() ?? {})));
+}
+
+function singleRequest(step: Step): Routed<WireResult[]> {
   const { op, key } = step;
-  const { request_id, if_version, if_absent, if_present, ...params } = step.params;
-  if (request_id !== undefined) {
-    // A batch enforces or refuses the ID. The route of `add` may ignore it, and a retry would count twice.
-    const [result = {}] = await runBatch(scope, [step], (error) => error !== undefined);
-    return result;
-  }
+  const { if_version, if_absent, if_present, ...params } = step.params;
   const method = METHODS[op];
-  return sendForKey(scope, {
+  return {
     method,
     route: method === "POST" ? op : "keys",
     params: { ...params, key, types: op === "get" || op === "touch" || undefined },
@@ -54,16 +71,20 @@ export async function runOne(scope: Scope, step: Step): Promise<WireResult> {
     },
     body: step.edit ? JSON.stringify(step.edit) : step.value,
     effect: effectOf([step]),
-    decode: (reply) => decodeOne(op, reply),
-  });
+    decode: (reply) => [decodeOne(op, reply)],
+  };
 }
 
 /** If `failsAttempt` holds for every result, the batch counts as one failed request, which may be retried. */
-export function runBatch(scope: Scope, steps: Step[], failsAttempt = isRefusal): Promise<WireResult[]> {
+function batchRequest(
+  steps: Step[],
+  session: string | undefined,
+  failsAttempt: typeof isRefusal,
+): InSession<WireResult[]> {
   const operations = steps.map(({ op, key, value, edit, params }) => {
     return { op, key_base64: key.toString("base64"), value_base64: value?.toString("base64"), edit, ...params };
   });
-  return sendInSession(scope, (session) => ({
+  return {
     method: "POST",
     route: "batch",
     params: { types: true },
@@ -76,17 +97,19 @@ export function runBatch(scope: Scope, steps: Step[], failsAttempt = isRefusal):
         throw new AtollError(results[0].error);
       return [results, session];
     },
-  }));
+  };
 }
 
 export function lookup(scope: Scope, params: Params): Promise<WireLookup> {
-  return sendForKey(scope, {
-    method: "GET",
-    route: "lookup",
-    params,
-    effect: "read",
-    decode: ({ body }) => parse(body),
-  });
+  return sendInSession(scope, (token) =>
+    withToken(token, {
+      method: "GET",
+      route: "lookup",
+      params,
+      effect: "read",
+      decode: ({ body }) => parse<WireLookup>(body),
+    }),
+  );
 }
 
 function isRefusal(error: WireResult["error"]): boolean {
@@ -99,15 +122,15 @@ function effectOf(steps: Step[]): Request<unknown>["effect"] {
   return steps.every(isIdempotent) ? "idempotent" : "write";
 }
 
-function sendForKey<R>(scope: Scope, request: Routed<R>): Promise<R> {
-  return sendInSession(scope, (token) => ({
+function withToken<R>(token: string | undefined, request: Routed<R>): InSession<R> {
+  return {
     ...request,
     headers: { ...request.headers, "atoll-session": token ?? [] },
     decode: (reply) => [request.decode(reply), reply.header("atoll-session")],
-  }));
+  };
 }
 
-async function sendInSession<R>(scope: Scope, build: (token?: string) => Routed<[R, token?: string]>): Promise<R> {
+async function sendInSession<R>(scope: Scope, build: (token?: string) => InSession<R>): Promise<R> {
   const { session } = scope;
   if (!session) return (await send(scope, build()))[0];
   return inTurn(session, scope.deadline, async () => {

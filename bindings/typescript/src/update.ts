@@ -6,7 +6,7 @@ import { Entry, type Format } from "./entry.js";
 import { AtollError, hasCode, invalid } from "./errors.js";
 import { type Condition, type Step, stepOf } from "./operations.js";
 import { runOne, type Scope } from "./scope.js";
-import { refuseUnknown } from "./wire.js";
+import { bytesOf, refuseUnknown } from "./wire.js";
 
 /** Return it from an update to leave the key as it is. */
 export const KEEP: unique symbol = Symbol("KEEP");
@@ -17,6 +17,9 @@ export const DELETE: unique symbol = Symbol("DELETE");
 /** A key that has siblings after this many writes is too contended for merging. */
 const WRITES_MAX = 5;
 
+/** A reply with this many bytes of values may omit further siblings. */
+const PARTIAL_BYTES_MIN = 4 << 20;
+
 type Decision<T> = T | typeof KEEP | typeof DELETE;
 
 /** Gets all values of a key, oldest first: none if it is missing, several after concurrent writes. */
@@ -25,12 +28,14 @@ export type Updater<T> = (values: T[]) => Decision<T> | Promise<Decision<T>>;
 export interface UpdateOptions {
   /** The TTL of the result. With `keepTtl`, it applies only to a new key. */
   ttlMs?: number;
-  /** Keep the remaining TTL, as measured by this machine's clock. */
+  /** Keep the remaining TTL, as measured by this machine's clock. A key without one gets the keyspace's default. */
   keepTtl?: boolean;
 }
 
 export class Update<T> {
   #writes = 0;
+  /** Whether the latest read may have omitted siblings. */
+  #mayHaveMore = false;
 
   constructor(
     private readonly scope: Scope,
@@ -66,10 +71,12 @@ export class Update<T> {
       const step = await this.#decide(found, { context: found.context });
       if (!step) return;
       const siblings = await this.#write(step);
-      if (siblings !== undefined && siblings <= 1) return;
+      // Any value that is left after deleting a partial reply needs a round of its own.
+      const valuesMax = step.op === "delete" && this.#mayHaveMore ? 0 : 1;
+      if (siblings !== undefined && siblings <= 1 && valuesMax > 0) return;
       found = await this.#read();
       // The sibling was a deletion, or another client has merged already.
-      if (siblings !== undefined && found.values().length <= 1) return;
+      if (siblings !== undefined && found.values().length <= valuesMax) return;
     }
     throw new Error(`other writers came in between ${WRITES_MAX} times; use a serial keyspace for this key`);
   }
@@ -88,7 +95,10 @@ export class Update<T> {
 
   async #read(level = this.scope.level): Promise<Entry<T>> {
     const { scope, key, format } = this;
-    return new Entry(key, await runOne({ ...scope, level }, { op: "get", key, params: {} }), format);
+    const found = await runOne({ ...scope, level }, { op: "get", key, params: {} });
+    const bytes = (found.values ?? []).reduce((sum, value) => sum + (value.body ?? bytesOf(value, "value")).length, 0);
+    this.#mayHaveMore = bytes >= PARTIAL_BYTES_MIN;
+    return new Entry(key, found, format);
   }
 
   /** Returns the number of siblings, or undefined if another write came first. */

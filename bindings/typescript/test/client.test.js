@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { Client, requestId, Session, text } from "atoll";
+import { Client, DELETE, json, requestId, Session, text } from "atoll";
 
 /** @typedef {(response: import("node:http").ServerResponse) => unknown} Answer */
 
@@ -27,8 +27,12 @@ const silence = () => {};
  */
 async function gateways(t, ...script) {
   let asked = "";
+  const probes = { asked: "", answer: ok("{}") };
   const server = createServer((request, response) => {
-    if (request.url?.endsWith("/k")) return ok("{}")(response);
+    if (request.url?.endsWith("/k")) {
+      probes.asked += request.url[1];
+      return probes.answer(response);
+    }
     asked += request.url?.[1];
     return request.resume().on("end", () => (script.shift() ?? hangUp)(response));
   });
@@ -37,7 +41,7 @@ async function gateways(t, ...script) {
   const urls = ["a", "b"].map((name) => `http://127.0.0.1:${port}/${name}`);
   const client = new Client({ gateways: urls, password: "secret", timeoutMs: 30_000 });
   t.after(() => server.close().closeAllConnections());
-  return { client, keys: client.keyspace("k", { codec: text }), asked: () => asked };
+  return { client, urls, probes, keys: client.keyspace("k", { codec: text }), asked: () => asked };
 }
 
 test("a refused write moves on, and a rate-limited one stays", async (t) => {
@@ -124,5 +128,79 @@ test("arguments that would lose data are refused before anything is sent", async
   await assert.rejects(keys.set("key", "value", { ttlMs: 0 }), /positive/);
   await assert.rejects(keys.set("\ud800", "value"), /surrogate/);
   await assert.rejects(keys.add("key", 2 ** 53), /bigint/);
+  await assert.rejects(keys.set("key", "value", { ifVersion: undefined }), /`ifVersion` is undefined/);
+  await assert.rejects(keys.batch([{ op: "delete", key: "key", context: undefined }]), /`context` is undefined/);
   assert.equal(asked(), "");
+});
+
+test("a write does not spend its time on slow probes, and an only gateway gets none", async (t) => {
+  const { keys, urls, probes, asked } = await gateways(t, ok(""), ok(""));
+  probes.answer = silence;
+  await new Client({ gateways: urls.slice(1), password: "secret", timeoutMs: 30_000 }).keyspace("k").delete("key");
+  assert.equal(probes.asked, "");
+  await keys.delete("key", { timeoutMs: 10_000 });
+  assert.equal(asked(), "ba");
+});
+
+test("writes share a probe, but not its caller's abort or error", async (t) => {
+  const { keys, probes } = await gateways(t, ...Array(20).fill(ok("")));
+  const abort = new AbortController();
+  probes.answer = (response) => {
+    abort.abort();
+    problem(403, "forbidden", { retry_after: undefined })(response);
+  };
+  const first = assert.rejects(keys.delete("key", { signal: abort.signal }), { code: "aborted" });
+  await Promise.all([first, ...Array.from({ length: 20 }, () => keys.delete("key"))]);
+  assert.equal(probes.asked, "a");
+});
+
+test("json() refuses what it would lose", () => {
+  for (const value of [new Set([1]), { inner: new Map() }, [NaN], -Infinity, Promise.resolve()])
+    assert.throws(() => json().encode(value), /JSON has no/);
+  assert.equal(json().encode([null, { a: undefined }, new Date(0)]), '[null,{},"1970-01-01T00:00:00.000Z"]');
+});
+
+test("an empty edit only renews the TTL", async (t) => {
+  let url = "";
+  const { keys, asked } = await gateways(t, ok('{"results":[{"sum":"7"}]}'), (response) => {
+    url = response.req.url ?? "";
+    ok("")(response);
+  });
+  const edit = /** @type {const} */ ({ type: "set", insert: [] });
+  await keys.edit("key", edit);
+  const [edited, added] = await keys.batch([
+    { op: "edit", key: "x", edit },
+    { op: "add", key: "y", by: 1 },
+  ]);
+  const renewed = await keys.edit("key", edit, { renewTtlMs: 5 });
+  assert.deepEqual([edited.repeated, added.sum, renewed.repeated, asked()], [false, 7n, false, "aa"]);
+  assert.match(url, /touch.*ttl=5ms/);
+});
+
+test("a long session token travels in a batch", async (t) => {
+  const batch = ok('{"results":[{"values":[{"value":"b"}]}],"session":"next"}');
+  const { client } = await gateways(t, ok("a", { "atoll-session": "t".repeat(8001) }), batch);
+  const session = new Session();
+  const keys = client.keyspace("k", { codec: text, session });
+  assert.deepEqual(await Promise.all([keys.get("x"), keys.get("y")]), ["a", "b"]);
+  assert.equal(session.token, "next");
+});
+
+test("an entry of a keys-only scan refuses to give a value", async (t) => {
+  const { keys } = await gateways(t, ok('{"items":[{"key":"x"}]}'));
+  const [entry] = (await keys.scanPage({ keysOnly: true })).entries;
+  assert.ok(entry?.exists);
+  for (const read of [entry.value, entry.values, entry.collection]) assert.throws(read.bind(entry), /keysOnly/);
+});
+
+test("a lookup asks each gateway for its route once", async (t) => {
+  const old = problem(404, "route-not-found", { retry_after: undefined });
+  const { keys, asked } = await gateways(t, old, old, old, ok('{"found":true}'));
+  await assert.rejects(keys.contains("key", "x"), { code: "route-not-found" });
+  assert.deepEqual([await keys.contains("key", "x"), asked()], [true, "abab"]);
+});
+
+test("an update that deletes a partial reply reads again", async (t) => {
+  const { keys, asked } = await gateways(t, ok("x".repeat(4 << 20)), ok(""), ok("rest"), ok(""));
+  assert.deepEqual([await keys.update("key", () => DELETE), asked()], [true, "aaaa"]);
 });

@@ -57,7 +57,10 @@ function calls(client, r, options) {
   const [ttlMs, renewTtlMs] = [r.ttl, r.renew].map((seconds) => Number(seconds) * 1000 || undefined);
   const [cursor, once] = [r.cursor || undefined, r.once || undefined];
   const [max, ifVersion] = [r.max, r.condition].map((digits) => (/^\d/.test(digits) ? BigInt(digits) : undefined));
-  const condition = { ifVersion, ifAbsent: r.condition === "absent", ifPresent: r.condition === "present" };
+  const condition =
+    ifVersion !== undefined
+      ? { ifVersion }
+      : { ifAbsent: r.condition === "absent", ifPresent: r.condition === "present" };
   return {
     connect: async () => [],
     "new-id": async () => [requestId()],
