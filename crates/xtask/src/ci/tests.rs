@@ -70,7 +70,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     assert_eq!(added(Scope::WithoutTests, Scope::Full), "");
     assert_eq!(
         added(Scope::Full, Scope::WithoutTests),
-        "black-box build compat components crash-images exclusive models mutants optimized-build \
+        "black-box build client-tests compat components crash-images exclusive models mutants optimized-build \
          programs python-package quic-seeds quick-tier rivals scenarios seeds terraform tools"
     );
 }
@@ -81,7 +81,7 @@ fn slow_checks_run_only_if_asked_for() {
     assert_eq!(
         added(Scope::All, Scope::Full),
         "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
-         html-docs live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
+         git-dependency html-docs live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
          porcupine redis-seeds redis-suite serial-seeds sick-seeds ten-steps upgrade-test"
     );
 }
