@@ -59,11 +59,13 @@ def test_collections_are_read_scanned_and_deleted(keys: atoll.Keyspace) -> None:
 
 
 def test_a_collection_is_never_returned_as_a_string(keys: atoll.Keyspace) -> None:
+    touched = keys.touch("types/hash", 60)
+    with pytest.raises(atoll.WrongTypeError, match="use touch_typed"):
+        touched.single()
     for read in [
         keys.get,
         keys.get_versions,
         lambda key: keys.get_many([key]),
-        lambda key: keys.touch(key, 60).single(),
         lambda key: list(keys.scan(key)),
         lambda key: keys.update(key, lambda _: b"lost"),
     ]:

@@ -97,7 +97,7 @@ async fn a_full_keyspace_is_reported_and_reopens_without_a_purge() {
     for key in &keys {
         atoll(&cluster.cli(), &format!("set {key} v -k carts")).await;
     }
-    let gateway = Gateway::enable(&mut cluster, "").await;
+    let gateway = Gateway::enable(&mut cluster, "console_hosts = ['atoll']").await;
     let cli = cluster.cli();
     atoll(&cli, "keyspace alter carts --quota 4KiB").await;
     wait_for_reports(&cli, &gateway, "full").await;
