@@ -260,7 +260,7 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     let (owned, lost): (Vec<_>, Vec<_>) = view.topology.partitions().iter().partition(is_owned);
     for (partition, stays) in [(owned[0], true), (lost[0], false)] {
         deps.replica.frontiers().adopt([((keyspace, partition), PurgeFrontier::default())]);
-        moves.drop_strays(partition, super::cleanup::Strays::All).await.unwrap();
+        moves.drop_strays(partition, cleanup::Strays::All).await.unwrap();
         assert_eq!(deps.replica.frontiers().get(keyspace, partition).is_some(), stays);
     }
 }
