@@ -22,14 +22,14 @@ async fn a_restore_passes_a_quota_and_keeps_it() {
     let (cli, shop) = (vault.with(cluster.cli()), shop(&cluster));
     fill(&cluster, "default", 50).await;
     let saved = pairs(&cli, "default").await;
-    // The tombstones alone exceed the quota, so `default` is full throughout.
+    // The 49 remaining keys exceed the quota, so `default` is full.
     run_all(
         &cli,
         &[
             "keyspace alter default --quota 1KiB --keep-deletions 1h",
             "keyspace grant default shop administer",
             "backup create",
-            "delete --prefix key- --yes",
+            "delete key-0",
         ],
     )
     .await;
@@ -38,7 +38,8 @@ async fn a_restore_passes_a_quota_and_keeps_it() {
     let refused = run(&cli, "backup restore --keyspace default --only-missing").await;
     refused.expect_code(2).expect_words(&["quota exceeded"]);
 
-    run_all(&cli, &["backup restore", "backup restore --as copy"]).await;
+    run_all(&cli, &["delete --prefix key- --yes", "backup restore", "backup restore --as copy"])
+        .await;
     wait_until_all_full(&cli).await;
     for keyspace in ["default", "copy"] {
         assert_eq!(pairs(&cli, keyspace).await, saved);
