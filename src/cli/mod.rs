@@ -145,6 +145,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Touch(args) => data::touch(args, console).await,
             Command::Add(args) => data::add(args, console).await,
             Command::Edit(args) => data::edit(args, console).await,
+            Command::Batch(args) => data::batch(args, console).await,
             Command::Lease(args) => lease::lease(args, console).await,
             Command::Scan(args) => data::scan(args, console).await,
             Command::Watch(args) => data::watch(args, console).await,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use atoll_client::{BatchResult, ErrorKind, Level};
 use futures_util::TryStreamExt;
+use serde_json::Value;
 
 use crate::harness::{Cluster, Seats, replicas_equal, until};
 
@@ -31,6 +32,56 @@ async fn the_caller_knows_which_part_of_a_batch_failed() {
     let all: Vec<_> = users.scan().stream().try_collect().await.unwrap();
     assert_eq!(all.len(), 600);
     client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_batch_command_validates_every_line_and_reports_each_result() {
+    let cluster = Cluster::single().await;
+    let cli = cluster.cli();
+    cli.ok(&["keyspace", "create", "shop", "--kind", "serial"]).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let words = ["batch", file.path().to_str().unwrap(), "-k", "shop", "--deadline", "10s"];
+    let run = async |lines: &[&str]| {
+        std::fs::write(file.path(), format!("\u{feff}{}", lines.join("\r\n"))).unwrap();
+        cli.run(&words).await
+    };
+    let parse = |text: &str| -> Vec<Value> {
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    };
+    let add = r#"{"op": "add", "key": "visits", "by": 2}"#;
+    let edit = r#"{"op": "edit", "key": "cart", "edit": {"type": "map", "add": {"tea": 3}}}"#;
+    let set = r#"{"op": "set", "key": "owner", "value": "ada", "if_absent": true}"#;
+    let gets: String =
+        Vec::from_iter((0..1_000).map(|key| format!(r#"{{"op": "get", "key": "{key}"}}"#)))
+            .join("\n");
+    let long: String = " ".repeat(4 << 20);
+    for (bad, cause) in [
+        ("add visits 2", "line 3: expected a JSON object"),
+        (add, "line 3: line 1 has the same key"),
+        (r#"{"op": "get", "key": ""}"#, "line 3: the key is empty"),
+        (r#"{"op": "add", "key": "a", "bye": 1}"#, "line 3: unknown field"),
+        (r#"{"op": "touch", "key": "a"}"#, "line 3: a touch needs"),
+        (
+            r#"{"op": "edit", "key": "a", "edit": {"type": "map", "insert": ["b"]}}"#,
+            "line 3: a set",
+        ),
+        (gets.as_str(), "line 1002: a batch has at most 1000 operations"),
+        (long.as_str(), "at most 4194304 bytes"),
+    ] {
+        run(&[add, "", bad]).await.expect_code(2).expect_words(&[cause, "nothing was written"]);
+    }
+
+    let results: Vec<Value> = parse(run(&[add, "", edit, set]).await.expect_code(0).text());
+    assert_eq!(results.len(), 3);
+    assert_eq!(results[0]["sum"], "2", "the refused batches added nothing");
+    assert_eq!(results[1]["line"], 3);
+    assert_eq!(results[1]["edit"]["sums"]["tea"], "3");
+
+    let partial = run(&[set, add]).await.expect_code(9).expect_words(&["1 of 2", "line 1"]);
+    let results: Vec<Value> = parse(partial.text());
+    assert_eq!(results[0]["error"]["code"], "condition-failed");
+    assert_eq!(results[1]["sum"], "4");
+    assert_eq!(cli.ok(&["batch"]).await.text(), "", "stdin is empty");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,6 +33,6 @@ mod per_client;
 pub mod local;
 
 #[doc(hidden)]
-pub use http::{Elements, LookupResult, score_text};
+pub use http::{Elements, LineBatch, LineResult, LookupResult, score_text};
 pub use redis::command_table;
 pub use server::{BoundGateway, Gateway, GatewayError, certificate_warning, check};

@@ -10,8 +10,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     (
         "Data commands",
         &[
-            "set", "get", "delete", "put", "touch", "add", "edit", "lease", "scan", "watch",
-            "changes",
+            "set", "get", "delete", "put", "touch", "add", "edit", "batch", "lease", "scan",
+            "watch", "changes",
         ],
     ),
     ("Import and backup commands", &["load", "export", "backup"]),

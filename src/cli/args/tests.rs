@@ -38,6 +38,8 @@ fn what_can_be_typed() {
         "delete k -o table",
         "add k -1 --once new",
         "edit k --type hash --add a=-1 --add b=2 --set c=d --remove e --ttl 1h",
+        "batch",
+        "batch f.jsonl -k users --level quorum",
         "load f.csv --concurrency 256 --progress p --format tsv",
         "status --check -o json",
         "status --storage",

@@ -36,6 +36,7 @@ use super::exit::Error;
 use super::output::{Console, Format};
 
 mod add;
+mod batch;
 mod edit;
 mod export;
 mod feed;
@@ -55,6 +56,7 @@ use print::{failed_write, print_deleted, print_found, print_set, print_written, 
 use session::{RequestTarget, SessionFile};
 
 pub(super) use add::{AddArgs, add};
+pub(super) use batch::{BatchArgs, batch};
 pub(super) use edit::{EditArgs, edit};
 pub(super) use export::{ExportArgs, export};
 pub(super) use feed::{ChangesArgs, WatchArgs, changes, watch};

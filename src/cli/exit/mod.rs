@@ -74,7 +74,7 @@ pub(super) enum Error {
     Degraded { problems: Vec<String> },
     /// `storage verify` found damage; what, was printed.
     Damaged { store: PathBuf, count: usize },
-    /// One row of a load failed.
+    /// One row of a load or a batch failed.
     Row { place: String, cause: Box<Error> },
     /// A load stopped in the middle.
     LoadStopped { hint: String, cause: Box<Error> },

@@ -33,7 +33,7 @@ use crate::login::TIMEOUT_MAX;
 use crate::memory::Reservation;
 
 /// Operations in one batch: as many as the keys in a default page of a scan.
-const OPERATIONS_MAX: usize = 1_000;
+pub(super) const OPERATIONS_MAX: usize = 1_000;
 
 /// JSON for the reads of one batch. Further reads fail individually.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -58,7 +58,7 @@ pub(super) struct Batch<'a> {
 /// One operation. A member with an unknown name or a wrong type fails the batch; a missing or invalid one fails this operation.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct BatchOperation {
+pub(super) struct BatchOperation {
     op: Verb,
     /// The key as UTF-8.
     key: Option<String>,
@@ -148,7 +148,7 @@ pub(super) struct BatchResults {
 
 /// The result of one operation: an `error`, or a `context`.
 #[derive(Default, Serialize, JsonSchema)]
-struct BatchResult {
+pub(super) struct BatchResult {
     /// For a get or touch: empty if the key does not exist; more than one are siblings.
     #[serde(skip_serializing_if = "Option::is_none")]
     values: Option<Vec<Value>>,
@@ -171,15 +171,15 @@ struct BatchResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     edit: Option<EditResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<Problem>,
+    pub(super) error: Option<Problem>,
 }
 
 /// A validated operation.
-struct Step {
+pub(super) struct Step {
     index: usize,
-    operation: Operation,
-    options: Options,
-    value: Bytes,
+    pub(super) operation: Operation,
+    pub(super) options: Options,
+    pub(super) value: Bytes,
 }
 
 /// The results so far.
@@ -288,7 +288,7 @@ fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
 }
 
 impl BatchOperation {
-    fn validate(self, index: usize, mut options: Options) -> Result<Step, Problem> {
+    pub(super) fn validate(self, index: usize, mut options: Options) -> Result<Step, Problem> {
         let operation = match self.op {
             Verb::Get => Operation::Get,
             Verb::Put | Verb::Set => Operation::Put,
@@ -405,13 +405,12 @@ impl Collected<'_> {
 
     fn fail(&mut self, index: usize, problem: Problem) {
         self.failed += 1;
-        self.results
-            .insert(index, BatchResult { error: Some(problem), ..BatchResult::default() }.encode());
+        self.results.insert(index, BatchResult::failed(problem).encode());
     }
 }
 
 impl BatchResult {
-    fn of(outcome: Outcome) -> Self {
+    pub(super) fn of(outcome: Outcome) -> Self {
         let at = |context: &Context, version: Option<Version>| Self {
             context: Some(context.to_base64url()),
             version: version.map(|version| version.0),
@@ -433,6 +432,10 @@ impl BatchResult {
             Outcome::Edited(written, result) => Self { edit: Some(result), ..after(&written) },
             Outcome::Deleted(context) => at(&context, None),
         }
+    }
+
+    pub(super) fn failed(problem: Problem) -> Self {
+        Self { error: Some(problem), ..Self::default() }
     }
 
     fn encode(&self) -> Box<RawValue> {

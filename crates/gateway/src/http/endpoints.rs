@@ -10,7 +10,7 @@ use super::params::Param::{
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
-const BATCH_BYTES_MAX: usize = 4 << 20;
+pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// The body of an edit: a collection of the largest size in base64, with room for the JSON syntax.
 const EDIT_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX_CEILING;

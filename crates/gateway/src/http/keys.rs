@@ -1,6 +1,9 @@
 //! Operations on one key, alone or in a batch.
 
-use atoll_client::{Added, Client, Context, ErrorKind, Keyspace, Session, Versions, Written};
+use atoll_client::{
+    Added, BatchRequest, BatchResult, Client, Context, Error, ErrorKind, Keyspace, Session,
+    Versions, Written,
+};
 use atoll_protocol::redis::{Part, RankOrder};
 use bytes::Bytes;
 
@@ -44,7 +47,7 @@ macro_rules! configured {
             request = request.$sloppy();
         }
         request = request.only_if($options.condition);)?
-        request.into_future()
+        request
     }};
 }
 
@@ -82,56 +85,76 @@ pub(super) async fn execute(
     options: &Options,
     value: Bytes,
 ) -> Result<Outcome, Problem> {
-    let key: &[u8] = key_of(options)?;
-    match operation {
-        Operation::Put => {
-            let write = match &options.replaces {
-                Replaces::Current => {
-                    configured!(keyspace.set(key, value), options, ttl, value_type; sloppy)
-                }
-                Replaces::Nothing => {
-                    configured!(keyspace.put(key, value), options, ttl, value_type; sloppy)
-                }
-                Replaces::Seen(seen) => {
-                    configured!(keyspace.put(key, value).after(seen), options, ttl, value_type; sloppy)
-                }
-            };
-            Ok(Outcome::Written(write.await?))
-        }
-        Operation::Delete => {
-            let delete = match &options.replaces {
-                Replaces::Current => configured!(keyspace.delete(key), options; sloppy),
-                Replaces::Seen(seen) => {
-                    configured!(keyspace.delete(key).after(seen), options; sloppy)
-                }
-                Replaces::Nothing => {
-                    return Err(Problem::new(
-                        Code::TokenMismatch,
-                        "the context `none` would delete nothing; omit it",
-                    ));
-                }
-            };
-            Ok(Outcome::Deleted(delete.await?.context().clone()))
-        }
-        Operation::Add => {
-            let add = keyspace.add(key, options.amount.unwrap_or(1));
-            Ok(Outcome::Added(
-                configured!(add, options, ttl, renew_ttl, at_least, at_most, once).await?,
-            ))
-        }
-        Operation::Edit => {
-            let request = EditRequest::parse(&value)?;
-            let edit = keyspace.edit(key, request.value_type(), request.fields()?);
-            let edited = configured!(edit, options, ttl, renew_ttl, once).await?;
-            Ok(Outcome::Edited(edited.written().clone(), request.into_result(&edited)))
-        }
-        Operation::Touch => touch(keyspace, key, options).await.map(Outcome::Found),
-        _ => {
-            let found = configured!(keyspace.get(key).with_types(), options).await?;
-            options.types.check(key, &found)?;
-            Ok(Outcome::Found(found))
-        }
+    let (request, edit) = prepare(keyspace, operation, options, value)?;
+    let result: Result<BatchResult, Error> = match request {
+        BatchRequest::Get(get) => get.await.map(BatchResult::Found),
+        BatchRequest::Set(set) => set.await.map(BatchResult::Written),
+        BatchRequest::Put(put) => put.await.map(BatchResult::Written),
+        BatchRequest::Delete(delete) => delete.await.map(BatchResult::Deleted),
+        BatchRequest::Touch(touch) => touch.await.map(BatchResult::Touched),
+        BatchRequest::Add(add) => add.await.map(BatchResult::Added),
+        BatchRequest::Edit(edit) => edit.await.map(BatchResult::Edited),
+        _ => unreachable!("`prepare` builds no other request"),
+    };
+    if let Ok(BatchResult::Found(found)) = &result {
+        options.types.check(key_of(options)?, found)?;
     }
+    Outcome::of(operation, edit, result)
+}
+
+/// Builds the SDK's request without sending it. For an edit, also returns the changes, which name the sums of its result.
+pub(super) fn prepare(
+    keyspace: &Keyspace,
+    operation: Operation,
+    options: &Options,
+    value: Bytes,
+) -> Result<(BatchRequest, Option<EditRequest>), Problem> {
+    let key: &[u8] = key_of(options)?;
+    let request: BatchRequest = match (operation, &options.replaces) {
+        (Operation::Put, Replaces::Current) => {
+            configured!(keyspace.set(key, value), options, ttl, value_type; sloppy).into()
+        }
+        (Operation::Put, Replaces::Nothing) => {
+            configured!(keyspace.put(key, value), options, ttl, value_type; sloppy).into()
+        }
+        (Operation::Put, Replaces::Seen(seen)) => {
+            configured!(keyspace.put(key, value).after(seen), options, ttl, value_type; sloppy)
+                .into()
+        }
+        (Operation::Delete, Replaces::Current) => {
+            configured!(keyspace.delete(key), options; sloppy).into()
+        }
+        (Operation::Delete, Replaces::Seen(seen)) => {
+            configured!(keyspace.delete(key).after(seen), options; sloppy).into()
+        }
+        (Operation::Delete, Replaces::Nothing) => {
+            return Err(Problem::new(
+                Code::TokenMismatch,
+                "the context `none` would delete nothing; omit it",
+            ));
+        }
+        (Operation::Add, _) => {
+            let add = keyspace.add(key, options.amount.unwrap_or(1));
+            configured!(add, options, ttl, renew_ttl, at_least, at_most, once).into()
+        }
+        (Operation::Edit, _) => {
+            let changes = EditRequest::parse(&value)?;
+            let edit = keyspace.edit(key, changes.value_type(), changes.fields()?);
+            return Ok((configured!(edit, options, ttl, renew_ttl, once).into(), Some(changes)));
+        }
+        (Operation::Touch, _) => {
+            let ttl = options
+                .ttl
+                .ok_or_else(|| Problem::invalid("a touch needs `ttl`, such as ttl=30m"))?;
+            let touch = match options.types {
+                Types::Strings => keyspace.touch(key, ttl),
+                Types::All => keyspace.touch(key, ttl).with_types(),
+            };
+            configured!(touch, options).into()
+        }
+        _ => configured!(keyspace.get(key).with_types(), options).into(),
+    };
+    Ok((request, None))
 }
 
 fn key_of(options: &Options) -> Result<&[u8], Problem> {
@@ -157,21 +180,35 @@ async fn lookup(keyspace: &Keyspace, options: &Options) -> Result<Reply, Problem
     Ok(Reply::json(&LookupResult::from(configured!(lookup, options).await?)))
 }
 
-async fn touch(keyspace: &Keyspace, key: &[u8], options: &Options) -> Result<Versions, Problem> {
-    let ttl =
-        options.ttl.ok_or_else(|| Problem::invalid("a touch needs `ttl`, such as ttl=30m"))?;
-    let touch = match options.types {
-        Types::Strings => keyspace.touch(key, ttl),
-        Types::All => keyspace.touch(key, ttl).with_types(),
-    };
-    // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
-    configured!(touch, options).await.map_err(|error| match error.kind() {
-        ErrorKind::Invalid | ErrorKind::Denied => error.into(),
-        _ => Problem::from(error).after(Operation::Touch),
-    })
-}
-
 impl Outcome {
+    /// Converts the result of a request from [`prepare`].
+    pub(super) fn of(
+        operation: Operation,
+        edit: Option<EditRequest>,
+        result: Result<BatchResult, Error>,
+    ) -> Result<Self, Problem> {
+        let result: BatchResult = result.map_err(|error| {
+            let is_refused: bool = matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied);
+            let problem = Problem::from(error);
+            // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
+            if operation == Operation::Touch && !is_refused {
+                problem.after(operation)
+            } else {
+                problem
+            }
+        })?;
+        Ok(match (result, edit) {
+            (BatchResult::Found(found) | BatchResult::Touched(found), _) => Self::Found(found),
+            (BatchResult::Written(written), _) => Self::Written(written),
+            (BatchResult::Deleted(deleted), _) => Self::Deleted(deleted.context().clone()),
+            (BatchResult::Added(added), _) => Self::Added(added),
+            (BatchResult::Edited(edited), Some(changes)) => {
+                Self::Edited(edited.written().clone(), changes.into_result(&edited))
+            }
+            _ => unreachable!("`prepare` builds no other request"),
+        })
+    }
+
     fn into_reply(self, operation: Operation) -> Reply {
         match self {
             Self::Found(found) => reply_of(found, operation),

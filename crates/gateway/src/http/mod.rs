@@ -13,6 +13,7 @@ mod console;
 mod api;
 mod sessions;
 mod origin;
+mod batch_lines;
 mod batch;
 mod changes;
 mod keys;
@@ -30,6 +31,7 @@ mod reply;
 mod problem;
 mod json;
 
+pub use batch_lines::{LineBatch, LineResult};
 pub(crate) use connection::HttpServer;
 pub use json::{Elements, score_text};
 pub use lookup::LookupResult;

@@ -99,7 +99,7 @@ pub(super) struct Problem {
     #[schemars(with = "Option<String>")]
     reason: Option<Reason>,
     /// The cause and the fix, for people.
-    detail: String,
+    pub(super) detail: String,
     /// Whether the write may have been applied, or may still be.
     pub(super) may_have_applied: bool,
     /// Seconds to wait before a retry; absent if a retry does not help.

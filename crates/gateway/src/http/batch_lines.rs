@@ -1,0 +1,121 @@
+//! The operations and results of a batch as JSON Lines, for `atoll batch`.
+//!
+//! Invariant: a [`LineBatch`] exists only if every line is valid, and no key occurs twice.
+
+use std::collections::BTreeMap;
+
+use atoll_client::{Batch, BatchRequest, Error, Keyspace, Level};
+use serde::Serialize;
+
+use super::batch::{BatchOperation, BatchResult, OPERATIONS_MAX, Step};
+use super::edit::EditRequest;
+use super::endpoints::{BATCH_BYTES_MAX, Operation};
+use super::keys::{Outcome, prepare};
+use super::params::{Options, Types};
+use super::problem::Problem;
+
+/// Validated operations that have not been sent.
+pub struct LineBatch {
+    batch: Batch,
+    lines: Vec<Line>,
+}
+
+/// The result of one operation.
+#[derive(Serialize)]
+pub struct LineResult {
+    /// The line of the operation, from 1.
+    pub line: usize,
+    #[serde(flatten)]
+    result: BatchResult,
+    /// The SDK's error, if the operation failed.
+    #[serde(skip)]
+    pub failure: Option<Error>,
+}
+
+/// What is needed to report the result of a request.
+struct Line {
+    number: usize,
+    operation: Operation,
+    edit: Option<EditRequest>,
+}
+
+impl LineBatch {
+    /// The most input that the caller should accept.
+    pub const BYTES_MAX: usize = BATCH_BYTES_MAX;
+
+    /// Reads one operation from each line that is not blank.
+    ///
+    /// # Errors
+    /// Describes the first invalid line, with its number.
+    pub fn parse(input: &[u8], keyspace: &Keyspace, level: Option<Level>) -> Result<Self, String> {
+        let options = Options { level, types: Types::All, ..Options::default() };
+        let mut batch: Batch = keyspace.batch();
+        let mut lines: Vec<Line> = Vec::new();
+        let mut keys: BTreeMap<Option<Vec<u8>>, usize> = BTreeMap::new();
+        for (number, text) in (1_usize..).zip(input.split(|byte| *byte == b'\n')) {
+            let text: &[u8] = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+            if text.trim_ascii().is_empty() {
+                continue;
+            }
+            if lines.len() == OPERATIONS_MAX {
+                return Err(format!(
+                    "line {number}: a batch has at most {OPERATIONS_MAX} operations; split it"
+                ));
+            }
+            let located = |problem: Problem| format!("line {number}: {}", problem.detail);
+            let step: Step = parse_line(text, lines.len(), options.clone()).map_err(located)?;
+            let (request, edit): (BatchRequest, Option<EditRequest>) =
+                prepare(keyspace, step.operation, &step.options, step.value).map_err(located)?;
+            if let Some(first) = keys.insert(step.options.key, number) {
+                return Err(format!(
+                    "line {number}: line {first} has the same key, and operations run in any order; combine them, or use two batches"
+                ));
+            }
+            batch = batch.with(request);
+            lines.push(Line { number, operation: step.operation, edit });
+        }
+        Ok(Self { batch, lines })
+    }
+
+    /// Runs the batch once, and returns the results in input order.
+    pub async fn run(self) -> Vec<LineResult> {
+        let Self { batch, lines } = self;
+        let results = batch.await;
+        lines.into_iter().zip(results).map(|(line, result)| line.report(result)).collect()
+    }
+}
+
+impl LineResult {
+    /// Whether the operation is a write with an unknown outcome.
+    pub fn may_have_applied(&self) -> bool {
+        self.result.error.as_ref().is_some_and(|problem| problem.may_have_applied)
+    }
+}
+
+impl Line {
+    fn report(self, result: Result<atoll_client::BatchResult, Error>) -> LineResult {
+        let failure: Option<Error> = result.as_ref().err().cloned();
+        let outcome = Outcome::of(self.operation, self.edit, result);
+        let result: BatchResult = outcome.map_or_else(BatchResult::failed, BatchResult::of);
+        LineResult { line: self.number, result, failure }
+    }
+}
+
+fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Problem> {
+    if !text.trim_ascii_start().starts_with(b"{") {
+        return Err(Problem::invalid(
+            r#"expected a JSON object in UTF-8, such as {"op": "add", "key": "a", "by": 2}"#,
+        ));
+    }
+    let operation: BatchOperation = serde_json::from_slice(text).map_err(|error| {
+        Problem::invalid(error.to_string().replace(" at line 1 column ", " at column "))
+    })?;
+    let step: Step = operation.validate(index, options)?;
+    if step.options.key.as_ref().is_none_or(Vec::is_empty) {
+        return Err(Problem::invalid("the key is empty"));
+    }
+    if step.options.at_least.zip(step.options.at_most).is_some_and(|(min, max)| min > max) {
+        return Err(Problem::invalid("`min` is above `max`; swap them"));
+    }
+    Ok(step)
+}

@@ -1,0 +1,89 @@
+//! `atoll batch`: runs the operations of a file, and prints a line of JSON for each.
+//!
+//! Invariants
+//! - No operation is sent unless the whole input is valid.
+//! - An unknown outcome decides the exit code, whatever else fails.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+use atoll_client::Level;
+use atoll_gateway::{LineBatch, LineResult};
+use clap::Args;
+
+use crate::cli::common::{ConnectArgs, KeyspaceArg};
+use crate::cli::context::connect_for;
+use crate::cli::exit::Error;
+use crate::cli::output::Console;
+
+const NOTHING_WRITTEN: &str = "nothing was written";
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct BatchArgs {
+    /// File with up to 1000 operations and 4 MiB, or - for stdin
+    #[arg(value_name = "FILE", default_value = "-")]
+    file: PathBuf,
+    #[command(flatten)]
+    keyspace: KeyspaceArg,
+    /// Consistency level of every operation [default: from the profile]
+    #[arg(long, value_name = "LEVEL")]
+    level: Option<Level>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// `atoll batch`.
+pub(in crate::cli) async fn batch(args: BatchArgs, console: &mut Console) -> Result<(), Error> {
+    let input: Vec<u8> = read_input(&args.file, console)?;
+    let client = connect_for(&args.connect, &args.keyspace.keyspace).await?;
+    let keyspace = client.keyspace(args.keyspace.keyspace.as_str());
+    let batch = LineBatch::parse(&input, &keyspace, args.level)
+        .map_err(|what| Error::usage(what, NOTHING_WRITTEN))?;
+    let results: Vec<LineResult> = batch.run().await;
+    client.close().await;
+    let printed: Result<(), Error> = results.iter().try_for_each(|result| console.line(result));
+    let printed: Result<(), Error> = printed.and_then(|()| console.flush());
+    if printed.as_ref().is_err_and(|error| !error.is_broken_pipe()) {
+        console.talk("the batch has run, but its results could not be printed; do not repeat it");
+    }
+    check_results(&results).and(printed)
+}
+
+fn read_input(path: &Path, console: &mut Console) -> Result<Vec<u8>, Error> {
+    let limit: u64 = u64::try_from(LineBatch::BYTES_MAX + 1).unwrap_or(u64::MAX);
+    let mut input: Vec<u8> = Vec::new();
+    let read: io::Result<usize> = if path == Path::new("-") {
+        if io::stdin().is_terminal() {
+            console.talk("reading operations from the terminal; Ctrl-D ends them");
+        }
+        io::stdin().lock().take(limit).read_to_end(&mut input)
+    } else {
+        File::open(path).and_then(|file| file.take(limit).read_to_end(&mut input))
+    };
+    read.map_err(|error| {
+        Error::usage(format!("cannot read {}: {error}", path.display()), NOTHING_WRITTEN)
+    })?;
+    if input.len() > LineBatch::BYTES_MAX {
+        let what = format!("a batch has at most {} bytes; split it", LineBatch::BYTES_MAX);
+        return Err(Error::usage(what, NOTHING_WRITTEN));
+    }
+    Ok(input)
+}
+
+/// Fails with the first unknown outcome, or else with the first failure.
+fn check_results(results: &[LineResult]) -> Result<(), Error> {
+    let failures: Vec<(&LineResult, &atoll_client::Error)> =
+        results.iter().filter_map(|result| Some((result, result.failure.as_ref()?))).collect();
+    let unknown = failures.iter().find(|(result, _)| result.may_have_applied());
+    let Some(&(result, error)) = unknown.or(failures.first()) else { return Ok(()) };
+    let place: String =
+        format!("{} of {} operations failed\nline {}", failures.len(), results.len(), result.line);
+    if unknown.is_some() {
+        let advice = "where `may_have_applied` is true, read the key before writing again";
+        let details: Vec<String> = vec![advice.to_owned()];
+        return Err(Error::Timeout { what: format!("{place}: {error}"), details });
+    }
+    // The error of a write would add "nothing was written", which is not true of the batch.
+    Err(Error::Row { place, cause: Box::new(Error::read(error.clone())) })
+}
