@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "fallbacks ignore hints"))]
 
+mod priority;
 pub mod process;
 
 use std::fs::File;
@@ -16,6 +17,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+
+pub use priority::{lower_thread_priority, yield_if_low_priority};
 
 /// Whether this build uses the features of Linux.
 pub const USES_LINUX: bool = cfg!(target_os = "linux") && option_env!("ATOLL_PORTABLE").is_none();
@@ -51,13 +54,6 @@ pub fn prefetch(file: &File, offset: u64, bytes: NonZeroU64) {
     #[cfg(target_os = "linux")]
     if USES_LINUX {
         _ = rustix::fs::fadvise(file, offset, Some(bytes), rustix::fs::Advice::WillNeed);
-    }
-}
-
-/// Adds `niceness` to that of this thread, if permitted. Other systems would apply it to the whole process, so they do nothing.
-pub fn lower_thread_priority(niceness: i32) {
-    if USES_LINUX {
-        _ = rustix::process::nice(niceness);
     }
 }
 

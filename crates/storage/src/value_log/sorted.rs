@@ -94,6 +94,7 @@ impl SortedWriter {
     }
 
     pub(crate) fn append(&mut self, value: &[u8]) -> Result<Pointer, Error> {
+        atoll_platform::yield_if_low_priority();
         self.encoded_values += 1;
         let stored = self.encoder.encode(value);
         let pointer = Pointer {

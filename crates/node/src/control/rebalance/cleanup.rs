@@ -22,7 +22,7 @@ use crate::store::replica::{Replica, ReplicaError, StoredKey};
 /// Bytes of keys scanned before yielding to requests.
 const PAGE_BYTES: usize = 64 * 1_024;
 
-/// The keys of one write on a busy node. Puts wait for about 0.5 ms behind it.
+/// The keys of one write on a busy node. Puts wait behind it.
 const BUSY_BATCH_KEYS: usize = 256;
 
 /// The same on an idle node. The longest keys still fit in one batch of the engine.
@@ -54,10 +54,10 @@ impl Moves {
         loop {
             let alone = self.inner.exclusive.lock().await;
             let view = self.view_for_cleanup()?;
-            let others = view.keyspaces.iter().filter(|of| !self.owns(&view, of, partition));
-            let others: BTreeSet<KeyspaceId> = others
-                .map(|keyspace| keyspace.id)
-                .filter(|id| strays == Strays::All || view.topology.is_erased(*id))
+            let others: BTreeSet<KeyspaceId> = (view.keyspaces.iter())
+                .filter(|of| strays == Strays::All || view.topology.is_erased(of.id))
+                .filter(|of| !self.owns(&view, of, partition))
+                .map(|of| of.id)
                 .collect();
             if others.is_empty() {
                 return Ok(());

@@ -66,7 +66,7 @@ impl WorkClass {
     fn share(self, pressure: Option<usize>) -> u32 {
         let shares: [u32; PRESSURE_MAX + 1] = match self {
             Self::Transfer if !seeded_bug(Mutant::ReliefStarves) => [80, 70, 60, 50, 40],
-            Self::Bulk => [60, 55, 50, 45, 40],
+            Self::Bulk => [50, 45, 40, 35, 30],
             Self::Scan | Self::Rewrite => [50, 40, 30, 20, 12],
             Self::Transfer | Self::Handoff | Self::Repair | Self::Cleanup => [25, 17, 11, 6, 3],
         };

@@ -21,7 +21,7 @@ use crate::request::service::reply::ReplyTo;
 use crate::runtime::env::Env;
 use crate::runtime::pacer::{Pacer, WorkClass};
 
-/// The size of a step: 8 values of 1 KiB, or 24 reads. It occupies the request thread for less than half a millisecond.
+/// The size of a step: 8 values of 1 KiB, or 24 reads.
 const STEP_BYTES: usize = 12 << 10;
 
 /// A request waits for at most one part in this many of its timeout.

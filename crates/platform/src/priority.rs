@@ -1,0 +1,60 @@
+//! Threads of low priority.
+//!
+//! Linux lets such a thread run until the next scheduler tick, often 4 ms, even if a busier thread wakes meanwhile. So these threads
+//! also yield between small units of work.
+//!
+//! Invariant: yielding leaves a thread about a tenth of a busy CPU.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use crate::{USES_LINUX, boot_time};
+
+/// The shortest time between two yields. On an idle CPU, a yield costs about a microsecond.
+const TURN_MIN: Duration = Duration::from_micros(250);
+
+/// After a yield, a thread runs for at least one part in this many of the time that it has waited.
+const WAIT_DIVISOR: u32 = 8;
+
+thread_local! {
+    /// When this thread yields next; `None` at normal priority.
+    static TURN_END: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// Adds `niceness` to that of this thread, if permitted. Other systems would apply it to the whole process, so they do nothing.
+pub fn lower_thread_priority(niceness: i32) {
+    if USES_LINUX {
+        _ = rustix::process::nice(niceness);
+        TURN_END.set(Some(Duration::ZERO));
+    }
+}
+
+/// Lets waiting threads run, if this one has low priority and its turn has ended.
+#[inline]
+pub fn yield_if_low_priority() {
+    let Some(end) = TURN_END.get() else { return };
+    let began: Duration = boot_time();
+    if began >= end {
+        std::thread::yield_now();
+        let now: Duration = boot_time();
+        TURN_END.set(Some(now + TURN_MIN.max(now.saturating_sub(began) / WAIT_DIVISOR)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_thread_of_low_priority_takes_turns() {
+        let has_yielded = || {
+            yield_if_low_priority();
+            TURN_END.get().is_some_and(|end| !end.is_zero())
+        };
+        let lowered = std::thread::spawn(move || {
+            lower_thread_priority(1);
+            has_yielded()
+        });
+        assert_eq!((lowered.join().unwrap(), has_yielded()), (USES_LINUX, false));
+    }
+}
