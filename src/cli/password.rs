@@ -1,6 +1,8 @@
 //! `atoll password create|list|revoke`.
 //!
-//! A new password is generated here and printed once. The cluster gets only its hash.
+//! A new password is generated here and printed once, or read from stdin and never printed. The cluster gets only its hash.
+
+use std::io::{self, IsTerminal, Read};
 
 use atoll_client::admin::{Action, Change, Password, PasswordEdit, PasswordId, PasswordReport};
 use atoll_client::{Client, Role};
@@ -12,6 +14,12 @@ use super::common::ReachArgs;
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, ReportFormat, wall_moment};
+
+/// The digits after the prefix of a generated password: 256 bits, at 4 bits each.
+const DIGITS: usize = 256 / 4;
+
+/// The most that is read from stdin. It exceeds a password with its line ending, so truncated input is never valid.
+const INPUT_BYTES_MAX: u64 = 128;
 
 /// Create, list and revoke passwords for HTTP, Redis and memcached clients
 #[derive(Debug, Args)]
@@ -26,6 +34,9 @@ enum PasswordCommand {
     Create {
         /// Client name; it has the same grants as a client certificate of that name
         name: Name,
+        /// Read the password from stdin instead of generating and printing one: `atoll_` and 64 random hexadecimal digits. Safe to repeat
+        #[arg(long)]
+        stdin: bool,
         #[command(flatten)]
         reach: ReachArgs,
     },
@@ -52,9 +63,16 @@ enum PasswordCommand {
 pub(super) async fn password(args: PasswordArgs, console: &mut Console) -> Result<(), Error> {
     use PasswordCommand::{Create, List, Revoke};
     let (Create { reach, .. } | List { reach, .. } | Revoke { reach, .. }) = &args.command;
+    let supplied = match &args.command {
+        Create { stdin: true, .. } => Some(read_password(console)?),
+        _ => None,
+    };
     let (client, format) = (connect(&reach.connect, Role::Admin).await?, reach.output.output);
     let result = match args.command {
-        Create { name, .. } => create(&client, name, format, console).await,
+        Create { name, .. } => match supplied {
+            Some(password) => register(&client, name, &password, format, console).await,
+            None => create(&client, name, format, console).await,
+        },
         List { name, .. } => list(&client, name, format, console).await,
         Revoke { name, id, .. } => revoke(&client, name, id, format, console).await,
     };
@@ -83,6 +101,43 @@ async fn create(
     console
         .talk(format!("created password {id} of `{name}`; store it now, it cannot be shown again"));
     console.data(password.as_str())
+}
+
+/// Reads a password of the generated form. Any other is refused, because the hash is too fast to protect a short one.
+fn read_password(console: &mut Console) -> Result<Password, Error> {
+    if io::stdin().is_terminal() {
+        console.talk("reading the password from the terminal; Ctrl-D ends it");
+    }
+    let mut input = Vec::new();
+    let mut source = io::stdin().lock().take(INPUT_BYTES_MAX);
+    source.read_to_end(&mut input).map_err(Error::io("read stdin"))?;
+    let text = String::from_utf8_lossy(&input).into_owned();
+    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(text.as_str());
+    let digits = line.strip_prefix("atoll_").unwrap_or_default();
+    if digits.len() == DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Ok(Password::from(line.to_owned()));
+    }
+    Err(Error::usage(
+        format!("the password on stdin must be `atoll_` followed by {DIGITS} hexadecimal digits"),
+        "a short password could be guessed; generate one with: echo atoll_$(openssl rand -hex 32)",
+    ))
+}
+
+/// Adds a password that the caller already has, unless `name` has it too.
+async fn register(
+    client: &Client,
+    name: Name,
+    password: &Password,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    client.create_password(name.clone(), password).await.map_err(Error::change)?;
+    let id = password.hash().id();
+    if format == ReportFormat::Json {
+        return console.json(&json!({"name": name, "id": id.to_string()}));
+    }
+    console.talk(format!("registered password {id} of `{name}`"));
+    Ok(())
 }
 
 async fn list(

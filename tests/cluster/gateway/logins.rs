@@ -46,6 +46,42 @@ async fn every_endpoint_needs_a_password_and_obeys_its_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_password_of_the_generated_form_is_accepted_on_stdin() {
+    let mut cluster = Cluster::single().await;
+    let (gateway, cli) = (Gateway::enable(&mut cluster, "").await, cluster.cli());
+    let create = ["password", "create", "shop", "--stdin", "-o", "json"];
+    let digits = "0123456789abcdef".repeat(4);
+    let password = format!("atoll_{digits}");
+    for input in [
+        String::new(),
+        "atoll_0123456789".to_owned(),
+        password.replace('f', "g"),
+        format!("{password}0"),
+        format!("{password}\n{password}\n"),
+        digits,
+    ] {
+        let refused = cli.run_with_input(&create, input.as_bytes()).await;
+        let refused = refused.expect_code(2).expect_words(&["64 hexadecimal digits", "openssl"]);
+        assert!(!refused.stderr.contains("0123456789"), "{refused}");
+    }
+    for ending in ["", "\n", "\r\n"] {
+        let input = format!("{password}{ending}");
+        let created = cli.run_with_input(&create, input.as_bytes()).await.expect_code(0);
+        assert!(!created.to_string().contains(&password), "{created}");
+        gateway.with_password(Some(password.as_str())).answers(200).await;
+        let listed = atoll(&cli, "password list shop -o json").await.json();
+        assert_eq!(listed.as_array().unwrap().len(), 1, "repeating it adds no password");
+        assert_eq!(listed[0]["id"], created.json()["id"]);
+    }
+    // A generated password has the right form, but this one belongs to another name.
+    let generated = gateway.password.as_deref().unwrap();
+    cli.run_with_input(&create, generated.as_bytes())
+        .await
+        .expect_code(2)
+        .expect_words(&["in use"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_rotation_reaches_all_nodes_even_one_that_was_down() {
     let cluster = DevCluster::start(

@@ -1,6 +1,7 @@
 //! One run of the binary.
 
 use std::ffi::{OsStr, OsString};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -44,9 +45,21 @@ impl Cli {
 
     /// Runs `atoll` with `arguments` to its end.
     pub(crate) async fn run<A: AsRef<OsStr>>(&self, arguments: &[A]) -> Outcome {
+        self.run_from(arguments, Stdio::null()).await
+    }
+
+    /// The same with `input` on stdin. It must fit into a pipe's buffer.
+    pub(crate) async fn run_with_input(&self, arguments: &[&str], input: &[u8]) -> Outcome {
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(input).unwrap();
+        drop(writer);
+        self.run_from(arguments, Stdio::from(reader)).await
+    }
+
+    async fn run_from<A: AsRef<OsStr>>(&self, arguments: &[A], stdin: Stdio) -> Outcome {
         let mut command = self.command(arguments);
         let shown = format!("{:?}", command.as_std());
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let child = command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         let output = child.kill_on_drop(true).output();
         let output = tokio::time::timeout(PATIENCE, output).await;
         let output = output.unwrap_or_else(|_| panic!("still running: {shown}")).unwrap();
