@@ -39,8 +39,10 @@ pub(super) fn steps(
     let is_new = |dc: &&Name| cluster.is_some_and(|cluster| !cluster.dcs.contains(dc));
     let dcs: BTreeSet<&Name> = added.clone().map(|node| &node.member.dc).filter(is_new).collect();
     lines.extend(dcs.iter().map(|dc| format!("  atoll topology add-dc {dc}")));
-    lines.extend(added.map(|node| add(node.member)));
+    lines.extend(added.clone().map(|node| add(node.member)));
     lines.push("  until atoll status --check; do sleep 1; done".to_owned());
+    let replacement = added.map(|node| node.member).find(|member| !dcs.contains(&&member.dc));
+    lines.extend(replacement.map(replace));
     if !dcs.is_empty() {
         lines.push("\nA new datacenter has no replicas until you run `atoll topology factor` for each keyspace.".to_owned());
     }
@@ -110,6 +112,20 @@ fn add(member: &Member) -> String {
     }
     command.extend(local_address.iter().map(|local| format!(" --local-address {}", quoted(local))));
     command
+}
+
+/// Not indented: only the operator knows whether this applies, and scripts run the indented commands.
+fn replace(member: &Member) -> String {
+    let Member { name, dc, rack, address, local_address, .. } = member;
+    let mut text: String = format!(
+        "\nTo replace the node OLD, run `atoll topology replace OLD {dc}/{rack}/{name} {}` instead of `add`.\n\
+         Add `--lost` if OLD is permanently lost.",
+        quoted(address)
+    );
+    text.extend(local_address.iter().map(|local| {
+        format!(" While it runs, use `atoll topology local-address {name} {}`.", quoted(local))
+    }));
+    text
 }
 
 pub(super) fn shell_path(path: &Path) -> String {

@@ -21,6 +21,7 @@ async fn a_second_run_adds_nodes_and_overwrites_nothing() {
     desk.write("t.toml", &(topology + &node(2)));
     let second: Outcome = desk.ok("init --topology t.toml --out shop --offline").await;
     assert!(second.text().contains("atoll topology add eu/a/eu-2 db.test:7402"), "{second}");
+    assert!(second.text().contains("topology replace OLD eu/a/eu-2 db.test:7402"), "{second}");
     let config: String = desk.ok("config print shop/eu-2/atoll.toml").await.text().to_owned();
     for setting in ["join = true", "http = \"[::]:7481\"", "session_bytes_max = 3000"] {
         assert!(config.contains(setting), "{config}");
@@ -52,6 +53,7 @@ async fn a_node_of_a_second_run_joins() {
     let _nodes: Vec<Process> = desk.start(2).await;
     let address: SocketAddr = free_address();
     let printed: Outcome = desk.ok(&format!("init --out shop --node us/a/us-1={address}")).await;
+    assert!(!printed.text().contains("topology replace"), "a new datacenter: {printed}");
     let joiner: Process = desk.spawn("us-1");
     for command in printed.text().lines().filter_map(|line| line.strip_prefix("  atoll topology")) {
         desk.ok(&format!("topology {command}")).await;
