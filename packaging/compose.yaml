@@ -10,13 +10,14 @@ x-container: &container
 x-node: &node
   <<: *container
   depends_on:
-    setup:
+    profile:
       condition: service_completed_successfully
   environment: &environment
     ATOLL_PROFILE: /setup/config/client.toml
     ATOLL_CLUSTER_EXISTS: ${ATOLL_CLUSTER_EXISTS:-false}
+    ATOLL_TRIAL_PASSWORD: ${ATOLL_TRIAL_PASSWORD:-}
   healthcheck:
-    test: [CMD, curl, --silent, --fail-with-body, --noproxy, "*", "http://127.0.0.1:7401/readyz"]
+    test: [CMD, /usr/lib/atoll/check-trial]
     interval: 5s
     start_period: 1m
   restart: unless-stopped
@@ -29,6 +30,18 @@ services:
     command: [/var/lib/atoll/config, /var/lib/atoll, node-1=node-1, node-2=node-2, node-3=node-3]
     # A new volume inherits the owner of this directory in the image.
     volumes: ["setup:/var/lib/atoll"]
+  # The profile for applications. Root owns its key, so that any user with group 999 can use it.
+  profile:
+    <<: *container
+    depends_on:
+      setup:
+        condition: service_completed_successfully
+    entrypoint: [/usr/lib/atoll/export-trial-profile]
+    command: [/setup/config, /profile]
+    user: "0:999"
+    # For reading the CA's key, which belongs to user 999.
+    cap_add: [DAC_OVERRIDE]
+    volumes: ["setup:/setup:ro", "profile:/profile"]
   node-1:
     <<: *node
     command: [node, --config, /setup/config/node-1.toml]
@@ -50,6 +63,7 @@ services:
 
 volumes:
   setup:
+  profile:
   node-1:
   node-2:
   node-3:

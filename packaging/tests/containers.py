@@ -17,6 +17,8 @@ class Container:
         self.root = overlay(image["layers"], scratch())
         self.log_path = self.root.parent / "log"
         self.process = None
+        self.groups = []
+        self.capabilities = []  # changes of the bounding set, such as -ALL and +CHOWN
         (self.root / "etc/resolv.conf").write_text("nameserver 127.0.0.1\n")
         (self.root / "etc/host.conf").write_text("multi on\n")
         (self.root / "etc/hosts").touch()
@@ -28,7 +30,7 @@ class Container:
         accounts = [line.split(":") for line in (self.root / "etc/passwd").read_text().splitlines()]
         known = ((a[2], group or a[3], a[5]) for a in accounts if name in (a[0], a[2]))
         self.uid, self.gid, home = next(known, (name, group, "/"))
-        self.env = {"PATH": PATH, "HOME": home, **dict(env)}
+        self.env = {"PATH": PATH, "HOME": home, **image.get("ENV", {}), **dict(env)}
 
     def mount(self, source, target, mode):
         # /var/run is an absolute symbolic link, which would lead out of the root.
@@ -41,7 +43,10 @@ class Container:
 
     def enter(self, command):
         namespaces = f"nsenter --net=/run/netns/{self.address} unshare --pid --fork --mount-proc"
-        user = f"setpriv --no-new-privs --clear-groups --reuid={self.uid} --regid={self.gid}"
+        user = f"setpriv --no-new-privs --reuid={self.uid} --regid={self.gid}"
+        user += f" --groups={','.join(self.groups)}" if self.groups else " --clear-groups"
+        if self.capabilities:
+            user += f" --bounding-set={','.join(self.capabilities).lower()}"
         return [*namespaces.split(), f"--root={self.root}", *user.split(), *command]
 
     def start(self, arguments=None, entrypoint=None):

@@ -2,16 +2,19 @@
 
 import json
 import os
+import shlex
 import shutil
 from pathlib import Path
+from string import Template
 
 from support import DIST, PACKAGE, ROOT, attempt, run, scratch, skip
 
 IMAGES = Path(os.environ["ATOLL_IMAGES"])
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "atoll"
+EXAMPLE = ROOT / "packaging/example"
 RELEASED = "4bece52"
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-SUITES = {"trixie-slim": "trixie", "stable-slim": "trixie"}
+SUITES = {"trixie": "trixie", "stable": "trixie"}
 SLIM = "path-exclude /usr/share/doc/*\npath-include /usr/share/doc/*/copyright\n"
 
 
@@ -35,11 +38,28 @@ def overlay(layers, directory):
     return directory / "root"
 
 
+def instructions(context, **arguments):
+    """Yields each instruction except ARG, with the build arguments substituted."""
+    declared = {}
+    for line in (context / "Containerfile").read_text().replace("\\\n", "").splitlines():
+        if not line or line.startswith("#"):
+            continue
+        instruction, text = line.split(" ", 1)
+        if instruction == "ARG":
+            name, _, default = text.partition("=")
+            declared[name] = arguments.get(name, default)
+            continue
+        yield instruction, Template(text).safe_substitute(declared)
+        if instruction == "FROM":
+            # A stage sees an earlier argument only if it declares it again.
+            arguments, declared = arguments | declared, {}
+
+
 def build(context, directory):
     shutil.rmtree(directory, ignore_errors=True)
-    lines = (context / "Containerfile").read_text().replace("\\\n", "").splitlines()
-    (_, parent), *steps = [line.split(" ", 1) for line in lines if line and line[0] != "#"]
-    base = debian(SUITES[parent.split(":")[1]])
+    architecture = run("dpkg", "--print-architecture")
+    (_, parent), *steps = instructions(context, TARGETARCH=architecture)
+    base = debian(SUITES[parent.split(":")[1].split("-")[0]])
     root = overlay([base], directory)
     (root / "etc/dpkg/dpkg.cfg.d/docker").write_text(SLIM)
     for name in ("etc/resolv.conf", "etc/hosts"):
@@ -54,6 +74,9 @@ def build(context, directory):
                 shutil.copy(source, root / target.lstrip("/"))
         elif instruction in ("ENTRYPOINT", "CMD"):
             image[instruction] = json.loads(text)
+        elif instruction in ("ENV", "LABEL"):
+            pairs = (pair.split("=", 1) for pair in shlex.split(text))
+            image.setdefault(instruction, {}).update(pairs)
         else:
             assert instruction in ("USER", "VOLUME", "EXPOSE", "STOPSIGNAL"), instruction
             image[instruction] = text
@@ -83,8 +106,9 @@ def load(name):
 
 if __name__ == "__main__":
     debian("bookworm", "systemd")
-    if not (IMAGES / "current/image.json").exists():
-        build(DIST, IMAGES / "current")
+    for name, context in {"current": DIST, EXAMPLE.name: EXAMPLE}.items():
+        if not (IMAGES / name / "image.json").exists():
+            build(context, IMAGES / name)
     has_history = attempt("git", "cat-file", "-e", RELEASED, cwd=ROOT).returncode == 0
     if has_history and not (IMAGES / "released/image.json").exists():
         build(released_context(), IMAGES / "released")
