@@ -3,4 +3,5 @@ name: atoll
 description: One datacenter of Atoll, a geo-replicated key-value store
 type: application
 version: 0.1.3
+appVersion: "0.1.3"
 kubeVersion: ">=1.27.0-0"

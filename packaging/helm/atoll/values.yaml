@@ -1,8 +1,8 @@
 # See docs/deploy/kubernetes.md.
 
-# Build the image from the Containerfile, and push it to your registry.
+# Build the image from the Containerfile, and push it to your registry. Give each build its own tag: only a change starts a rollout.
 # A new release can be rolled back until you run `atoll upgrade finalize`. The chart never does that.
-image: localhost/atoll:latest
+image: localhost/atoll:0.1.3
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
