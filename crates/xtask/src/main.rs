@@ -4,8 +4,9 @@
 //! - `compat` and `upgrade-test` check compatibility with the last release.
 //! - `dist` makes packages.
 //! - `features` checks that all builds share their dependencies.
-//! - `lint-scripts` lints Python and shell scripts.
+//! - `lint-scripts` lints Python and shell scripts, and the workflows.
 //! - `monitoring` makes the alerts and the dashboard.
+//! - `release` builds and checks all files of a release.
 //! - `sim …` runs the deterministic simulator.
 //! - `test [FILTER]` runs the quick tests of what has changed, and `test --slow` the slow tier.
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
@@ -16,6 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 mod test;
+
+mod release;
 
 mod ci;
 mod compat;
@@ -45,9 +48,11 @@ usage: cargo xtask COMMAND
   dist --pgo             the same with profile-guided optimization; needs llvm-profdata and builds twice
   dist --binary PATH     the same from a program that is built, and those beside it
   features               check that tests enable no additional features of dependencies
-  lint-scripts           ruff, mypy and shellcheck
+  lint-scripts           ruff, mypy, shellcheck and actionlint
   monitoring             rebuild monitoring/ from the figures
   monitoring --short DIR the same below DIR, with alerts that take seconds, for tests
+  release [PART...]      build a release in target/dist, and check it by installing its files; takes the options of dist,
+                         and --no-check or --no-build. The parts are server, chart, npm, python and crates
   sim --seeds N [--from S] [--time SPAN]     simulate seeds; `sim run --help` has the rest
   sim --seed S [--trace]                     simulate one seed
   sim replay FILE | sim shrink FILE          run a failure again, or make it small
@@ -79,6 +84,7 @@ fn main() -> ExitCode {
         ["compat" | "upgrade-test", ..] => ExitCode::from(compat::run(&root, &arguments)),
         ["dist", arguments @ ..] => dist::run(&root, arguments).unwrap_or_else(refuse),
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
+        ["release", arguments @ ..] => release::run(&root, arguments).unwrap_or_else(refuse),
         ["sim", arguments @ ..] => sim::run(&root, arguments).unwrap_or_else(refuse),
         ["test"] => test::run(&root, None),
         ["test", "--slow", arguments @ ..] => slow::run(&root, arguments).unwrap_or_else(refuse),

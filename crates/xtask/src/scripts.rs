@@ -1,4 +1,5 @@
-//! `cargo xtask lint-scripts`: ruff on Python files, `mypy --strict` on those that are not tests, and shellcheck on shell scripts.
+//! `cargo xtask lint-scripts`: ruff on Python files, `mypy --strict` on those that are not tests, shellcheck on shell scripts,
+//! and actionlint on workflows.
 //!
 //! Scripts are recognized by their extension or their `#!` line.
 
@@ -41,11 +42,14 @@ fn commands(repository: &Repository) -> Vec<(&str, Vec<&str>)> {
     };
     let python = scripts(&[".py", ".pyi"], &["python", "python3"]);
     let source = python.iter().copied().filter(|path| !is_test(path)).collect();
-    let linters: [(&str, &[&str], Vec<&str>); 4] = [
+    let mut workflows = scripts(&[".yml", ".yaml"], &[]);
+    workflows.retain(|path| path.starts_with(".github/workflows/"));
+    let linters: [(&str, &[&str], Vec<&str>); 5] = [
         ("ruff", &["check"], python.clone()),
         ("ruff", &["format", "--check"], python),
         ("mypy", &["--strict", "--scripts-are-modules"], source),
         ("shellcheck", &[], scripts(&[".sh"], &["sh", "bash"])),
+        ("actionlint", &[], workflows),
     ];
     let needed = linters.into_iter().filter(|(.., files)| !files.is_empty());
     needed.map(|(linter, options, files)| (linter, [options, &files].concat())).collect()
@@ -71,6 +75,8 @@ mod tests {
             (EXEMPT, "old.py\nold"),
             ("old.py", ""),
             ("old", "#!/bin/sh"),
+            (".github/workflows/ci.yml", ""),
+            ("alerts.yml", ""),
             ("a.py", ""),
             ("b", "#!/usr/bin/env python3"),
             ("c", "#!/bin/bash -e"),
@@ -87,6 +93,7 @@ mod tests {
             "ruff format --check a.py b tests/e.py",
             "mypy --strict --scripts-are-modules a.py b",
             "shellcheck c d.sh",
+            "actionlint .github/workflows/ci.yml",
         ];
         assert_eq!(Vec::from_iter(commands(&repository).into_iter().map(line)), expected);
         assert_eq!(commands(&Repository::default()), []);

@@ -33,6 +33,11 @@ const QUICK_PROGRAMS: &str = r#""$TARGET_DIR/ci/quick.json""#;
 /// The same, followed by those about the optimized build.
 const SLOW_PROGRAMS: &str = r#""$TARGET_DIR/ci/slow.json""#;
 
+/// Completes and checks the release that the step `dist` has begun.
+const RELEASE: &str = r#"if command -v helm >/dev/null && [ -n "$ATOLL_SYSROOT" ]
+    then "$XTASK" release --no-check chart npm python crates && "$XTASK" release --no-build
+    else .ci/skip release 'it needs Helm and ATOLL_SYSROOT'; fi"#;
+
 /// The additional simulations of `--all`.
 const BATCHES: [(&str, &str); 9] = [
     ("more-seeds", "run --seeds 1000"),
@@ -84,6 +89,7 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
             Step::new("dist", r#""$XTASK" dist"#).after(TOOLS),
             Step::new("ten-steps", "tests/packages/ten-steps.sh").needs("dist"),
             Step::new("packaging", "packaging/tests/run").needs("dist"),
+            Step::new("release", RELEASE).needs("dist"),
             Step::new("deployments", "terraform/tests/run full"),
             Step::new("live-monitoring", "monitoring/tests/run full"),
             Step::new("html-docs", format!("RUSTDOCFLAGS='{RUSTDOC_LINTS}' {DOC}")),

@@ -82,7 +82,7 @@ fn slow_checks_run_only_if_asked_for() {
         added(Scope::All, Scope::Full),
         "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
          git-dependency html-docs live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
-         porcupine redis-seeds redis-suite serial-seeds sick-seeds ten-steps upgrade-test"
+         porcupine redis-seeds redis-suite release serial-seeds sick-seeds ten-steps upgrade-test"
     );
 }
 

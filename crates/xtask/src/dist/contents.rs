@@ -4,8 +4,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::named;
 use super::program::Program;
+use super::{named, sources};
 
 /// A file in an archive.
 #[derive(Debug)]
@@ -42,13 +42,10 @@ const INSTALLED: [(&str, &str); 6] = [
 ];
 
 /// The image's scripts. The package installs them, so that building the image needs no other file.
-const CONTAINER_SCRIPTS: [&str; 2] = ["entrypoint", "configure-trial"];
-
-/// Left out of the plain archive: these tests need the repository.
-const TESTS: &str = "packaging/tests";
+const CONTAINER_SCRIPTS: &str = "packaging/container";
 
 /// What the plain archive has: files, and folders with their pages.
-const UNPACKED: [&str; 8] = [
+const UNPACKED: [&str; 11] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
@@ -56,7 +53,10 @@ const UNPACKED: [&str; 8] = [
     "LICENSE-MIT",
     "docs",
     "loadgen/README.md",
+    "monitoring",
     "packaging",
+    "terraform",
+    "topology",
 ];
 
 /// Reads a file of the repository.
@@ -65,15 +65,22 @@ pub(super) fn read(root: &Path, path: &str) -> io::Result<Vec<u8>> {
     fs::read(&path).map_err(named("read", &path))
 }
 
+/// The Containerfile, with `version` for the image's label.
+pub(super) fn containerfile(root: &Path, version: &str) -> io::Result<Vec<u8>> {
+    let template = read(root, "packaging/Containerfile")?;
+    let line = format!("\nARG VERSION={version}\n");
+    Ok(String::from_utf8_lossy(&template).replace("\nARG VERSION\n", &line).into_bytes())
+}
+
 /// The files that the package installs.
 pub(super) fn installed(root: &Path, programs: &[Program]) -> io::Result<Vec<Entry>> {
     let mut entries = binaries("usr/bin", programs);
     for (source, path) in INSTALLED {
         entries.push(Entry { path: path.to_owned(), mode: FILE, bytes: read(root, source)? });
     }
-    for name in CONTAINER_SCRIPTS {
-        let bytes = read(root, &format!("packaging/container/{name}"))?;
-        entries.push(Entry { path: format!("usr/lib/atoll/{name}"), mode: PROGRAM, bytes });
+    for source in sources::list(root, CONTAINER_SCRIPTS)? {
+        let path = source.replacen(CONTAINER_SCRIPTS, "usr/lib/atoll", 1);
+        entries.push(Entry { path, mode: PROGRAM, bytes: read(root, &source)? });
     }
     Ok(entries)
 }
@@ -82,7 +89,11 @@ pub(super) fn installed(root: &Path, programs: &[Program]) -> io::Result<Vec<Ent
 pub(super) fn unpacked(root: &Path, programs: &[Program], folder: &str) -> io::Result<Vec<Entry>> {
     let mut entries = binaries(folder, programs);
     for source in UNPACKED {
-        collect(root, source, folder, &mut entries)?;
+        for path in sources::list(root, source)? {
+            let bytes = read(root, &path)?;
+            let mode = if bytes.starts_with(b"#!") { PROGRAM } else { FILE };
+            entries.push(Entry { path: format!("{folder}/{path}"), mode, bytes });
+        }
     }
     Ok(entries)
 }
@@ -94,22 +105,4 @@ fn binaries(folder: &str, programs: &[Program]) -> Vec<Entry> {
         bytes: program.bytes.clone(),
     };
     programs.iter().map(entry).collect()
-}
-
-/// Adds the file `source`, or every file below it, ordered by path.
-fn collect(root: &Path, source: &str, folder: &str, entries: &mut Vec<Entry>) -> io::Result<()> {
-    if source == TESTS {
-        return Ok(());
-    }
-    let path = root.join(source);
-    if !path.is_dir() {
-        let path = format!("{folder}/{source}");
-        entries.push(Entry { path, mode: FILE, bytes: read(root, source)? });
-        return Ok(());
-    }
-    let listed = fs::read_dir(&path).map_err(named("read", &path))?;
-    let names = listed.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let mut names = names.collect::<io::Result<Vec<String>>>()?;
-    names.sort();
-    names.iter().try_for_each(|name| collect(root, &format!("{source}/{name}"), folder, entries))
 }

@@ -5,19 +5,24 @@
 
 use std::env::consts::ARCH;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::{failed, named, stdout_of};
 
 /// The environment variable that names a sysroot.
-pub(super) const SYSROOT: &str = "ATOLL_SYSROOT";
+pub(crate) const SYSROOT: &str = "ATOLL_SYSROOT";
 
 /// Debian 12 has glibc 2.36.
 const MINOR_MAX: u32 = 36;
 
+/// The sysroot that the environment names.
+pub(crate) fn sysroot() -> Option<PathBuf> {
+    std::env::var_os(SYSROOT).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
 /// The minor version of this machine's glibc, if it has one.
-pub(super) fn of_host() -> Option<u32> {
+pub(crate) fn of_host() -> Option<u32> {
     let version = stdout_of(Command::new("getconf").arg("GNU_LIBC_VERSION")).ok()?;
     version.trim().split('.').nth(1)?.parse().ok()
 }
@@ -31,8 +36,8 @@ pub(super) fn check(subject: &str, minor: Option<u32>) -> io::Result<()> {
     )))
 }
 
-/// Makes `cargo build` compile C and link against `sysroot`. Returns the target, which is part of the output path.
-pub(super) fn use_sysroot(cargo: &mut Command, sysroot: &Path) -> io::Result<String> {
+/// Makes `cargo`, or a program that runs it, compile C and link against `sysroot`. Returns the target, which is part of the output path.
+pub(crate) fn use_sysroot(cargo: &mut Command, sysroot: &Path) -> io::Result<String> {
     let sysroot = std::path::absolute(sysroot).map_err(named("resolve", sysroot))?;
     let folders = ["usr/lib64".to_owned(), format!("usr/lib/{ARCH}-linux-gnu")];
     let mut folders = folders.iter().map(|folder| sysroot.join(folder));
@@ -56,6 +61,6 @@ pub(super) fn use_sysroot(cargo: &mut Command, sysroot: &Path) -> io::Result<Str
     }
     // With an explicit target, RUSTFLAGS does not apply to build scripts and macros.
     let target = format!("{ARCH}-unknown-linux-gnu");
-    cargo.args(["--target", &target]);
+    cargo.env("CARGO_BUILD_TARGET", &target);
     Ok(target)
 }

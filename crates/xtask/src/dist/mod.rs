@@ -1,8 +1,8 @@
-//! `cargo xtask dist`: everything that a release consists of, in `target/dist`.
+//! `cargo xtask dist`: the server's packages, in `target/dist`. `cargo xtask release` adds the clients and the chart.
 //!
 //! ```text
 //! atoll_VERSION_ARCH.deb       for Debian and Ubuntu: programs, unit, user, directories (`debian.rs`)
-//! atoll-VERSION-ARCH.tar.gz    for other Linux systems: programs and manual (`archive.rs`)
+//! atoll-VERSION-ARCH.tar.gz    for other Linux systems: programs, manual and deployment files (`archive.rs`)
 //! Containerfile                builds an image from the package that lies beside it
 //! compose.yaml                 runs three nodes of that image
 //! SHA256SUMS                   checksums of all that
@@ -30,17 +30,18 @@ use crate::{process, say, target_dir};
 mod archive;
 mod contents;
 mod debian;
-mod glibc;
+pub(crate) mod glibc;
 pub(crate) mod notices;
 mod pgo;
 mod program;
-mod release;
+pub(crate) mod release;
+pub(crate) mod sources;
 
 #[cfg(test)]
 mod tests;
 
 use program::Program;
-use release::Release;
+use release::{Release, workspace_version};
 
 /// Where the files go, below the root of the workspace.
 const OUT: &str = "target/dist";
@@ -56,13 +57,20 @@ const PACKAGES: [&str; 4] = ["-p", "atolldb", "-p", "atoll-loadgen"];
 
 /// What the command line says.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Options {
+pub(crate) struct Options {
     /// A built `atoll`; programs beside it are packed, too. `None` builds them.
     binary: Option<PathBuf>,
     /// Where the files go instead of [`OUT`].
     out: Option<PathBuf>,
     /// Whether to build with profile-guided optimization.
     pgo: bool,
+}
+
+impl Options {
+    /// The output folder.
+    pub(crate) fn out(&self, root: &Path) -> PathBuf {
+        self.out.clone().unwrap_or_else(|| root.join(OUT))
+    }
 }
 
 /// The command; `None` if `arguments` are not understood.
@@ -80,7 +88,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Option<ExitCode> {
     })
 }
 
-fn parse(arguments: &[&str]) -> Option<Options> {
+pub(crate) fn parse(arguments: &[&str]) -> Option<Options> {
     let mut options = Options::default();
     let mut arguments = arguments.iter();
     while let Some(&argument) = arguments.next() {
@@ -95,7 +103,7 @@ fn parse(arguments: &[&str]) -> Option<Options> {
 }
 
 /// Makes all files and returns their paths.
-fn make(root: &Path, options: &Options) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn make(root: &Path, options: &Options) -> io::Result<Vec<PathBuf>> {
     let atoll = match &options.binary {
         Some(path) => path.clone(),
         None if options.pgo => pgo::build(root, |wrapper| build(root, Some(wrapper)))?,
@@ -111,17 +119,21 @@ fn make(root: &Path, options: &Options) -> io::Result<Vec<PathBuf>> {
     let processor = programs.first().map_or("none", |program| program.processor.linux());
     let notices = notices::collect(root, &format!("{processor}-unknown-linux-gnu"))?;
     let release = Release::of(root)?;
-    let out = options.out.clone().unwrap_or_else(|| root.join(OUT));
-    let mut files = vec![
+    let files = vec![
         debian::package(root, &programs, &notices, &release)?,
         archive::plain(root, &programs, &notices, &release)?,
-        ("Containerfile".to_owned(), contents::read(root, "packaging/Containerfile")?),
+        ("Containerfile".to_owned(), contents::containerfile(root, &workspace_version(root)?)?),
         ("compose.yaml".to_owned(), contents::read(root, "packaging/compose.yaml")?),
     ];
+    store(&options.out(root), files)
+}
+
+/// Replaces the files of an earlier run in `out` with `files` and their checksums, and returns the paths.
+pub(crate) fn store(out: &Path, mut files: Vec<(String, Vec<u8>)>) -> io::Result<Vec<PathBuf>> {
     let sums = files.iter().map(|(name, bytes)| format!("{}  {name}\n", sha256(bytes)));
     files.push((SUMS.to_owned(), sums.collect::<String>().into_bytes()));
-    fs::create_dir_all(&out).map_err(named("create", &out))?;
-    remove_earlier(&out)?;
+    fs::create_dir_all(out).map_err(named("create", out))?;
+    remove_earlier(out)?;
     let write = |(name, bytes): (String, Vec<u8>)| {
         let path = out.join(name);
         fs::write(&path, bytes).map_err(named("write", &path))?;
@@ -150,8 +162,8 @@ fn build(root: &Path, wrapper: Option<&Path>) -> io::Result<PathBuf> {
     let mut cargo = process::cargo(root);
     cargo.args(["build", "--profile", "shipped", "--locked", "--bins"]).args(PACKAGES);
     let mut target: Option<String> = None;
-    match std::env::var_os(glibc::SYSROOT).filter(|path| !path.is_empty()) {
-        Some(sysroot) => target = Some(glibc::use_sysroot(&mut cargo, Path::new(&sysroot))?),
+    match glibc::sysroot() {
+        Some(sysroot) => target = Some(glibc::use_sysroot(&mut cargo, &sysroot)?),
         None => glibc::check("this machine has", glibc::of_host())?,
     }
     if let Some(wrapper) = wrapper {
@@ -184,7 +196,7 @@ fn read_programs(atoll: &Path) -> io::Result<Vec<Program>> {
 }
 
 /// Runs `command`, and returns its output. The error of a failure contains its stderr.
-fn stdout_of(command: &mut Command) -> io::Result<String> {
+pub(crate) fn stdout_of(command: &mut Command) -> io::Result<String> {
     let output = command.output().map_err(named("start", Path::new(command.get_program())))?;
     if !output.status.success() {
         let reason = String::from_utf8_lossy(&output.stderr);
@@ -198,11 +210,11 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 /// Adds to an error what was done with which file.
-fn named(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+pub(crate) fn named(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     let shown = path.display().to_string();
     move |error| io::Error::new(error.kind(), format!("cannot {verb} {shown}: {error}"))
 }
 
-fn failed(text: String) -> io::Error {
+pub(crate) fn failed(text: String) -> io::Error {
     io::Error::other(text)
 }

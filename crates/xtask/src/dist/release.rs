@@ -22,9 +22,7 @@ pub(super) struct Release {
 impl Release {
     /// What is checked out at `root`. Without git it is the version of the manifest.
     pub(super) fn of(root: &Path) -> io::Result<Self> {
-        let manifest = contents::read(root, "Cargo.toml")?;
-        let version = version_of(&String::from_utf8_lossy(&manifest))
-            .ok_or_else(|| failed("Cargo.toml has no workspace.package.version".to_owned()))?;
+        let version = workspace_version(root)?;
         let git = |arguments: &[&str]| {
             let output = Command::new("git").arg("-C").arg(root).args(arguments).output().ok()?;
             let text = String::from_utf8(output.stdout).ok()?.trim().to_owned();
@@ -44,6 +42,12 @@ impl Release {
         let version = if is_released { version } else { format!("{version}~{date}") };
         Self { version, time: seconds.parse().unwrap_or(0) }
     }
+}
+
+/// The version in the manifest at `root`.
+pub(crate) fn workspace_version(root: &Path) -> io::Result<String> {
+    version_of(&String::from_utf8_lossy(&contents::read(root, "Cargo.toml")?))
+        .ok_or_else(|| failed("Cargo.toml has no workspace.package.version".to_owned()))
 }
 
 fn version_of(manifest: &str) -> Option<String> {

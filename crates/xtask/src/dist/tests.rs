@@ -10,7 +10,8 @@ use super::contents::{Entry, FILE};
 use super::program::{Processor, Program};
 use super::release::Release;
 use super::{
-    Options, archive, debian, glibc, notices, parse, pgo, remove_earlier, sha256, stdout_of,
+    Options, archive, debian, glibc, notices, parse, pgo, remove_earlier, sha256, sources,
+    stdout_of,
 };
 
 fn root() -> PathBuf {
@@ -106,11 +107,32 @@ fn the_archive_has_one_folder_with_programs_and_pages() {
         "README.md",
         "docs/deploy/machines.md",
         "packaging/atoll.service",
+        "monitoring/alerts.yml",
+        "terraform/.gitignore",
+        "terraform/modules/region/main.tf",
     ] {
         let path = format!("atoll-0.1.0-x86_64/{path}");
         assert!(files.iter().any(|file| file.0 == path && !file.2.is_empty()), "{path}");
     }
+    assert!(files.iter().any(|file| file.0.ends_with("scripts/change-nodes") && file.1 == 0o755));
     assert_eq!(archive::plain(&root(), &programs, &[notice()], &release()).unwrap().1, bytes);
+}
+
+#[test]
+fn the_secrets_of_a_deployment_in_the_checkout_are_not_packed() {
+    let root = std::env::temp_dir().join(format!("atoll-sources-{}", std::process::id()));
+    let files = "main.tf notes certs/ca.crt backup.key terraform.tfstate.backup a.auto.tfvars .terraform/x tests/run";
+    for path in files.split(' ').map(|file| root.join("tf").join(file)) {
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+    let without_git = sources::list(&root, "tf").unwrap();
+    let script = "git init && git add tf/main.tf tf/tests";
+    stdout_of(Command::new("sh").args(["-c", script]).current_dir(&root)).unwrap();
+    let with_git = sources::list(&root, "tf").unwrap();
+    std::fs::remove_dir_all(&root).unwrap();
+    assert_eq!(without_git, ["tf/main.tf", "tf/notes"]);
+    assert_eq!(with_git, ["tf/main.tf"]);
 }
 
 #[test]

@@ -28,6 +28,7 @@ mod markdown;
 mod monitoring;
 mod topology;
 mod units;
+mod versions;
 mod wording;
 
 #[cfg(test)]
@@ -54,7 +55,7 @@ impl fmt::Display for Problem {
 }
 
 /// Every rule, in the order of this folder.
-const CHECKS: [fn(&Repository) -> Vec<Problem>; 14] = [
+const CHECKS: [fn(&Repository) -> Vec<Problem>; 15] = [
     comments::check,
     essay::check,
     forbidden::check,
@@ -68,6 +69,7 @@ const CHECKS: [fn(&Repository) -> Vec<Problem>; 14] = [
     monitoring::check,
     topology::check,
     units::check,
+    versions::check,
     wording::check,
 ];
 

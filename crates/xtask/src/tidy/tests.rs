@@ -379,6 +379,32 @@ fn the_lockfile_keeps_its_floors() {
 }
 
 #[test]
+fn all_packages_have_the_version_of_the_workspace() {
+    let found = |text: &str, version, path| {
+        let workspace = "[workspace.package]\nversion = \"1.2.3\"\n";
+        let text = text.replace('@', version);
+        match path {
+            "Cargo.toml" => {
+                lines(super::versions::check, path, &format!("{workspace}{text}")).len()
+            }
+            _ => places(super::versions::check, &[("Cargo.toml", workspace), (path, &text)]).len(),
+        }
+    };
+    for (path, text, count) in [
+        ("Cargo.toml", "atoll-a = { path = \"a\", version = \"@\" }\nb = { version = \"9\" }", 1),
+        ("crates/a/Cargo.toml", "[package]\nversion = \"@\"", 1),
+        ("bindings/python/Cargo.toml", "version = \"@\"\nrust-version = \"9\"", 1),
+        ("bindings/typescript/package.json", "  \"version\": \"@\",", 1),
+        ("packaging/helm/atoll/Chart.yaml", "version: @\nappVersion: \"@\"", 2),
+        ("packaging/helm/atoll/values.yaml", "image: localhost/atoll:@", 1),
+    ] {
+        let counts = ["1.2.3", "1.2.30", "latest"].map(|version| found(text, version, path));
+        assert_eq!(counts, [0, count, count], "{path}");
+    }
+    assert_eq!(found("version: @", "1.2.3", "packaging/helm/atoll/Chart.yaml"), 1);
+}
+
+#[test]
 fn all_problems_are_reported_once_and_in_order() {
     let files = [("src/b.rs", "fn f() {}\n"), ("src/a.rs", "// let a = b;\n"), ("Cargo.lock", "")];
     let report: Vec<String> = super::problems(&repository(&files))
@@ -386,5 +412,5 @@ fn all_problems_are_reported_once_and_in_order() {
         .map(|p| format!("{}:{}", p.path, p.line))
         .collect();
     assert_eq!(report, ["src/a.rs:1", "src/a.rs:1", "src/b.rs:1"]);
-    assert_eq!(CHECKS.len(), 14);
+    assert_eq!(CHECKS.len(), 15);
 }
