@@ -32,6 +32,7 @@ def preflight(package, *options, **arguments):
     region = {
         "datacenter": "eu",
         "region": "eu-west-1",
+        "zones": ["eu-west-1a"],
         "package": str(package),
         "architecture": "amd64",
         "instance_type": "m6i.large",
@@ -80,6 +81,13 @@ def test_a_truncated_package_and_an_instance_without_nvme(cloud, tmp_path):
     os.truncate(package, 150)
     done = preflight(package, instance_type="m4.large")
     assert_refused(done, f"cannot read {package}", "has no NVMe")
+
+
+def test_a_missing_zone_is_named(cloud, tmp_path):
+    zones = ["ap-northeast-1a", "ap-northeast-1b"]
+    done = preflight(debs.build(tmp_path), region="ap-northeast-1", zones=zones)
+    assert_refused(done, "zone ap-northeast-1b does not exist", "ap-northeast-1c")
+    assert "zone ap-northeast-1a" not in done.stderr
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,8 @@ AWS = """case $2 in
 describe-secret) [ -f "$6" ] && echo '{"VersionIdsToStages": {"1": []}}' || echo {} ;;
 put-secret-value) cat >"$6" ;;
 get-secret-value) base64 "$6" ;;
-cp) cp "$6" "$7" ;;
+cp) case $7 in s3:*) ;; *) cp "$6" "$7" ;; esac ;;
+invoke) cp "$6" "$7" ;;
 esac"""
 SHARED = {"secret": "shared", "files": ["gateway.crt"], "gateway": None}
 NODES = {"eu-1": {"dc": "eu", "region": "r", "secret": "own", "shared": SHARED}}
@@ -88,15 +89,11 @@ def test_another_ca_needs_a_rotation_or_consent() -> None:
     assert fill("new", "--replace-ca") == 0
 
 
-@pytest.mark.parametrize("others", [[], ["eu-2 is down"]])
-def test_an_expired_certificate_alone_does_not_block_a_replacement(
-    monkeypatch: pytest.MonkeyPatch, others: list[str]
-) -> None:
-    monkeypatch.syspath_prepend(ROOT / "scripts")
-    import cluster
-
-    expired = {"code": "certificate-ended", "detail": "it has expired"}
-    status = json.dumps({"conditions": [expired], "problems": ["eu-1: it has expired", *others]})
-    Path("status").write_text(f"echo '{status}'; [ $1 != --check ] || exit 8")
-    _, trouble = cluster.ask({"eu-1": {"status": "sh status"}}, set())
-    assert bool(trouble) == bool(others)
+def test_the_root_of_a_rebuilt_signer_replaces_the_old_one() -> None:
+    outputs = json.loads(subprocess.check_output("terraform"))
+    outputs["elastic"] = {"value": [{"dc": "eu", "region": "r", "signer": "signer", "bucket": "b"}]}
+    Path("terraform").write_text(f"#!/bin/sh\necho '{json.dumps(outputs)}'\n")
+    for root in ("first", "rebuilt"):
+        Path("signer").write_text(json.dumps({"root": root}))
+        assert fill("old") == 0 and refresh() == 0
+        assert (INSTALLED / "node-ca.crt").read_text() == root
