@@ -11,7 +11,7 @@ resource "terraform_data" "topology" {
       condition = alltrue([for part in split("\n\n", trimspace(self.input)) :
         contains(split("\n\n", trimspace(local.topology)), part)
       if !startswith(part, "[[dc]]") && try(contains(keys(local.nodes), regex("id = \"(.+)\"", part)[0]), true)])
-      error_message = "The cluster's name, partitions and port, and the networks of datacenters with nodes, are for good. Take the change back, or make a second cluster."
+      error_message = "The cluster's name, partitions and port, and the networks of datacenters with nodes, cannot be changed. Undo the change, or create a second cluster. If the cluster has never run, start again with `terraform destroy`."
     }
   }
 }

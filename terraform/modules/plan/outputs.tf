@@ -18,7 +18,7 @@ output "nodes" {
   value       = local.members
   precondition {
     condition     = length(local.vanished) == 0
-    error_message = "Others must take over the data of ${join(", ", local.vanished)} first. Run `scripts/change-nodes`, which sees to it, or put them back."
+    error_message = "Others must take over the data of ${join(", ", local.vanished)} first. Run `scripts/change-nodes`, or put them back. If the cluster has never run, start again with `terraform destroy`."
   }
 }
 

@@ -6,6 +6,7 @@
 locals {
   is_elastic    = var.elastic_max > 0
   elastic_racks = local.is_elastic ? local.dc.racks : {}
+  group_names   = { for rack in keys(local.elastic_racks) : rack => "${local.name}-${var.datacenter}-${rack}" }
   # Longest wait for a node that takes data over, or hands it over. Each call of the command extends it.
   wait_seconds = 7200
 }
@@ -127,7 +128,7 @@ resource "aws_launch_template" "rack" {
 resource "aws_autoscaling_group" "rack" {
   region                    = local.region
   for_each                  = local.elastic_racks
-  name                      = "${local.name}-${var.datacenter}-${each.key}"
+  name                      = local.group_names[each.key]
   vpc_zone_identifier       = [aws_subnet.nodes[each.key].id]
   min_size                  = 0
   max_size                  = var.elastic_max
@@ -168,7 +169,10 @@ resource "aws_autoscaling_group" "rack" {
       propagate_at_launch = true
     }
   }
-  depends_on = [aws_ec2_subnet_cidr_reservation.nodes, aws_iam_role_policy.elastic, aws_route_table_association.nodes, aws_s3_object.package, aws_s3_bucket_notification.signer]
+  depends_on = [
+    aws_ec2_subnet_cidr_reservation.nodes, aws_iam_role_policy.elastic, aws_route_table_association.nodes, aws_s3_object.package,
+    aws_s3_bucket_notification.signer, terraform_data.group_removal,
+  ]
   lifecycle {
     ignore_changes = [desired_capacity]
   }

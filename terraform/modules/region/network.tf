@@ -6,6 +6,19 @@ resource "aws_vpc" "dc" {
   enable_dns_support   = true
   enable_dns_hostnames = true
   tags                 = { Name = "${local.name}-${var.datacenter}" }
+  lifecycle {
+    # A change of either would replace every node. Ignoring it leaves the deployed value in `self`, also in the state of an
+    # earlier release. Datacenters have distinct networks, so this catches a changed `datacenter` too.
+    ignore_changes = [region, cidr_block]
+    postcondition {
+      condition     = self.region == local.region && self.cidr_block == local.dc.cidr
+      error_message = <<-EOT
+        The nodes in ${self.region} (${self.cidr_block}) cannot move to ${local.region} (${local.dc.cidr}): that would destroy them. Undo the change of `region`, `cidr` or `datacenter`.
+
+        To move a datacenter, add a new one with `scripts/change-nodes`, give your keyspaces replicas there, and then remove the old one with the same command. If the cluster has never run, start again with `terraform destroy`.
+      EOT
+    }
+  }
 }
 
 resource "aws_subnet" "nodes" {

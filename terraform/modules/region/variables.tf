@@ -60,7 +60,7 @@ variable "architecture" {
 }
 
 variable "instance_type" {
-  description = "Type of the instances: one with NVMe disks (Nitro)."
+  description = "A Nitro instance type. Data is stored on EBS, so instance storage is not used."
   type        = string
   default     = "m6i.large"
   nullable    = false
@@ -94,7 +94,7 @@ variable "disk" {
 }
 
 variable "elastic_max" {
-  description = "Most servers that each rack gets by itself when its traffic grows, beside the nodes of the map; 0 for none."
+  description = "Most servers that each rack gets by itself when its traffic grows, beside the nodes of the map; 0 for none, which is refused while such servers exist."
   type        = number
   default     = 0
   nullable    = false
