@@ -1,7 +1,7 @@
 # A node outlives its machine: address and disk stay, and the instance that has both can be replaced at any time.
 #
 # No change of a variable touches a running instance (`ignore_changes = all`). `scripts/replace-nodes` brings changes to
-# one rack after the other.
+# one node at a time.
 
 data "aws_ami" "debian" {
   region      = local.region
@@ -34,6 +34,14 @@ resource "aws_ebs_volume" "node" {
   encrypted         = true
   final_snapshot    = !var.allow_destroy
   tags              = { Name = "${local.name}-${each.key}" }
+  depends_on        = [aws_vpc.dc] # its postcondition must also hold for a plan with `-target`
+}
+
+# A volume that was deleted in AWS, or removed from the state, is planned as a creation, which `replace_triggered_by` ignores.
+# This turns it into a replacement.
+resource "terraform_data" "disk" {
+  for_each         = local.nodes
+  triggers_replace = aws_ebs_volume.node[each.key].id
 }
 
 resource "aws_instance" "node" {
@@ -61,6 +69,8 @@ resource "aws_instance" "node" {
   depends_on = [aws_iam_role_policy.node, aws_route_table_association.nodes, aws_s3_object.package, aws_vpc_endpoint.secrets]
   lifecycle {
     ignore_changes = all
+    # The user data names the volume. The first entry covers a state that has no `terraform_data.disk` yet.
+    replace_triggered_by = [aws_ebs_volume.node[each.key].id, terraform_data.disk[each.key]]
     precondition {
       condition     = length(base64gzip(local.user_data[each.key])) <= local.user_data_base64_max
       error_message = "The user data of ${each.key} exceeds EC2's limit of 16 KiB. Use fewer nodes, or shorten `settings` and `environment`."
