@@ -4,6 +4,7 @@ resource "terraform_data" "preflight" {
   input = {
     datacenter    = var.datacenter
     region        = local.region
+    zones         = values(local.dc.racks)[*].zone
     package       = var.package
     architecture  = var.architecture
     instance_type = var.instance_type
