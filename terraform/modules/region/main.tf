@@ -10,8 +10,10 @@
 #   shared_files.tf  the secret that all nodes read
 #   elastic.tf       for each rack a group of servers that come and go with the traffic
 #   signer.tf        who gives these their certificates
+#   group_removal.tf the check that a group is empty before a plan deletes it
 #   package.tf       the bucket with the package
 #   alarms.tf        what needs a person
+#   metrics.tf       how nodes publish metrics for these alarms
 #   preflight.tf     the input of `scripts/preflight`
 
 locals {

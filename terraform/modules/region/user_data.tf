@@ -14,7 +14,7 @@ locals {
 
   # Who a machine is that comes with the traffic follows from its number in the cloud (`node/prepare`).
   machine    = "@NODE@"
-  runs_ready = [["systemctl", "daemon-reload"], ["systemctl", "enable", "--now", "--no-block", "atoll-prepare.service", "atoll-refresh.timer"]]
+  runs_ready = [["systemctl", "daemon-reload"], ["systemctl", "enable", "--now", "--no-block", "atoll-prepare.service", "atoll-refresh.timer", "atoll-report.timer"]]
 
   # EC2 accepts 16 KiB. The user data is compressed, which leaves room for hundreds of nodes.
   user_data_base64_max = 16384 * 4 / 3
@@ -28,6 +28,9 @@ locals {
     { path = "/etc/systemd/system/atoll-refresh.service", content = file("${path.module}/node/atoll-refresh.service") },
     { path = "/etc/systemd/system/atoll-refresh.timer", content = file("${path.module}/node/atoll-refresh.timer") },
     { path = "/usr/local/lib/atoll/refresh", permissions = "0755", content = file("${path.module}/node/refresh") },
+    { path = "/etc/systemd/system/atoll-report.service", content = local.report_unit },
+    { path = "/etc/systemd/system/atoll-report.timer", content = file("${path.module}/node/atoll-report.timer") },
+    { path = "/usr/local/lib/atoll/report", permissions = "0755", content = file("${path.module}/node/report") },
     ], [for _ in range(local.is_elastic ? 1 : 0) :
     { path = "/usr/local/lib/atoll/servers", permissions = "0755", content = file("${path.module}/node/servers") }
   ])

@@ -135,6 +135,43 @@ run "servers_come_and_go" {
   }
 }
 
+run "alarms_cover_autoscaled_servers_and_certificates" {
+  command = plan
+  variables {
+    elastic_max = 3
+  }
+  assert {
+    condition     = aws_cloudwatch_metric_alarm.host["eu-a-1"].alarm_actions == toset([aws_sns_topic.alarms.arn])
+    error_message = "AWS refuses `ec2:recover` for some instance types"
+  }
+  assert {
+    condition = alltrue(flatten([for text in [local.user_data["eu-a-1"], local.elastic_user_data["a"]] : [
+      for alarm in [aws_cloudwatch_metric_alarm.nodes_down, aws_cloudwatch_metric_alarm.certificates] : [
+        contains(flatten(yamldecode(text).runcmd), "atoll-report.timer"),
+        strcontains(text, "report 7401 eu-west-1 ${alarm.namespace} ${alarm.dimensions.Datacenter}"),
+        strcontains(text, "\"${alarm.metric_name}\""),
+    ]]]))
+    error_message = "an alarm watches a metric that a machine does not publish"
+  }
+  assert {
+    condition     = keys(aws_iam_role_policy.metrics) == ["elastic", "eu-a-1"]
+    error_message = "a machine may not publish its metrics"
+  }
+}
+
+run "a_group_with_servers_is_not_deleted" {
+  command = plan
+  override_data {
+    target = data.aws_autoscaling_groups.deployed
+    values = { names = ["atoll-shop-eu-a"] }
+  }
+  override_data {
+    target = data.aws_instances.dropped
+    values = { ids = ["i-0123456789abcdef1"] }
+  }
+  expect_failures = [terraform_data.group_removal]
+}
+
 run "a_new_node_joins" {
   variables {
     plan = {
