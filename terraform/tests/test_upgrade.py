@@ -1,35 +1,34 @@
-"""A deployment of the previous modules upgrades without replacing anything or dropping a rule."""
-
-import json
-import subprocess
-from pathlib import Path
+"""A deployment of earlier modules upgrades without replacing anything or dropping a rule."""
 
 import boto3
 import mock_faults
+import pytest
+from deployment import Deployment, resident_provider, start_server
+from edits import MOVE, SCALE_IN
 
-TESTS = Path(__file__).parent
-PREVIOUS = "015f5842"
 CLIENTS = "10.9.0.0/16"
+EU = {"region": "eu-west-1", "cidr": "10.1.0.0/16", "zones": {"a": 1, "b": 1, "c": 1}}
 
 
-def terraform(*words):
-    done = subprocess.run(["terraform", *words], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout[-6000:] + done.stderr
-    return done.stdout
+@pytest.fixture(autouse=True)
+def provider(cloud):
+    with resident_provider():
+        yield
 
 
-def configure(**arguments):
-    Path("override.tf.json").write_text(
-        json.dumps({"module": {"region": {"elastic_max": 2, **arguments}}})
-    )
+def configure(cluster, eu=EU, **arguments):
+    cluster.configure(plan={"regions": {"eu": eu}}, region={"elastic_max": 2, **arguments})
 
 
-def apply():
-    """Returns the type and action of each change."""
-    terraform("plan", "-out=plan")
-    changes = json.loads(terraform("show", "-json", "plan"))["resource_changes"]
-    terraform("apply", "-parallelism=30", "plan")
-    return {(c["type"], action) for c in changes for action in c["change"]["actions"]}
+def deploy(folder, release):
+    cluster = Deployment(folder, "one-region", release)
+    configure(cluster)
+    cluster.apply()
+    return cluster
+
+
+def kinds(changes, *actions):
+    return {kind for kind, action in changes if action in actions}
 
 
 def rule_ids(ec2):
@@ -37,20 +36,34 @@ def rule_ids(ec2):
     return {rule["SecurityGroupRuleId"] for rule in rules}
 
 
-def test_upgrade(cloud, tmp_path, monkeypatch):
-    archive = subprocess.check_output(
-        ["git", "archive", PREVIOUS, "terraform"], cwd=TESTS.parents[1]
-    )
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive, check=True)
-    copy = tmp_path / "copy"
-    subprocess.run([TESTS / "stage", tmp_path / "terraform", copy], check=True)
-    monkeypatch.chdir(copy / "examples/one-region")
-    monkeypatch.setenv("TF_VAR_package", str(copy / "modules/region/tests/package.deb"))
-    monkeypatch.setenv("TF_VAR_operator_key", "ssh-ed25519 AAAA alice")
-    configure()
-    terraform("get")
-    apply()
+def assert_guarded(cluster):
+    configure(cluster, elastic_max=0)
+    assert SCALE_IN in cluster.plan().errors
+    configure(cluster, EU | {"region": "eu-central-1"})
+    assert MOVE in cluster.plan().errors
+    configure(cluster)
+    replaced = cluster.plan('-replace=module.region.aws_ebs_volume.node["eu-a-1"]').harmed()
+    parts = ("aws_ebs_volume", "aws_instance", "aws_volume_attachment")
+    assert replaced == {f'{part}.node["eu-a-1"]' for part in parts}
 
+
+def test_the_last_release_is_kept_and_guarded(tmp_path):
+    cluster = deploy(tmp_path, "d5bae545")
+    nodes, server = cluster.nodes(), start_server("atoll-shop-eu-b")
+
+    cluster.install()
+    assert_guarded(cluster)  # an edit in the same plan as the upgrade
+    upgrade = cluster.apply()
+    assert upgrade.harmed() == kinds(upgrade.actions(), "delete", "replace") == set()
+    assert len(nodes) == 3 and cluster.nodes() == nodes
+    (found,) = boto3.client("autoscaling").describe_auto_scaling_instances()["AutoScalingInstances"]
+    assert (found["InstanceId"], found["LifecycleState"]) == (server, "InService")
+    cluster.terraform("plan", "-detailed-exitcode")
+    assert_guarded(cluster)
+
+
+def test_inline_rules_are_kept(tmp_path):
+    cluster = deploy(tmp_path, "015f5842")
     ec2 = boto3.client("ec2")
     by_name = [{"Name": "group-name", "Values": ["atoll-shop-nodes"]}]
     group = ec2.describe_security_groups(Filters=by_name)["SecurityGroups"][0]["GroupId"]
@@ -62,28 +75,29 @@ def test_upgrade(cloud, tmp_path, monkeypatch):
     }
     ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=[rule])
     ec2.authorize_security_group_egress(GroupId=group, IpPermissions=[rule])
-    rules, nodes = rule_ids(ec2), json.loads(terraform("output", "-json", "nodes"))
+    rules, nodes = rule_ids(ec2), cluster.nodes()
 
-    subprocess.run([TESTS / "stage", TESTS.parent, copy], check=True)
-    terraform("get")
+    cluster.install()
     mock_faults.calls.clear()
-    changes = apply()
+    changes = cluster.apply().actions()
     assert [call for call in mock_faults.calls if "Revoke" in call] == []
     # The manual rule must not conflict with the same network in `client_cidrs`.
-    configure(client_cidrs=[CLIENTS])
-    changes |= apply()
+    configure(cluster, client_cidrs=[CLIENTS])
+    changes |= cluster.apply().actions()
 
     assert rules < rule_ids(ec2)
-    assert {kind for kind, action in changes if action == "delete"} == set()
-    updated = {kind for kind, action in changes if action == "update"}
-    assert updated <= {"aws_autoscaling_group", "aws_iam_role_policy", "aws_launch_template"}
-    upgraded = json.loads(terraform("output", "-json", "nodes"))
+    assert kinds(changes, "delete", "replace") == set()
+    assert kinds(changes, "update") <= {
+        "aws_autoscaling_group",
+        "aws_cloudwatch_metric_alarm",
+        "aws_iam_role_policy",
+        "aws_launch_template",
+    }
+    upgraded = cluster.nodes()
     assert len(nodes) == 3
     for name, node in nodes.items():
         assert node.items() <= upgraded[name].items()
 
-    configure(client_cidrs=[CLIENTS, "10.10.0.0/16"])
-    assert {change for change in apply() if change[1] != "no-op"} == {
-        ("aws_ec2_managed_prefix_list", "update")
-    }
-    terraform("plan", "-detailed-exitcode")
+    configure(cluster, client_cidrs=[CLIENTS, "10.10.0.0/16"])
+    assert cluster.apply().actions() == {("aws_ec2_managed_prefix_list", "update")}
+    cluster.terraform("plan", "-detailed-exitcode")
