@@ -59,6 +59,9 @@ const UNPACKED: [&str; 11] = [
     "topology",
 ];
 
+/// A page that has another path in the plain archive, where `loadgen` is the program. Links to it are rewritten.
+const MOVED: (&str, &str) = ("loadgen/README.md", "loadgen-docs/README.md");
+
 /// Reads a file of the repository.
 pub(super) fn read(root: &Path, path: &str) -> io::Result<Vec<u8>> {
     let path = root.join(path);
@@ -90,7 +93,11 @@ pub(super) fn unpacked(root: &Path, programs: &[Program], folder: &str) -> io::R
     let mut entries = binaries(folder, programs);
     for source in UNPACKED {
         for path in sources::list(root, source)? {
-            let bytes = read(root, &path)?;
+            let mut bytes = read(root, &path)?;
+            let path = path.replace(MOVED.0, MOVED.1);
+            if path.ends_with(".md") {
+                bytes = String::from_utf8_lossy(&bytes).replace(MOVED.0, MOVED.1).into_bytes();
+            }
             let mode = if bytes.starts_with(b"#!") { PROGRAM } else { FILE };
             entries.push(Entry { path: format!("{folder}/{path}"), mode, bytes });
         }

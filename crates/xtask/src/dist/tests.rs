@@ -107,6 +107,7 @@ fn the_archive_has_one_folder_with_programs_and_pages() {
         "README.md",
         "docs/deploy/machines.md",
         "packaging/atoll.service",
+        "loadgen-docs/README.md",
         "monitoring/alerts.yml",
         "terraform/.gitignore",
         "terraform/modules/region/main.tf",
@@ -115,6 +116,11 @@ fn the_archive_has_one_folder_with_programs_and_pages() {
         assert!(files.iter().any(|file| file.0 == path && !file.2.is_empty()), "{path}");
     }
     assert!(files.iter().any(|file| file.0.ends_with("scripts/change-nodes") && file.1 == 0o755));
+    let mut seen = std::collections::BTreeSet::new();
+    for (path, _, text) in &files {
+        assert!(seen.insert(path.trim_end_matches('/')), "{path} replaces another entry");
+        assert!(!text.contains("loadgen/README.md"), "{path} has a dead link");
+    }
     assert_eq!(archive::plain(&root(), &programs, &[notice()], &release()).unwrap().1, bytes);
 }
 
