@@ -9,7 +9,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import redis  # type: ignore[import-not-found, unused-ignore]
 
 database = redis.Redis.from_url(
-    os.environ["REDIS_URL"], password=os.environ["REDIS_PASSWORD"], socket_timeout=30
+    os.environ["REDIS_URL"],
+    password=os.environ["REDIS_PASSWORD"],
+    decode_responses=True,
+    socket_timeout=30,
 )
 
 
@@ -30,5 +33,5 @@ if __name__ == "__main__":
     # Process 1 of a container ignores signals that have no handler.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     # No retry is needed: Compose has waited for Atoll's health check.
-    print(f"earlier visits: {int(database.get('visits:/') or 0)}", flush=True)
+    print(f"earlier visits: {database.get('visits:/') or 0}", flush=True)
     ThreadingHTTPServer(("", 8000), Visits).serve_forever()
