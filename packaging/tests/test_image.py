@@ -136,6 +136,16 @@ def test_a_trial_of_another_user_has_both_profiles(container):
     assert host.attempt("atoll", "password", "create", "web").returncode == 7
 
 
+def test_a_profile_is_exported_from_a_ca_that_expires_soon(container):
+    script = """cd /var/lib/atoll
+        /usr/lib/atoll/configure-trial config data node-1=127.0.0.1
+        rm -r config/certs
+        (cd config && atoll cert ca --cluster trial --days 30)
+        /usr/lib/atoll/export-trial-profile config profile
+        openssl verify -CAfile profile/ca.crt profile/trial.crt"""
+    assert container(mounts=[new_volume()]).run("sh", "-ec", script).endswith("trial.crt: OK")
+
+
 def test_a_volume_of_the_released_image_runs_only_with_its_configuration(container):
     volume, env = new_volume(), {"ATOLL_PROFILE": "/etc/atoll/client.toml"}
     mounts = [volume, configuration(container, "999:999")]
