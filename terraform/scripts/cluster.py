@@ -18,6 +18,7 @@ PAUSE_SECONDS = 5
 CONNECT_SECONDS_MAX = 30  # the tunnel to a dead machine or region hangs
 REPORT_SECONDS_MAX = 300  # so does a command on a machine with a stalled disk
 DEADLINE = "--deadline=5s"  # an overloaded node may miss the default of 1 s
+NOT_APPLIED = "Has `terraform apply` succeeded in this folder? If the first one failed, see Failures in terraform/README.md"
 
 
 class NoAnswer(Exception):
@@ -47,7 +48,7 @@ def terraform(*words: str) -> str:
     except FileNotFoundError:
         fail("`terraform` is not in the PATH: install it")
     if done.returncode != 0:
-        hint = "If a region is down, pass --skip DATACENTER" if words[0] == "plan" else "Has `terraform apply` succeeded in this folder?"
+        hint = "If a region is down, pass --skip DATACENTER" if words[0] == "plan" else NOT_APPLIED
         fail(f"`terraform {words[0]}` failed, as it says above. {hint}")
     return done.stdout
 
