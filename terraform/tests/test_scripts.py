@@ -1,5 +1,6 @@
 """Whole runs of `replace-nodes` and `change-nodes`, with fakes for the cluster and Terraform."""
 
+import io
 import json
 import re
 import subprocess
@@ -84,6 +85,13 @@ def test_a_bad_machine_stops_the_rollout_and_goes_first_in_the_next(deploy, caps
     assert "remaining nodes: eu-b-1 eu-c-1" in capsys.readouterr().err
     assert fake.run("replace-nodes --yes") == ""
     assert fake.applies[:3] == [["eu-a-1"], ["eu-b-1"], ["eu-b-1"]]
+
+
+def test_each_node_needs_a_confirmation(deploy, monkeypatch):
+    fake = deploy(EU)
+    monkeypatch.setattr("sys.stdin", io.StringIO("yes\nno\n"))
+    assert "eu-b-1 was not replaced" in fake.run("replace-nodes")
+    assert len(fake.applies) == 1
 
 
 def test_a_failure_during_the_confirmation_is_noticed(deploy, monkeypatch):
