@@ -36,7 +36,9 @@ output "client_config" {
   description = "`client.toml` for any machine in the networks of the cluster, with its certificate files beside it."
   value = templatefile("${path.module}/client.toml.tftpl", {
     cluster = var.cluster
-    # The first node of each rack: one of them answers while any rack is up.
-    seeds = [for node in values(local.nodes) : "${node.address}:${var.port}" if node.number == 1]
+    # The first node of each rack: one of them answers while any rack is up. A single rack needs several.
+    seeds = [for node in values(local.nodes) : "${node.address}:${var.port}"
+      if node.number <= (length(var.regions[node.dc].zones) == 1 ? 3 : 1)
+    ]
   })
 }

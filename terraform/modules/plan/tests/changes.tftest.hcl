@@ -33,6 +33,20 @@ run "more_nodes_zones_and_regions_join" {
   }
 }
 
+run "a_single_zone_has_several_seeds" {
+  command = plan
+  variables {
+    regions = {
+      eu = { region = "eu-west-1", cidr = "10.1.0.0/16", zones = { a = 1, b = 2 } }
+      us = { region = "us-east-1", cidr = "10.2.0.0/20", zones = { c = 4 } }
+    }
+  }
+  assert {
+    condition     = join(" ", regexall("10\\.[0-9.]+", output.client_config)) == "10.1.0.4 10.1.16.4 10.2.2.4 10.2.2.5 10.2.2.6"
+    error_message = "wrong seeds:\n${output.client_config}"
+  }
+}
+
 run "a_node_less_is_refused" {
   command = plan
   variables {
