@@ -33,6 +33,10 @@ def add_list_option(parser: argparse.ArgumentParser, option: str, metavar: str, 
     parser.add_argument(option, metavar=metavar, type=lambda names: names.split(","), action="extend", default=[], help=text)
 
 
+def add_ignore_option(parser: argparse.ArgumentParser) -> None:
+    add_list_option(parser, "--ignore", "CODE", "continue despite these problems of `atoll status`")
+
+
 def add_skip_option(parser: argparse.ArgumentParser) -> None:
     add_list_option(parser, "--skip", "DATACENTER", "do not contact these datacenters or their regions, as during an outage")
 
