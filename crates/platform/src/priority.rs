@@ -3,14 +3,14 @@
 //! Linux lets such a thread run until the next scheduler tick, often 4 ms, even if a busier thread wakes meanwhile. So these threads
 //! also yield between small units of work.
 //!
-//! Invariant: yielding leaves a thread about a tenth of a busy CPU.
+//! Invariant: the longer a yield took, the later the next one comes, so that a busy CPU does not starve the thread.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use crate::{USES_LINUX, boot_time};
 
-/// The shortest time between two yields. On an idle CPU, a yield costs about a microsecond.
+/// The shortest time between two yields.
 const TURN_MIN: Duration = Duration::from_micros(250);
 
 /// After a yield, a thread runs for at least one part in this many of the time that it has waited.
