@@ -133,8 +133,8 @@ impl Disk for RealDisk {
             .truncate(false)
             .open(&full)
             .map_err(|source| LockError::Failed { path: shown.clone(), source })?;
-        match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
+        match RealLock::acquire(file) {
+            Ok(lock) => Ok(Box::new(lock)),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(LockError::Held { path: shown }),
             Err(errno) => Err(LockError::Failed { path: shown, source: errno.into() }),
         }
@@ -201,9 +201,24 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Holds a file lock by keeping the locked file open. Dropping this closes the file, which releases the lock.
-struct RealLock {
-    _file: File,
+/// Holds the lock of a file until it is dropped.
+pub(super) struct RealLock {
+    file: File,
+}
+
+impl RealLock {
+    pub(super) fn acquire(file: File) -> rustix::io::Result<Self> {
+        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        Ok(Self { file })
+    }
 }
 
 impl Lock for RealLock {}
+
+impl Drop for RealLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is starting shares the lock until its `exec`.
+        // After an error here, the lock still ends with the last descriptor.
+        let _ = rustix::fs::flock(&self.file, FlockOperation::Unlock);
+    }
+}

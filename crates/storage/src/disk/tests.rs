@@ -1,5 +1,6 @@
 //! `RealDisk` provides the `Disk` guarantees that the engine relies on.
 
+use super::real::RealLock;
 use super::{Disk, LockError, OpenHow, RealDisk};
 
 #[test]
@@ -36,4 +37,14 @@ fn a_second_lock_is_refused_until_the_first_drops() {
     }
     drop(lock);
     assert!(disk.lock_exclusive("LOCK").is_ok());
+}
+
+/// A child process has such a duplicate between `fork` and `exec`.
+#[test]
+fn a_duplicate_descriptor_does_not_keep_a_dropped_lock() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = std::fs::File::create(folder.path().join("LOCK")).unwrap();
+    let _duplicate = file.try_clone().unwrap();
+    drop(RealLock::acquire(file).unwrap());
+    assert!(RealDisk::new(folder.path()).lock_exclusive("LOCK").is_ok());
 }
