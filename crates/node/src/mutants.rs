@@ -423,6 +423,16 @@ atoll_seeded_bug::mutants! {
     OutdatedPutLeavesNoHint = "outdated-put-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_refused_put_leaves_a_hint"),
         "a replica stays stale until the next anti-entropy cycle";
 
+    /// A record that is minted after its put has timed out gets no hints (`request/coordinator/running_put.rs`).
+    /// Circumstance: the stripe accepts the put just before its deadline.
+    LateMintLeavesNoHint = "late-mint-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_record_minted_after_the_timeout"),
+        "a write stays on one replica until the next anti-entropy cycle";
+
+    /// A replica that abstains from a Paxos vote gets no hint (`request/coordinator/running_put.rs`).
+    /// Circumstance: its link is too full for a vote with a record, and anti-entropy is paused.
+    AbstentionLeavesNoHint = "abstention-leaves-no-hint", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::the_lag_ends_after_abstentions"),
+        "the replication lag keeps growing";
+
     /// All gets of a batch take the answer for its first key (`request/coordinator/batch`).
     /// Circumstance: pipelined gets.
     BatchMixesKeys = "batch-mixes-keys", "Atoll design", "P3", Cluster,

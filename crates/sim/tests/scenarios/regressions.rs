@@ -360,3 +360,10 @@ fn a_table_is_repaired_over_a_busy_link() {
 fn hints_heal_the_writes_of_an_overload() {
     Scenario::drawn(include_str!("overload_with_hints_alone.json")).run();
 }
+
+/// A replica whose vote did not fit on its link got no hint, so the lag grew until anti-entropy ran (I37).
+#[test]
+#[ignore = "slow"]
+fn the_lag_ends_after_abstentions_on_a_flooded_link() {
+    Scenario::drawn(include_str!("abstentions_on_a_flooded_link.json")).run();
+}

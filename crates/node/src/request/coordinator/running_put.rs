@@ -65,7 +65,7 @@ pub(super) struct PutOperation {
 #[derive(Default)]
 pub(super) struct PutState {
     /// The outcome of the local write, once known.
-    own: Option<WriteOutcome>,
+    pub(super) own: Option<WriteOutcome>,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
     /// The put's write time, assigned when it is minted. It is strictly increasing, and so also orders this node's writes.
@@ -212,7 +212,7 @@ impl Operation for PutOperation {
             put.observe_copies(run);
             return put.handle(run, PutInput::Tick);
         }
-        // If the record is minted later, it is not sent to any peer.
+        // If the record is minted later, hints deliver it.
         let failure = if seeded_bug(Mutant::ExpiredPutApplied) {
             overloaded(Limit::StripeQueue)
         } else {
@@ -265,10 +265,10 @@ impl RunningPut {
         // A replica that answers `Outvoted` has still stored the record. Count that as an acknowledgement, so it gets no hint.
         let input = match vote {
             Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
-            Vote::Ended(_) => PutInput::Failed { from },
-            // Store no hint for a replica that abstains from the Paxos vote. It abstains until it is refilled, and the refill
-            // waits for its hints to be delivered, so a new hint for every write would keep the refill from finishing.
-            Vote::Abstained => PutInput::Refused { from },
+            Vote::Abstained if seeded_bug(Mutant::AbstentionLeavesNoHint) => {
+                PutInput::Refused { from }
+            }
+            Vote::Ended(_) | Vote::Abstained => PutInput::Failed { from },
         };
         self.handle(&mut run, input);
     }
@@ -336,6 +336,16 @@ impl RunningPut {
                 handoff.compare_since(owner, stored, run.state.stamp);
             }
         }
+    }
+
+    /// Schedules delivery of a record that was minted after the client's timeout, and so was sent to no replica.
+    fn miss_all_replicas(&self, run: &mut Run<PutOperation>) {
+        let inner = &self.coordinator.inner;
+        let replicas = self.operation.target.replicas.nodes.iter().map(|&(node, _)| node);
+        let peers = replicas.filter(|node| *node != inner.cluster.own());
+        run.state.missed.extend(peers.map(|peer| (peer, Miss::Unheard)));
+        run.state.stamp = inner.handoff.stamp();
+        self.hint_missed_replicas(run);
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
@@ -449,9 +459,10 @@ impl Minter for RunningPut {
             WriteOutcome::Durable if is_admitted => PutInput::Acked { from },
             WriteOutcome::Durable | WriteOutcome::Refused => PutInput::Failed { from },
         };
-        // Ignore a put that was minted too late: the client has been answered, and nothing was sent to peers.
         if self.operation.minted.get().is_some() {
             self.handle(&mut run, input);
+        } else if is_admitted && !seeded_bug(Mutant::LateMintLeavesNoHint) {
+            self.miss_all_replicas(&mut run);
         }
     }
 }

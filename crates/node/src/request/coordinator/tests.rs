@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
+use super::running_put::{PutOperation, RunningPut};
 use super::timeline::{CallKind, CallOutcome, Timeline};
 use super::*;
 use crate::cluster::net::fake_link::FakeLink;
@@ -26,7 +27,7 @@ use crate::deps;
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::repair::{Repair, RepairPacing};
 use crate::runtime::env::{BoxFuture, EnvBackend};
-use crate::store::replica::StoredKey;
+use crate::store::replica::{MintRequest, StoredKey};
 use crate::telemetry::{Arrival, KeyNames, TraceSettings};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -315,4 +316,32 @@ async fn a_get_is_read_alone_only_if_the_local_replica_meets_its_level() {
             assert_eq!(record.is_some(), is_met && is_common, "{level} {counts:?} {local:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_record_minted_after_the_timeout_is_hinted_to_all_other_replicas() {
+    let folder = TempDir::new().unwrap();
+    let deps = deps::tests::first_of_three(&folder);
+    let peers = [NodeIndex(1), NodeIndex(2)];
+    for peer in peers {
+        deps.peers.adopt(peer, FakeLink::create());
+    }
+    let coordinator = coordinator(&folder, &deps);
+    let (_, put) = requests(&deps, None);
+    let params = put.params();
+    let machine = coordinator.admit_put(&put.target, &params).unwrap();
+    let Put { target, body, context, expiry, deadline, level, .. } = put;
+    let (id, conflict) = (coordinator.inner.operations.next_id(), target.keyspace.conflict);
+    let operation = PutOperation::new(id, target, params, context.clone(), &body);
+    let slot = coordinator.enter().unwrap();
+    let put = RunningPut::new(coordinator.clone(), slot, operation, machine, Box::new(drop));
+    put.fail(&mut put.lock(), Failure::nothing_acked(level));
+    put.begin(MintRequest { conflict, body, context, expiry, deadline });
+    // bounded poll: the runner ends a test that hangs.
+    while put.lock().state.own.is_none() {
+        deps.env.sleep(Duration::from_millis(1)).await;
+    }
+    let is_hinted = |node| coordinator.inner.handoff.waits_since(node).is_some();
+    assert_eq!((peers.map(is_hinted), is_hinted(deps.cluster.own())), ([true; 2], false));
+    deps.tasks.stop().await;
 }
