@@ -25,7 +25,6 @@ mod incidents;
 mod large;
 mod lifecycle;
 mod network;
-mod open_bugs;
 mod overload;
 mod processes;
 mod pubsub;

@@ -9,16 +9,9 @@ use super::features::{
     SICK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
 };
 
-/// Why two features are not combined.
+/// Why two features are not combined: they or their workloads contradict each other, or Atoll promises nothing for the pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
-    /// The features or their workloads contradict each other, or Atoll promises nothing for the pair. `--with` refuses it.
-    Conflict(&'static str),
-    /// The pair exposes the open bug that this plan in `plans/open` reproduces. `--with` still accepts it.
-    OpenBug(&'static str),
-}
-
-use Reason::{Conflict, OpenBug};
+pub(super) struct Conflict(pub(super) &'static str);
 
 type Names = &'static [&'static str];
 
@@ -31,7 +24,7 @@ const DELAYS: Names =
 
 /// Each feature on the left excludes all others on the right.
 #[rustfmt::skip]
-pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
+const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
     (&[LARGE_DC], &[&[THREE_REGIONS, WAN, LOST_DC]],
         Conflict("the cluster has one datacenter")),
     (&[EMPTIED_FOUNDER], &[LOST_DATA, &[THREE_REGIONS, LARGE_DC, WAN, SICK, CLONE, PARTITIONS, BAD_LINKS, LOSSY_READS, LARGE_CLUSTER, PURGES]],
@@ -68,13 +61,12 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
-    (&[HINTS_ALONE], &[&[OVERLOAD]], OpenBug("lag-stays-without-repair")),
 ];
 
 /// The excluded pairs among the features that `has` selects.
 pub(super) fn among<'a>(
     has: impl Fn(&str) -> bool + Copy,
-) -> impl Iterator<Item = (&'a str, &'a str, Reason)> {
+) -> impl Iterator<Item = (&'a str, &'a str, Conflict)> {
     EXCLUSIONS.iter().flat_map(move |(left, right, reason)| {
         left.iter().filter(move |one| has(one)).flat_map(move |one| {
             let others =

@@ -20,9 +20,7 @@ pub(super) fn permitted() -> Vec<Pair> {
         .iter()
         .enumerate()
         .flat_map(|(at, one)| FEATURES.iter().skip(at + 1).map(|other| [one.name, other.name]));
-    pairs
-        .filter(|pair| Selection::of(pair).is_ok_and(|of| of.exclusions().next().is_none()))
-        .collect()
+    pairs.filter(|pair| Selection::of(pair).is_ok()).collect()
 }
 
 /// The features that `seed` must have if none are requested.

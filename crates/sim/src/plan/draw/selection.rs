@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use atoll_prng::Prng;
 
-use super::exclusions::{self, Reason};
+use super::exclusions::{self, Conflict};
 use super::features::{
     BACKUPS, BAD_LINKS, CLONE, CORRUPTION, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FEATURES,
     Feature, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE,
@@ -59,7 +59,7 @@ impl Selection {
                 continue;
             }
             let wider = chosen.clone().with(name);
-            if wider.exclusions().any(|(one, other, _)| !chosen.has(one) || !chosen.has(other)) {
+            if wider.exclusions().next().is_some() {
                 continue;
             }
             let fitting = match SHAPING.contains(&name) {
@@ -80,13 +80,11 @@ impl Selection {
             let name = names().find(|name| name == wanted);
             chosen = chosen.with(name.ok_or_else(|| format!("there is no feature `{wanted}`"))?);
         }
-        for (one, other, reason) in chosen.exclusions() {
-            if let Reason::Conflict(reason) = reason {
-                let requested = requested.join(",");
-                return Err(format!(
-                    "no plan has {requested}, because `{one}` excludes `{other}`: {reason}; run them separately"
-                ));
-            }
+        if let Some((one, other, Conflict(reason))) = chosen.exclusions().next() {
+            let requested = requested.join(",");
+            return Err(format!(
+                "no plan has {requested}, because `{one}` excludes `{other}`: {reason}; run them separately"
+            ));
         }
         Ok(chosen)
     }
@@ -100,7 +98,7 @@ impl Selection {
     }
 
     /// The excluded pairs among these features.
-    pub(super) fn exclusions(&self) -> impl Iterator<Item = (&str, &str, Reason)> {
+    fn exclusions(&self) -> impl Iterator<Item = (&str, &str, Conflict)> {
         exclusions::among(|name| self.has(name))
     }
 

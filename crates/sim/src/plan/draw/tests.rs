@@ -1,6 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::exclusions::{EXCLUSIONS, Reason};
 use super::{faults, pairs};
 use crate::plan::{FaultKind, MIXED, Plan, Release, SERIAL, STALLS, Tier};
 
@@ -73,19 +72,6 @@ fn an_excluded_pair_is_refused_with_its_reason() {
     let error = Plan::check_kinds(&[SERIAL, "restore"]).unwrap_err();
     assert!(error.contains("`serial` excludes `restore`: a copy of a data directory"), "{error}");
     assert_eq!(Plan::check_kinds(&["cereal"]), Err("there is no feature `cereal`".to_owned()));
-}
-
-#[test]
-fn a_pair_that_is_excluded_for_a_bug_has_its_plan() {
-    for (left, right, reason) in EXCLUSIONS {
-        let Reason::OpenBug(name) = reason else { continue };
-        let path = format!("{}/plans/open/{name}.json", env!("CARGO_MANIFEST_DIR"));
-        let features = crate::plan::FailureFile::load(path.as_ref()).unwrap().plan.features();
-        for names in [left.to_vec(), right.concat()] {
-            assert!(names.iter().any(|name| features.contains(name)), "{name} lacks {names:?}");
-        }
-        assert_eq!(Plan::check_kinds(&[left[0], right[0][0]]), Ok(()));
-    }
 }
 
 #[test]
