@@ -92,6 +92,26 @@ async fn a_node_whose_disk_is_full_serves_reads_and_heals_by_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn an_unknown_outcome_decides_the_exit_code_of_a_batch() {
+    let Some(strace) = Strace::find() else {
+        return;
+    };
+    let cluster = node_with_values().await;
+    let failing = strace.fail(cluster.node(0), &["pwrite64"], "ENOSPC", &cluster.path("")).await;
+    let set = |key, value: &str| format!(r#"{{"op": "set", "key": "{key}", "value": "{value}"}}"#);
+    let input = [set("long", &"x".repeat(20_000)), set("c", "third")].join("\n");
+    let ran = cluster.cli().run_with_input(&["batch", "--deadline", "5s"], input.as_bytes()).await;
+    let ran = ran.expect_code(5).expect_words(&["2 of 2 operations failed", "line 2"]);
+    let may_have_applied = ran.text().lines().map(|line| {
+        serde_json::from_str::<serde_json::Value>(line).unwrap()["error"]["may_have_applied"]
+            .clone()
+    });
+    assert_eq!(Vec::from_iter(may_have_applied), [false, true]);
+    failing.lift().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_value_that_cannot_be_read_is_an_error_and_never_absent() {
     let Some(strace) = Strace::find() else {
         return;
