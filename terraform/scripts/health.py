@@ -78,6 +78,11 @@ class Status:
         """A node that is slow, or that only others can reach, is neither up nor down."""
         return not self.is_up(name) and not self.nodes.get(name, {}).get("still_heard")
 
+    def has_removed_disk(self, name: str) -> bool:
+        """Whether a member is refused because it was removed, and added again with its old data."""
+        reason = self.nodes.get(name, {}).get("reason") or ""
+        return f"node {name} was removed from the cluster in epoch " in reason
+
     def abilities(self, name: str) -> frozenset[str]:
         """What a node can do, if it is running."""
         codes = [each["code"] for each in self.conditions if each["node"] == name]

@@ -24,12 +24,18 @@ class FakeCluster:
         self.voters = self.names[:3]
         self.problems = {}
         self.commands = []
+        self.drained = []
+        self.reasons = {}
         factors = {place(name)["dc"]: factor for name in self.names}
         self.keyspaces = [{"name": "default", "conflict": "lww", "replication_factor": factors}]
         self.now = 0
 
     def members(self):
-        return [{**place(n), "data": "some", "voter": n in self.voters} for n in self.names]
+        return [
+            place(n)
+            | {"data": "some", "voter": n in self.voters, "capacity": int(n not in self.drained)}
+            for n in self.names
+        ]
 
     def status(self):
         states = {
@@ -43,7 +49,9 @@ class FakeCluster:
         return {
             "cluster": "shop",
             "nodes": [
-                place(name) | states.get(self.problems.get(name), {"state": "up"})
+                place(name)
+                | states.get(self.problems.get(name), {"state": "up"})
+                | {"reason": self.reasons.get(name)}
                 for name in self.names
             ],
             "conditions": [{"node": each["subject"], **each} for each in problems],
@@ -53,7 +61,7 @@ class FakeCluster:
     def read(self, *words):
         return {
             "status": self.status(),
-            "topology show": {"nodes": self.members()},
+            "topology show": {"epoch": 1, "nodes": self.members()},
             "keyspace list": self.keyspaces,
             "keyspace show default": self.keyspaces[0],
         }[" ".join(words)]

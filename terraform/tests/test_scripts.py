@@ -136,6 +136,68 @@ def test_a_zone_with_an_autoscaled_member_stays(deploy):
     assert fake.applies == fake.commands == []
 
 
+def test_a_datacenter_with_only_autoscaled_members_is_drained(deploy) -> None:
+    fake = deploy(EU + US)
+    fake.names = (EU + "us-a-i07").split()
+    fake.wanted = EU.split()
+    assert fake.run("change-nodes --yes") == ""
+    assert ("topology", "remove-dc", "us") in fake.commands
+
+
+def test_a_node_that_has_left_is_destroyed(deploy) -> None:
+    fake = deploy(EU + "eu-a-2")
+    fake.names, fake.wanted = EU.split(), EU.split()
+    fake.problems = {"eu-a-2": "node-down", "eu-b-1": "node-down"}
+    assert fake.run("change-nodes --yes") == "" and fake.machines == EU.split()
+
+
+def test_a_minority_cannot_tell_that_a_node_has_left(deploy) -> None:
+    fake = deploy("ap-a-1 " + EU + "eu-a-2")
+    fake.names.remove("eu-a-2")  # it joined while ap was cut off
+    fake.wanted = list(fake.names)
+    fake.problems = dict.fromkeys(fake.machines[1:], "node-down")
+    error = fake.run("change-nodes --yes --ignore node-down,no-voter-majority")
+    assert "cannot confirm that eu-a-2 left" in error and fake.applies == []
+
+
+def test_a_node_with_a_later_topology_is_not_destroyed(deploy, monkeypatch) -> None:
+    fake = deploy(EU + "eu-a-2")
+    later = {"epoch": 2, "nodes": fake.members()}
+    fake.names, fake.wanted = EU.split(), EU.split()
+    monkeypatch.setattr(
+        cluster, "report", lambda _, name, words: later if name == "eu-a-2" else fake.read(words)
+    )
+    assert "eu-a-2 is a member in epoch 2" in fake.run("change-nodes --yes") and fake.applies == []
+
+
+def test_waiting_for_data_begins_once_the_new_node_is_known(deploy) -> None:
+    fake = deploy(EU)
+    fake.wanted = (EU + "eu-a-2").split()
+    fake.problems["eu-a-2"] = "node-down"
+
+    def sleep(_seconds: float) -> None:
+        assert ("topology", "show", "--wait") not in fake.commands
+        fake.problems.clear()
+
+    fake.sleep = sleep
+    assert fake.run("change-nodes --yes") == ""
+    assert fake.commands[-1] == ("topology", "show", "--wait")
+
+
+def test_an_interrupted_removal_is_undone(deploy, capsys) -> None:
+    fake = deploy(EU + "eu-a-2 eu-a-3")
+    fake.drained = ["eu-a-2"]
+    fake.names.remove("eu-a-3")
+    fake.problems["eu-a-3"] = "node-down"
+    fake.reasons["eu-a-3"] = "node eu-a-3 was removed from the cluster in epoch 7; to have it back"
+    for _ in range(2):
+        assert "eu-a-3 left the cluster earlier" in fake.run("change-nodes --yes")
+    assert ("topology", "show", "--wait") not in fake.commands
+    fake.problems, fake.reasons = {}, {}
+    assert fake.run("change-nodes --yes") == ""
+    assert "topology weigh eu-a-2 1" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(
     ("line", "wanted", "message"),
     [
