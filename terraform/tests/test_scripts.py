@@ -3,10 +3,11 @@
 import io
 import json
 import re
+import runpy
 import subprocess
 
 import pytest
-from fake_cluster import FakeCluster, cluster, place
+from fake_cluster import SCRIPTS, FakeCluster, cluster, place
 
 EU, US = "eu-a-1 eu-b-1 eu-c-1 ", "us-a-1 us-b-1 us-c-1 "
 TOPOLOGY = "module.plan.terraform_data.topology"
@@ -196,6 +197,21 @@ def test_an_interrupted_removal_is_undone(deploy, capsys) -> None:
     fake.problems, fake.reasons = {}, {}
     assert fake.run("change-nodes --yes") == ""
     assert "topology weigh eu-a-2 1" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused"),
+    [(200, 150, True), (200, 200, False), (200, 300, False), (None, 10, False), (200, None, False)],
+)
+def test_preflight_refuses_a_smaller_disk(
+    before: int | None, after: int | None, is_refused: bool
+) -> None:
+    check = runpy.run_path(str(SCRIPTS / "preflight"))["check_volumes"]
+    change = {"before": before and {"size": before}, "after": after and {"size": after}}
+    address = 'module.region["eu"].aws_ebs_volume.node["eu-a-1"]'
+    volume = {"address": address, "type": "aws_ebs_volume", "change": change}
+    change["actions"] = ["update" if before and after else "create" if after else "delete"]
+    assert any("`disk.size` to 200" in problem for problem in check([volume])) == is_refused
 
 
 @pytest.mark.parametrize(
