@@ -43,6 +43,7 @@ fn a_second_lock_is_refused_until_the_first_drops() {
 #[test]
 fn a_duplicate_descriptor_does_not_keep_a_dropped_lock() {
     let folder = tempfile::tempdir().unwrap();
+    #[expect(clippy::disallowed_types, reason = "the test needs the descriptor")]
     let file = std::fs::File::create(folder.path().join("LOCK")).unwrap();
     let _duplicate = file.try_clone().unwrap();
     drop(RealLock::acquire(file).unwrap());
