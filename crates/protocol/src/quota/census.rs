@@ -2,7 +2,7 @@
 //!
 //! 1. Writes enter the live sample. Each measurement moves the dead entries to a second sample, so that a long wait for a purge
 //!    does not make the live estimate coarser.
-//! 2. After a start, only sizes are known. Records that were not looked up yet are divided like those that were.
+//! 2. After a start, only sizes are known. A record counts as live until it is looked up.
 //!
 //! Invariant: a key is in at most one of the samples.
 
@@ -25,15 +25,6 @@ pub struct Census {
     dead: Sample,
     /// The times at which no entry has to change its sample.
     valid: Range<WallTime>,
-    /// In bytes and in keys.
-    looked_up: [LookedUp; 2],
-}
-
-/// The weight of the records of unknown life that were looked up recently.
-#[derive(Clone, Copy, Debug, Default)]
-struct LookedUp {
-    all: u64,
-    live: u64,
 }
 
 /// The sum of several [`Census`] estimates.
@@ -43,8 +34,6 @@ pub struct Estimate {
     /// Bytes and keys.
     live: (u64, u64),
     dead: (u64, u64),
-    unknown: (u64, u64),
-    looked_up: [LookedUp; 2],
 }
 
 impl Census {
@@ -93,28 +82,15 @@ impl Census {
         self.live.unverified(count)
     }
 
-    /// Sets what a lookup has found at `now`, unless `key` was written after `revision`.
-    pub fn verify(
-        &mut self,
-        key: SampleKey,
-        revision: u64,
-        found: Option<Measurement>,
-        now: WallTime,
-    ) {
-        let weights: Option<[u64; 2]> = self.live.verify_measured(key, revision, found);
-        let Some(end) = found.and_then(|of| of.live_until) else { return };
-        self.valid.end = self.valid.end.min(end);
-        for (sum, weight) in self.looked_up.iter_mut().zip(weights.unwrap_or_default()) {
-            sum.all += weight;
-            sum.live += weight * u64::from(end > now);
-        }
+    /// Sets what a lookup has found, unless `key` was written after `revision`. Returns whether the end of its life was unknown.
+    pub fn verify(&mut self, key: SampleKey, revision: u64, found: Option<Measurement>) -> bool {
+        let end: Option<WallTime> = found.and_then(|of| of.live_until);
+        self.valid.end = self.valid.end.min(end.unwrap_or(WallTime::MAX));
+        self.live.verify_measured(key, revision, found)
     }
 
     /// Moves the entries that are dead at `now`. If a clock was set back, entries return.
     pub fn advance(&mut self, now: WallTime, capacity: usize) {
-        // Purges and expiries change the proportion, so earlier lookups fade.
-        self.looked_up =
-            self.looked_up.map(|of| LookedUp { all: of.all * 3 / 4, live: of.live * 3 / 4 });
         if self.valid.contains(&now) {
             return;
         }
@@ -128,14 +104,10 @@ impl Census {
 impl Estimate {
     /// Adds the records of `census` whose token satisfies `counts`, as they are at `now`.
     pub fn add(&mut self, census: &Census, now: WallTime, counts: impl Fn(Token) -> bool) {
-        let sums = [
-            (&mut self.live, Some(true)),
-            (&mut self.dead, Some(false)),
-            (&mut self.unknown, None),
-        ];
-        for (sum, is_live) in sums {
+        for (sum, is_live) in [(&mut self.live, true), (&mut self.dead, false)] {
             let is_meant = |end: Option<WallTime>| {
-                end.map(|end| end > now || seeded_bug(Mutant::DeadRecordsFillQuota)) == is_live
+                end.is_none_or(|end| end > now || seeded_bug(Mutant::DeadRecordsFillQuota))
+                    == is_live
             };
             for sample in [&census.live, &census.dead] {
                 let (bytes, keys) =
@@ -143,27 +115,11 @@ impl Estimate {
                 *sum = (sum.0 + bytes, sum.1 + keys);
             }
         }
-        for (sum, own) in self.looked_up.iter_mut().zip(census.looked_up) {
-            *sum = LookedUp { all: sum.all + own.all, live: sum.live + own.live };
-        }
     }
 
     /// The result, for records in this many `partitions`.
     pub fn to_share(&self, partitions: u64) -> Share {
-        let live_part = |unknown: u64, LookedUp { all, live }| {
-            let part = (u128::from(unknown) * u128::from(live)).checked_div(all.into());
-            part.and_then(|part| u64::try_from(part).ok()).unwrap_or(unknown)
-        };
-        let (bytes, keys) = (
-            live_part(self.unknown.0, self.looked_up[0]),
-            live_part(self.unknown.1, self.looked_up[1]),
-        );
-        Share {
-            bytes: self.live.0 + bytes,
-            keys: self.live.1 + keys,
-            dead_bytes: self.dead.0 + self.unknown.0 - bytes,
-            dead_keys: self.dead.1 + self.unknown.1 - keys,
-            partitions,
-        }
+        let ((bytes, keys), (dead_bytes, dead_keys)) = (self.live, self.dead);
+        Share { bytes, keys, dead_bytes, dead_keys, partitions }
     }
 }

@@ -120,11 +120,10 @@ impl Sample {
     }
 
     /// The next `count` entries for [`verify`](Self::verify), with their revisions and stored keys. Those of unknown life come first,
-    /// in random order, and then those that have waited longest.
+    /// in token order, and then those that have waited longest.
     pub fn unverified(&self, count: usize) -> Vec<(u64, SampleKey, Vec<u8>)> {
         let mut all = Vec::from_iter(self.entries.iter().filter(|(_, of)| of.unverified.is_some()));
-        let rank =
-            |((_, hash), of): &(&SampleKey, &Entry)| (of.live_until.map(|_| of.revision), *hash);
+        let rank = |(key, of): &(&SampleKey, &Entry)| (of.live_until.map(|_| of.revision), **key);
         if all.len() > count {
             all.select_nth_unstable_by_key(count, rank);
             all.truncate(count);
@@ -144,15 +143,17 @@ impl Sample {
         );
     }
 
-    /// If the entry's life was unknown, returns the bytes and records that it stood for, times [`UNIT`].
+    /// Returns whether it has changed an entry whose life was unknown.
     pub(super) fn verify_measured(
         &mut self,
         key: SampleKey,
         revision: u64,
         found: Option<Measurement>,
-    ) -> Option<[u64; 2]> {
-        let entry: &mut Entry = self.entries.get_mut(&key).filter(|of| of.revision == revision)?;
-        let (before, weight) = (Measurement::new(entry.bytes, entry.live_until), entry.weight());
+    ) -> bool {
+        let Some(entry) = self.entries.get_mut(&key).filter(|of| of.revision == revision) else {
+            return false;
+        };
+        let before = Measurement::new(entry.bytes, entry.live_until);
         Measurement { bytes: entry.bytes, live_until: entry.live_until } = found.unwrap_or(before);
         entry.unverified = None;
         self.bytes_max = self.bytes_max.max(entry.bytes);
@@ -160,7 +161,7 @@ impl Sample {
             self.entries.remove(&key);
         }
         self.revision += 1;
-        before.live_until.is_none().then_some([weight * u64::from(before.bytes), weight])
+        before.live_until.is_none()
     }
 
     /// Estimates the total bytes and the number of the records whose token satisfies `counts`.

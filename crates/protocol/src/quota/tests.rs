@@ -87,23 +87,21 @@ fn records_count_again_after_a_rewrite_or_a_clock_correction() {
 }
 
 #[test]
-fn after_a_start_the_first_lookups_stand_for_the_rest() {
+fn after_a_start_records_count_as_live_until_they_are_looked_up() {
     let mut census = Census::default();
     // As in a queue, the first keys are deleted, and smaller.
     let record = |number| if number < 3_000 { (10, 0) } else { (2_000, 9) };
     for number in 0..4_000 {
         census.set(key(number), Measurement::new(record(number).0, None), Some(b"k"), CAPACITY);
     }
-    for (revision, key, _) in census.unverified(256) {
+    assert_eq!(measure(&mut census, 5), Share::new(2_030_000, 4_000, 1));
+    for (revision, key, _) in census.unverified(4_000) {
         let (bytes, end) = record(key.0.0);
         let found = Measurement::new(bytes, Some(WallTime::from_micros(end)));
-        census.verify(key, revision, Some(found), WallTime::from_micros(5));
+        assert!(census.verify(key, revision, Some(found)));
     }
     let share = measure(&mut census, 5);
-    assert!(
-        share.bytes.abs_diff(2_000_000) < 40_000 && share.keys.abs_diff(1_000) < 300,
-        "{share:?}"
-    );
+    assert_eq!((share.bytes, share.keys), (2_000_000, 1_000));
 }
 
 #[test]

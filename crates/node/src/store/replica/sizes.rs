@@ -2,14 +2,14 @@
 //!
 //! Writes update the samples, and the startup pass of the key index adds the stored records. A record written without a read (a
 //! merge operand) is its sender's whole record, and so usually the result of the merge. Where it replaces a sampled record, a
-//! later measurement looks the record up. The startup pass reads no values, so measurements also look up which of its records are live.
+//! later measurement looks the record up. The startup pass reads no values, so it ends by looking up which sampled records are live.
 //!
 //! Invariants
 //! - A write is noted after it can be read.
 //! - Each stripe has its own samples and lock, so stripes never wait for each other.
 //! - No lock is held while the disk is read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -42,7 +42,7 @@ pub(super) struct Samples {
     seed: u64,
     partitions: Partitions,
     shards: Box<[Mutex<Shard>]>,
-    /// Whether the scan that samples the stored records after startup has finished.
+    /// Whether the stored records have been sampled and looked up after startup.
     is_complete: AtomicBool,
 }
 
@@ -152,12 +152,19 @@ impl Samples {
         }
     }
 
-    /// Records that the scan of the stored records after startup has finished.
+    /// The keyspaces that have had records.
+    pub(super) fn keyspaces(&self) -> BTreeSet<KeyspaceId> {
+        let of_shard =
+            |shard: &Mutex<Shard>| Vec::from_iter(shard.lock().by_keyspace.keys().copied());
+        self.shards.iter().flat_map(of_shard).collect()
+    }
+
+    /// Records that the stored records have been sampled and looked up.
     pub(super) fn complete(&self) {
         self.is_complete.store(true, Ordering::Release);
     }
 
-    pub(super) fn is_complete(&self) -> bool {
+    fn is_complete(&self) -> bool {
         self.is_complete.load(Ordering::Acquire)
     }
 
@@ -218,8 +225,14 @@ impl Replica {
     }
 
     /// Replaces up to `lookups` unverified sizes in the samples with the stored sizes. `round` rotates the stripe that goes
-    /// first. Blocks on disk.
-    pub(crate) fn verify_sizes(&self, keyspace: KeyspaceId, mut lookups: usize, round: usize) {
+    /// first. Returns whether it was unknown of any of them if it is live. Blocks on disk.
+    pub(crate) fn verify_sizes(
+        &self,
+        keyspace: KeyspaceId,
+        mut lookups: usize,
+        round: usize,
+    ) -> bool {
+        let mut had_unknown: bool = false;
         let sizes: &Samples = &self.inner.sizes;
         let count: usize = sizes.shards.len();
         let has_data = |shard: &&Mutex<Shard>| shard.lock().by_keyspace.contains_key(&keyspace);
@@ -234,14 +247,16 @@ impl Replica {
                     let end = Record::decode(bytes).map_or(WallTime::MAX, |of| of.live_until());
                     Some(sizes.describe(&stored, length as u64, Some(end))?.record)
                 });
-                let now: WallTime = self.inner.env.wall();
-                shard.lock().update(keyspace, |sample, _| sample.verify(key, revision, found, now));
+                shard.lock().update(keyspace, |sample, _| {
+                    had_unknown |= sample.verify(key, revision, found);
+                });
                 lookups = lookups.saturating_sub(1 + length / LOOKUP_BYTES);
                 if lookups == 0 {
-                    return;
+                    return had_unknown;
                 }
             }
         }
+        had_unknown
     }
 
     /// Samples about `bytes_max` of stored keys from the token `start`, after the key `after`. Returns them, and whether more

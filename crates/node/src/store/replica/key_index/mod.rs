@@ -12,6 +12,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
@@ -35,6 +36,9 @@ const ENTRY_BYTES: usize = 80;
 /// The bytes of keys that one step of the startup scan reads. A step of this size takes a few milliseconds.
 const PAGE_BYTES: usize = 256 << 10;
 
+/// The sampled records that one step looks up. This also takes a few milliseconds.
+const STEP_LOOKUPS: usize = 256;
+
 /// The delay before unreadable partitions are tried again. Each attempt reads at most a page per partition.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -43,6 +47,7 @@ pub(super) struct KeyIndex {
     parts: Box<[Mutex<PartitionKeys>]>,
     /// The memory limit for one keyspace.
     bytes_max: usize,
+    has_ended_pass: AtomicBool,
 }
 
 #[derive(Default)]
@@ -61,11 +66,16 @@ pub(crate) struct KeyIndexer {
     unfinished: BTreeMap<Partition, Option<Bytes>>,
     /// Where the current pass continues. Unfinished partitions before it could not be read, and wait for the next pass.
     next: Partition,
+    /// After a pass, the keyspaces whose samples are still to be looked up.
+    unverified: BTreeSet<KeyspaceId>,
+    /// The number of steps with lookups so far. It rotates the stripe that goes first.
+    round: usize,
 }
 
 impl KeyIndex {
     pub(super) fn new(partitions: Partitions, bytes_max: usize) -> Self {
-        Self { partitions, parts: partitions.iter().map(|_| Mutex::default()).collect(), bytes_max }
+        let parts = partitions.iter().map(|_| Mutex::default()).collect();
+        Self { partitions, parts, bytes_max, has_ended_pass: AtomicBool::new(false) }
     }
 
     /// Adds a stored key.
@@ -186,11 +196,24 @@ impl PartitionKeys {
 impl KeyIndexer {
     pub(crate) fn new(replica: Replica) -> Self {
         let unfinished = replica.partitions().iter().map(|partition| (partition, None)).collect();
-        Self { replica, unfinished, next: Partition(0) }
+        Self { replica, unfinished, next: Partition(0), unverified: BTreeSet::new(), round: 0 }
+    }
+
+    /// Does one step. Returns false at the end of a pass and its lookups.
+    pub(super) async fn advance(&mut self) -> bool {
+        if let Some(&keyspace) = self.unverified.first() {
+            self.verify(keyspace).await;
+        } else if self.index().await {
+            return true;
+        }
+        if self.unverified.is_empty() {
+            self.replica.inner.sizes.complete();
+        }
+        !self.unverified.is_empty()
     }
 
     /// Indexes one page. Returns false at the end of a pass.
-    pub(super) async fn advance(&mut self) -> bool {
+    async fn index(&mut self) -> bool {
         let Some((&first, after)) = self.unfinished.range(self.next..).next() else { return false };
         let (replica, after) = (self.replica.clone(), after.clone());
         // This runs at normal priority, because it locks the size samples, and writes wait for that lock.
@@ -209,8 +232,20 @@ impl KeyIndexer {
         let has_more: bool = self.unfinished.range(self.next..).next().is_some();
         if !has_more {
             self.next = Partition(0);
+            self.replica.inner.key_index.has_ended_pass.store(true, Ordering::Release);
+            self.unverified = self.replica.inner.sizes.keyspaces();
         }
         has_more
+    }
+
+    /// Looks up whether the next sampled records of `keyspace` are live.
+    async fn verify(&mut self, keyspace: KeyspaceId) {
+        self.round += 1;
+        let (replica, round) = (self.replica.clone(), self.round);
+        let verify = move || replica.verify_sizes(keyspace, STEP_LOOKUPS, round);
+        if !self.replica.inner.env.blocking(verify).await {
+            self.unverified.remove(&keyspace);
+        }
     }
 }
 
@@ -223,7 +258,7 @@ impl Replica {
 
     /// Whether the first pass over the stored keys has ended.
     pub(crate) fn has_indexed_keys(&self) -> bool {
-        self.inner.sizes.is_complete()
+        self.inner.key_index.has_ended_pass.load(Ordering::Acquire)
     }
 
     /// The keys that `keyspaces` may have in `partition`, in order; `None` unless all of them are indexed.
@@ -285,11 +320,10 @@ impl Worker for KeyIndexer {
     async fn step(&mut self, report: &Report) -> Next {
         let began = self.replica.inner.env.mono();
         let has_more: bool = self.advance().await;
-        report.pending(self.unfinished.len() as u64);
+        report.pending((self.unfinished.len() + self.unverified.len()) as u64);
         if has_more {
             return Next::Rest(self.replica.pause(WorkClass::Cleanup, began));
         }
-        self.replica.inner.sizes.complete();
         if self.unfinished.is_empty() { Next::End } else { Next::Wait(RETRY_INTERVAL) }
     }
 }

@@ -1,5 +1,6 @@
 //! The index after a restart, and at its limit.
 
+use atoll_protocol::record::CellBody;
 use atoll_storage::Batch;
 
 use super::*;
@@ -37,4 +38,29 @@ async fn small_keyspaces_are_listed_once_the_stored_keys_were_read() {
     assert_eq!(to_erase(), None, "the large keyspace needs a scan");
     replica.forget_erased(partition, |id| id == large);
     assert!(to_erase().unwrap().contains(key("stored").bytes()), "but only once");
+}
+
+#[tokio::test]
+async fn the_first_sizes_after_a_start_are_exact_for_small_keyspaces() {
+    let (bench, mut batch, source) = (Bench::new(), Batch::new(), key("source"));
+    let live = bench.put(&source, b"value", blind(&source)).await.bytes;
+    let dead =
+        bench.write(&key("deleted"), CellBody::Tombstone, blind(&key("deleted"))).await.bytes;
+    let keyspaces = (100..104).map(KeyspaceId);
+    for keyspace in keyspaces.clone() {
+        for number in 0..400_u32 {
+            let record = if number % 4 == 0 { &live } else { &dead };
+            batch.put(StoredKey::new(keyspace, &number.to_le_bytes()).as_bytes(), record);
+        }
+    }
+    let replica = &bench.replica;
+    replica.inner.engine.write(batch).unwrap();
+    let mut indexer = KeyIndexer::new(replica.clone());
+    while replica.size_revisions().is_none() {
+        indexer.advance().await;
+    }
+    for keyspace in keyspaces {
+        let share = replica.estimate_size(keyspace, |_| true).to_share(1);
+        assert_eq!((share.keys, share.dead_keys), (100, 300));
+    }
 }
