@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use atoll_client::{BatchResult, ErrorKind, Level};
 use futures_util::TryStreamExt;
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::harness::{Cluster, Seats, replicas_equal, until};
+use crate::harness::{Cluster, Process, Seats, replicas_equal, until};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -65,6 +66,15 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
             r#"{"op": "edit", "key": "a", "edit": {"type": "map", "insert": ["b"]}}"#,
             "line 3: a set",
         ),
+        (
+            r#"{"op": "edit", "key": "a", "edit": {"type": "map"}}"#,
+            "line 3: the edit has 0 changes",
+        ),
+        (
+            r#"{"op": "edit", "key": "a", "edit": {"type": "zset", "add": {"b": "n/a"}}}"#,
+            "line 3: an amount is not a finite number",
+        ),
+        ("{", "one JSON object per line"),
         (gets.as_str(), "line 1002: a batch has at most 1000 operations"),
         (long.as_str(), "at most 4194304 bytes"),
     ] {
@@ -77,11 +87,38 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
     assert_eq!(results[1]["line"], 3);
     assert_eq!(results[1]["edit"]["sums"]["tea"], "3");
 
-    let partial = run(&[set, add]).await.expect_code(9).expect_words(&["1 of 2", "line 1"]);
+    let partial = run(&[set, add]).await.expect_code(9).expect_words(&[
+        "1 of 2",
+        "the others succeeded",
+        "line 1",
+    ]);
     let results: Vec<Value> = parse(partial.text());
     assert_eq!(results[0]["error"]["code"], "condition-failed");
     assert_eq!(results[1]["sum"], "4");
     assert_eq!(cli.ok(&["batch"]).await.text(), "", "stdin is empty");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_interrupted_batch_prints_all_results() {
+    let cluster = Cluster::single().await;
+    let (client, cli) = (cluster.client().await, cluster.cli());
+    // The limit makes the batch take seconds.
+    cli.ok(&["client", "limit", "client", "20"]).await;
+    let sets = (0..80).map(|key| format!(r#"{{"op": "set", "key": "{key}", "value": "v"}}"#));
+    let input = cluster.path("batch.jsonl");
+    std::fs::write(&input, Vec::from_iter(sets).join("\n")).unwrap();
+    let mut command = cli.command(&["batch", input.to_str().unwrap(), "--deadline", "60s"]);
+    let mut batch = Process::spawn(command.as_std_mut(), &cluster.path("batch.log")).unwrap();
+    until("the batch has begun", async || match client.keyspace("default").get("0").await {
+        Ok(found) if !found.is_none() => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    batch.signal(Signal::INT);
+    let (status, output) = batch.ended().await;
+    assert_eq!((status.code(), output.matches(r#""line":"#).count()), (Some(0), 80), "{output}");
+    client.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,6 +41,12 @@ impl From<types::RequestId> for RequestId {
     }
 }
 
+impl From<RequestId> for types::RequestId {
+    fn from(id: RequestId) -> Self {
+        id.0
+    }
+}
+
 impl FromStr for RequestId {
     type Err = RequestIdError;
 

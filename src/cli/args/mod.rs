@@ -71,7 +71,7 @@ pub(super) enum Command {
     /// Each line is an operation of an HTTP batch, such as `{"op": "add", "key": "visits", "by": 2}`: get, set, delete, touch, add or edit.
     /// Nothing runs if a line is malformed or a key is repeated. The batch is not atomic. Prints one JSON result per operation, in input
     /// order, with its `line`. Exits with 5 if the outcome of any write is unknown, and otherwise with the code of the first failure.
-    /// Reading a missing key or siblings is not a failure.
+    /// Reading a missing key or siblings is not a failure. The first Ctrl-C lets the batch finish.
     Batch(data::BatchArgs),
     /// Run a command under a lock with a fencing number, in a serial keyspace
     Lease(super::lease::LeaseArgs),

@@ -2,11 +2,13 @@
 //!
 //! Invariants
 //! - No operation is sent unless the whole input is valid.
+//! - A single signal loses no result.
 //! - An unknown outcome decides the exit code, whatever else fails.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 
 use atoll_client::Level;
 use atoll_gateway::{LineBatch, LineResult};
@@ -15,6 +17,7 @@ use clap::Args;
 use crate::cli::common::{ConnectArgs, KeyspaceArg};
 use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
+use crate::cli::node::Stops;
 use crate::cli::output::Console;
 
 const NOTHING_WRITTEN: &str = "nothing was written";
@@ -40,14 +43,35 @@ pub(in crate::cli) async fn batch(args: BatchArgs, console: &mut Console) -> Res
     let keyspace = client.keyspace(args.keyspace.keyspace.as_str());
     let batch = LineBatch::parse(&input, &keyspace, args.level)
         .map_err(|what| Error::usage(what, NOTHING_WRITTEN))?;
-    let results: Vec<LineResult> = batch.run().await;
+    let results: Vec<LineResult> = run(batch, console).await?;
     client.close().await;
+    if results.is_empty() {
+        console.talk("warning: the input has no operations");
+    }
     let printed: Result<(), Error> = results.iter().try_for_each(|result| console.line(result));
     let printed: Result<(), Error> = printed.and_then(|()| console.flush());
     if printed.as_ref().is_err_and(|error| !error.is_broken_pipe()) {
         console.talk("the batch has run, but its results could not be printed; do not repeat it");
     }
     check_results(&results).and(printed)
+}
+
+/// Runs the batch to its end, unless a second signal arrives.
+async fn run(batch: LineBatch, console: &mut Console) -> Result<Vec<LineResult>, Error> {
+    let mut stops = Stops::listen(None)?;
+    let mut running = pin!(batch.run());
+    tokio::select! {
+        results = &mut running => return Ok(results),
+        _ = stops.next_signal() => {}
+    }
+    console.talk("finishing the batch, so that its results are known; a second Ctrl-C stops it");
+    tokio::select! {
+        results = running => Ok(results),
+        signal = stops.next_signal() => Err(Error::Timeout {
+            what: format!("stopped by {signal}; any write of the batch may have been applied"),
+            details: vec!["read the keys before writing again".to_owned()],
+        }),
+    }
 }
 
 fn read_input(path: &Path, console: &mut Console) -> Result<Vec<u8>, Error> {
@@ -77,8 +101,13 @@ fn check_results(results: &[LineResult]) -> Result<(), Error> {
         results.iter().filter_map(|result| Some((result, result.failure.as_ref()?))).collect();
     let unknown = failures.iter().find(|(result, _)| result.may_have_applied());
     let Some(&(result, error)) = unknown.or(failures.first()) else { return Ok(()) };
-    let place: String =
-        format!("{} of {} operations failed\nline {}", failures.len(), results.len(), result.line);
+    let (failed, all): (usize, usize) = (failures.len(), results.len());
+    let others: &str =
+        if failed < all { "; the others succeeded, so do not repeat them" } else { "" };
+    let place: String = format!(
+        "{failed} of {all} operations failed{others}\nthe operation on line {}",
+        result.line
+    );
     if unknown.is_some() {
         let advice = "where `may_have_applied` is true, read the key before writing again";
         let details: Vec<String> = vec![advice.to_owned()];

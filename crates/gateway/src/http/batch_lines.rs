@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Batch, BatchRequest, Error, Keyspace, Level};
+use atoll_protocol::types::{EditAction, KeyEdit};
 use serde::Serialize;
 
 use super::batch::{BatchOperation, BatchResult, OPERATIONS_MAX, Step};
@@ -66,6 +67,9 @@ impl LineBatch {
             let step: Step = parse_line(text, lines.len(), options.clone()).map_err(located)?;
             let (request, edit): (BatchRequest, Option<EditRequest>) =
                 prepare(keyspace, step.operation, &step.options, step.value).map_err(located)?;
+            if let Some(changes) = &edit {
+                check_edit(changes, &step.options).map_err(located)?;
+            }
             if let Some(first) = keys.insert(step.options.key, number) {
                 return Err(format!(
                     "line {number}: line {first} has the same key, and operations run in any order; combine them, or use two batches"
@@ -108,7 +112,10 @@ fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Probl
         ));
     }
     let operation: BatchOperation = serde_json::from_slice(text).map_err(|error| {
-        Problem::invalid(error.to_string().replace(" at line 1 column ", " at column "))
+        let cause: String = error.to_string().replace(" at line 1 column ", " at column ");
+        let fix: &str =
+            if error.is_data() { "" } else { "; write one JSON object per line, in UTF-8" };
+        Problem::invalid(format!("{cause}{fix}"))
     })?;
     let step: Step = operation.validate(index, options)?;
     if step.options.key.as_ref().is_none_or(Vec::is_empty) {
@@ -118,4 +125,11 @@ fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Probl
         return Err(Problem::invalid("`min` is above `max`; swap them"));
     }
     Ok(step)
+}
+
+/// Refuses an edit that every node would refuse.
+fn check_edit(changes: &EditRequest, options: &Options) -> Result<(), Problem> {
+    let mut edit = KeyEdit::new(EditAction::Fields(changes.value_type(), changes.fields()?));
+    edit.request = options.once.map(Into::into);
+    edit.flaw().map(Problem::invalid).map_or(Ok(()), Err)
 }

@@ -158,7 +158,7 @@ impl KeyEdit {
     }
 
     /// Why the edit is malformed.
-    fn flaw(&self) -> Option<String> {
+    pub fn flaw(&self) -> Option<String> {
         let only_adds: bool = self.may_grow()
             && self.fields().iter().all(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
         match &self.action {
