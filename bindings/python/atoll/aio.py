@@ -306,7 +306,11 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         keep_ttl: bool = False,
         level: str | None = None,
     ) -> bytes | None:
-        """Store and return resolve(values). None deletes the key, so prefer try_update()."""
+        """Store and return resolve(values). None deletes the key, so prefer try_update().
+
+        The result's TTL is ttl or the keyspace's default. With keep_ttl, an existing key keeps
+        its expiry (of siblings, the latest), and ttl applies only to a new key.
+        """
         return await self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
 
     async def batch(

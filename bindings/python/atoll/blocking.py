@@ -301,7 +301,11 @@ class Keyspace(FeedSource[Feed]):
         keep_ttl: bool = False,
         level: str | None = None,
     ) -> bytes | None:
-        """Store and return resolve(values). None deletes the key, so prefer try_update()."""
+        """Store and return resolve(values). None deletes the key, so prefer try_update().
+
+        The result's TTL is ttl or the keyspace's default. With keep_ttl, an existing key keeps
+        its expiry (of siblings, the latest), and ttl applies only to a new key.
+        """
         return self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
 
     def batch(self, operations: Iterable[Operation], *, level: str | None = None) -> list[Result]:
