@@ -367,3 +367,10 @@ fn hints_heal_the_writes_of_an_overload() {
 fn the_lag_ends_after_abstentions_on_a_flooded_link() {
     Scenario::drawn(include_str!("abstentions_on_a_flooded_link.json")).run();
 }
+
+/// A get waited until its deadline for a topology that the coordinator's full disk could not store (I39).
+#[test]
+#[ignore = "slow"]
+fn a_full_node_serves_serial_gets_after_their_replicas_have_moved() {
+    Scenario::drawn(include_str!("full_disk_beside_a_move.json")).run();
+}

@@ -55,7 +55,10 @@ pub struct Cluster {
     replaced: Mutex<Vec<Arc<View>>>,
     /// The topology epoch, for outgoing frames. Updated before waiters are notified.
     epoch: Arc<AtomicU64>,
+    /// Notified after each attempt to store a topology.
     epoch_changed: Notify,
+    /// Whether the last such attempt has failed, as on a full disk.
+    has_failed_to_store: AtomicBool,
     /// Held while a part of the view is being changed; readers never take it.
     change: Mutex<()>,
     /// Whether the stored keyspaces may differ from the published ones. Written under `change`.
@@ -97,6 +100,7 @@ impl Cluster {
             replaced: Mutex::default(),
             epoch,
             epoch_changed,
+            has_failed_to_store: AtomicBool::default(),
             change,
             in_doubt,
             features,
@@ -142,6 +146,20 @@ impl Cluster {
         }
     }
 
+    /// Like [`Self::later_epoch`], but returns false as soon as this node fails to store topologies.
+    pub(crate) async fn can_store_later_epoch(&self, known: Epoch) -> bool {
+        loop {
+            let changed = self.epoch_changed.notified();
+            if self.epoch.load(Ordering::Acquire) > known.0 {
+                return true;
+            }
+            if self.has_failed_to_store.load(Ordering::Acquire) {
+                return false;
+            }
+            changed.await;
+        }
+    }
+
     /// Stores `topology` and publishes it, if it is newer than the present one. Blocks on disk.
     ///
     /// # Errors
@@ -154,7 +172,9 @@ impl Cluster {
         {
             return Ok(before);
         }
-        self.meta.store_topology(&topology)?;
+        let stored: Result<(), MetaError> = self.meta.store_topology(&topology);
+        self.has_failed_to_store.store(stored.is_err(), Ordering::Release);
+        stored.inspect_err(|_| self.epoch_changed.notify_waiters())?;
         let view = Arc::new(before.followed_by(Arc::new(topology), before.keyspaces.clone()));
         self.documents.remember(&view);
         self.replace_view(&view);

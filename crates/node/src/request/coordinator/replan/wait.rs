@@ -2,6 +2,7 @@
 //!
 //! Invariants
 //! - A request waits only if there is evidence that this node is behind. A dead replica is none.
+//! - No request waits for a topology that this node has failed to store.
 //! - A node that is still behind after the wait never reports `Unavailable`, which clients do not retry within a datacenter.
 
 use std::sync::Arc;
@@ -76,7 +77,7 @@ impl Coordinator {
             false
         } else if self.needs_new_plan(basis) {
             let wait = (left * 3 / 4).clamp(TOPOLOGY_WAIT_MAX, PATIENT_WAIT_MAX).min(left);
-            env.until(now.after(wait), cluster.later_epoch(planned)).await.is_some()
+            env.until(now.after(wait), cluster.can_store_later_epoch(planned)).await == Some(true)
         } else {
             let connected = async {
                 while self.is_connecting(basis, &failure) {
