@@ -423,9 +423,9 @@ atoll_seeded_bug::mutants! {
     OutdatedPutLeavesNoHint = "outdated-put-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_refused_put_leaves_a_hint"),
         "a replica stays stale until the next anti-entropy cycle";
 
-    /// A record that is minted after its put has timed out gets no hints (`request/coordinator/running_put.rs`).
-    /// Circumstance: the stripe accepts the put just before its deadline.
-    LateMintLeavesNoHint = "late-mint-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_record_minted_after_the_timeout"),
+    /// A record that is minted too late to be sent gets no hints (`request/coordinator/running_put.rs`).
+    /// Circumstance: the stripe accepts the put just before its deadline, or stalls during a topology change.
+    LateMintLeavesNoHint = "late-mint-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_record_minted_after"),
         "a write stays on one replica until the next anti-entropy cycle";
 
     /// A replica that abstains from a Paxos vote gets no hint (`request/coordinator/running_put.rs`).

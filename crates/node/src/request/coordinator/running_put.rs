@@ -338,11 +338,17 @@ impl RunningPut {
         }
     }
 
-    /// Schedules delivery of a record that was minted after the client's timeout, and so was sent to no replica.
+    /// Schedules delivery of a record that was sent to no replica, because it was minted after a timeout or a topology change.
     fn miss_all_replicas(&self, run: &mut Run<PutOperation>) {
-        let inner = &self.coordinator.inner;
-        let replicas = self.operation.target.replicas.nodes.iter().map(|&(node, _)| node);
-        let peers = replicas.filter(|node| *node != inner.cluster.own());
+        let (inner, own) = (&self.coordinator.inner, self.coordinator.inner.cluster.own());
+        // A former replica drops the record with its partition. Sending it could restore cells that were purged since.
+        let is_replica = |target: &Target| {
+            target.replicas.is_complete(own)
+                && !inner.cluster.has_handed_over(target.keyspace.id, target.partition)
+        };
+        let current = self.coordinator.relocate(&self.operation.target).filter(is_replica);
+        let Some(Target { replicas, .. }) = current else { return };
+        let peers = replicas.nodes.iter().map(|&(node, _)| node).filter(|node| *node != own);
         run.state.missed.extend(peers.map(|peer| (peer, Miss::Unheard)));
         run.state.stamp = inner.handoff.stamp();
         self.hint_missed_replicas(run);
@@ -461,7 +467,7 @@ impl Minter for RunningPut {
         };
         if self.operation.minted.get().is_some() {
             self.handle(&mut run, input);
-        } else if is_admitted && !seeded_bug(Mutant::LateMintLeavesNoHint) {
+        } else if !seeded_bug(Mutant::LateMintLeavesNoHint) {
             self.miss_all_replicas(&mut run);
         }
     }

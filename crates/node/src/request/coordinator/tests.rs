@@ -9,6 +9,7 @@ use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::CellBody;
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
@@ -320,6 +321,25 @@ async fn a_get_is_read_alone_only_if_the_local_replica_meets_its_level() {
 
 #[tokio::test]
 async fn a_record_minted_after_the_timeout_is_hinted_to_all_other_replicas() {
+    check_hints_of_late_mint(|_, put| {
+        put.fail(&mut put.lock(), Failure::nothing_acked(Level::All))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_record_minted_after_a_topology_change_is_hinted_to_all_other_replicas() {
+    check_hints_of_late_mint(|Deps { cluster, .. }, put| {
+        let later = cluster.view().topology.after(&[Edit::Pause]).unwrap();
+        let epoch = cluster.change_topology(later).unwrap().topology.epoch();
+        cluster.raise_floor(put.operation.target.partition, epoch);
+        assert!(!put.coordinator.admits_own(&put.operation.target));
+    })
+    .await;
+}
+
+/// Calls `overtake` between the admission of a put and its mint.
+async fn check_hints_of_late_mint(overtake: impl FnOnce(&Deps, &RunningPut)) {
     let folder = TempDir::new().unwrap();
     let deps = deps::tests::first_of_three(&folder);
     let peers = [NodeIndex(1), NodeIndex(2)];
@@ -330,12 +350,12 @@ async fn a_record_minted_after_the_timeout_is_hinted_to_all_other_replicas() {
     let (_, put) = requests(&deps, None);
     let params = put.params();
     let machine = coordinator.admit_put(&put.target, &params).unwrap();
-    let Put { target, body, context, expiry, deadline, level, .. } = put;
+    let Put { target, body, context, expiry, deadline, .. } = put;
     let (id, conflict) = (coordinator.inner.operations.next_id(), target.keyspace.conflict);
     let operation = PutOperation::new(id, target, params, context.clone(), &body);
     let slot = coordinator.enter().unwrap();
     let put = RunningPut::new(coordinator.clone(), slot, operation, machine, Box::new(drop));
-    put.fail(&mut put.lock(), Failure::nothing_acked(level));
+    overtake(&deps, &put);
     put.begin(MintRequest { conflict, body, context, expiry, deadline });
     // bounded poll: the runner ends a test that hangs.
     while put.lock().state.own.is_none() {

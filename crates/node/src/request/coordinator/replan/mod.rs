@@ -98,7 +98,7 @@ impl Coordinator {
     }
 
     /// Locates the key of `old` again. Returns `None` if the keyspace was dropped, since its name may have been reused.
-    fn relocate(&self, old: &Target) -> Option<Target> {
+    pub(super) fn relocate(&self, old: &Target) -> Option<Target> {
         let cluster = &self.inner.cluster;
         let target = Target::locate(cluster, &old.keyspace.name, old.key.clone()).ok()?;
         let id = old.keyspace.id;
