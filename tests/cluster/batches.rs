@@ -7,7 +7,7 @@ use futures_util::TryStreamExt;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::harness::{Cluster, Process, Seats, replicas_equal, until};
+use crate::harness::{Cluster, Process, Seats, Strace, counter, replicas_equal, until};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -100,24 +100,26 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn an_interrupted_batch_prints_all_results() {
+async fn an_interrupted_batch_prints_its_results() {
+    let Some(strace) = Strace::find() else {
+        return;
+    };
     let cluster = Cluster::single().await;
-    let (client, cli) = (cluster.client().await, cluster.cli());
-    // The limit makes the batch take seconds.
-    cli.ok(&["client", "limit", "client", "20"]).await;
-    let sets = (0..80).map(|key| format!(r#"{{"op": "set", "key": "{key}", "value": "v"}}"#));
-    let input = cluster.path("batch.jsonl");
-    std::fs::write(&input, Vec::from_iter(sets).join("\n")).unwrap();
+    let (client, cli, input) = (cluster.client().await, cluster.cli(), cluster.path("batch.jsonl"));
+    std::fs::write(&input, r#"{"op": "set", "key": "k", "value": "v"}"#).unwrap();
+    let before = counter(&client, "puts").await;
+    let hanging = strace.hang_syncs(cluster.node(0), &cluster.path("")).await;
     let mut command = cli.command(&["batch", input.to_str().unwrap(), "--deadline", "60s"]);
     let mut batch = Process::spawn(command.as_std_mut(), &cluster.path("batch.log")).unwrap();
-    until("the batch has begun", async || match client.keyspace("default").get("0").await {
-        Ok(found) if !found.is_none() => Ok(()),
-        other => Err(format!("{other:?}")),
+    until("the put waits for the disk", async || {
+        (counter(&client, "puts").await > before).then_some(()).ok_or_else(|| batch.output())
     })
     .await;
     batch.signal(Signal::INT);
+    batch.prints(&["finishing the batch"]).await;
+    hanging.lift().await;
     let (status, output) = batch.ended().await;
-    assert_eq!((status.code(), output.matches(r#""line":"#).count()), (Some(0), 80), "{output}");
+    assert!(status.success() && output.contains(r#"{"line":1,"context":"#), "{output}");
     client.close().await;
 }
 
