@@ -2,7 +2,7 @@
 
 use std::process::ExitStatus;
 
-use crate::harness::{Cluster, Strace, admin_port, http};
+use crate::harness::{Cluster, Seats, Strace, admin_port, http};
 
 /// Calls that write to files and their names.
 const WRITES: [&str; 2] = ["pwrite64", "ftruncate"];
@@ -12,7 +12,10 @@ const STOPPED: &str = "stopping at once reason=\"storage";
 
 /// A node with three acknowledged values, one of them larger than what tables keep.
 async fn node_with_values() -> Cluster {
-    let cluster = Cluster::single().await;
+    with_values(Cluster::single().await).await
+}
+
+async fn with_values(cluster: Cluster) -> Cluster {
     for (key, value) in values() {
         cluster.cli().ok(&["put", key, &value]).await;
     }
@@ -116,8 +119,11 @@ async fn a_value_that_cannot_be_read_is_an_error_and_never_absent() {
     let Some(strace) = Strace::find() else {
         return;
     };
-    let mut cluster = node_with_values().await;
-    // What was stopped properly is in tables and value files, and no longer in memory.
+    // After a clean stop, values are only in files. Without a cache, no read at startup brings them back into memory.
+    let uncached = Cluster::start_varied(Seats::one().await, &[("eu", 1)], &[], |raw| {
+        raw.storage.cache_bytes = Some(0);
+    });
+    let mut cluster = with_values(uncached.await).await;
     assert!(cluster.stop(0).await.success());
     cluster.restart(0).await;
     let failing =
