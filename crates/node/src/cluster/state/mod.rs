@@ -135,26 +135,22 @@ impl Cluster {
 
     /// Waits for an epoch later than `known`, and returns it.
     pub async fn later_epoch(&self, known: Epoch) -> Epoch {
-        loop {
-            // Register before checking, so that no change is missed.
-            let changed = self.epoch_changed.notified();
-            let epoch = Epoch(self.epoch.load(Ordering::Acquire));
-            if epoch > known {
-                return epoch;
-            }
-            changed.await;
-        }
+        self.watch_epoch(|epoch| (epoch > known).then_some(epoch)).await
     }
 
     /// Like [`Self::later_epoch`], but returns false as soon as this node fails to store topologies.
     pub(crate) async fn can_store_later_epoch(&self, known: Epoch) -> bool {
+        let has_failed = || self.has_failed_to_store.load(Ordering::Acquire);
+        self.watch_epoch(|epoch| (epoch > known || has_failed()).then_some(epoch > known)).await
+    }
+
+    /// Calls `check` now and after each attempt to store a topology, until it has a result.
+    async fn watch_epoch<T>(&self, check: impl Fn(Epoch) -> Option<T>) -> T {
         loop {
+            // Register before checking, so that no change is missed.
             let changed = self.epoch_changed.notified();
-            if self.epoch.load(Ordering::Acquire) > known.0 {
-                return true;
-            }
-            if self.has_failed_to_store.load(Ordering::Acquire) {
-                return false;
+            if let Some(result) = check(Epoch(self.epoch.load(Ordering::Acquire))) {
+                return result;
             }
             changed.await;
         }
