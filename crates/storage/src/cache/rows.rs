@@ -61,9 +61,9 @@ impl RowValidity {
 }
 
 impl Cache {
-    /// The current value of `key`, if it is cached.
-    pub(crate) fn row(&self, key: &[u8]) -> Option<Bytes> {
-        let (row, _) = self.current_row(key)?;
+    /// The current value of `key` and its digest, if it is cached.
+    pub(crate) fn row(&self, key: &[u8]) -> Option<(Bytes, u64)> {
+        let (row, digest) = self.current_row(key)?;
         let start = HEAD_BYTES + key.len();
         if row.len() == start {
             return None;
@@ -71,7 +71,7 @@ impl Cache {
         self.values.hits.fetch_add(1, Ordering::Relaxed);
         let mut value = Bytes::from_owner(row);
         value.advance(start);
-        Some(value)
+        Some((value, digest))
     }
 
     /// The digest of the current value of `key`, if it is cached.

@@ -37,6 +37,14 @@ impl Engine {
     /// # Errors
     /// [`Error::NotInMemory`]; otherwise as [`get`](Engine::get).
     pub fn get_in_memory(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(self.row_in_memory(key)?.map(|(value, _)| value))
+    }
+
+    /// Like `get_in_memory`, and also returns the value's [`digest`](Engine::digest) if the row cache has it.
+    ///
+    /// # Errors
+    /// As [`get_in_memory`](Engine::get_in_memory).
+    pub fn row_in_memory(&self, key: &[u8]) -> Result<Option<(Bytes, Option<u64>)>, Error> {
         let stamp = self.store.cache.row_stamp(self.sequence());
         self.find_in_memory(key, CacheUse::MemoryOnly, |value| {
             self.store.cache.offer_row(stamp, key, value)
@@ -48,7 +56,7 @@ impl Engine {
     /// # Errors
     /// As [`get_in_memory`](Engine::get_in_memory).
     pub fn peek_in_memory(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.find_in_memory(key, CacheUse::BeforeWrite, |_| {})
+        Ok(self.find_in_memory(key, CacheUse::BeforeWrite, |_| {})?.map(|(value, _)| value))
     }
 
     /// The XXH3-64 digest of the value of `key`.
@@ -85,13 +93,13 @@ impl Engine {
         key: &[u8],
         usage: CacheUse,
         on_miss: impl FnOnce(&Bytes),
-    ) -> Result<Option<Bytes>, Error> {
+    ) -> Result<Option<(Bytes, Option<u64>)>, Error> {
         self.store.health.check_readable()?;
-        if let Some(row) = self.store.cache.row(key) {
-            return Ok(Some(row));
+        if let Some((value, digest)) = self.store.cache.row(key) {
+            return Ok(Some((value, Some(digest))));
         }
         let tree = self.store.tree.load();
-        Ok(self.store.view(&tree).get(key, usage)?.inspect(on_miss))
+        Ok(self.store.view(&tree).get(key, usage)?.inspect(on_miss).map(|value| (value, None)))
     }
 
     /// Starts reading the values of `keys`, up to about `bytes_max`, so that the disk reads for subsequent gets run in parallel.

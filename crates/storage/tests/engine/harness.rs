@@ -103,6 +103,9 @@ pub(crate) fn get(engine: &Engine, key: &str) -> Option<String> {
     if let Ok(digest) = engine.digest_in_memory(key.as_bytes()) {
         assert_eq!(digest, value.as_deref().map(xxhash_rust::xxh3::xxh3_64), "of {key}");
     }
+    if let Ok(Some((row, Some(digest)))) = engine.row_in_memory(key.as_bytes()) {
+        assert_eq!((digest, Some(&row)), (xxhash_rust::xxh3::xxh3_64(&row), value.as_ref()));
+    }
     match at_once {
         Ok(found) => assert_eq!(found, value, "of {key} in memory"),
         Err(error) => assert!(matches!(error, Error::NotInMemory), "{error}"),

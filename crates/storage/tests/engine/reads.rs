@@ -63,6 +63,7 @@ fn what_memory_does_not_know_is_read_with_patience_only() {
     assert_eq!(get(&engine, "key08").as_deref(), Some("a value that is kept apart"));
     assert!(misses() > before);
     assert_eq!(in_memory("key08"), Some(true), "the cache knows");
+    assert!(matches!(engine.row_in_memory(b"key08"), Ok(Some((_, Some(_))))));
     assert_eq!(in_memory("zebra"), Some(false), "no table has it");
 }
 

@@ -81,6 +81,15 @@ impl Replica {
         self.inner.digest(key, ReadSource::Memory)
     }
 
+    /// A key's encoded record if memory has it, with its digest if that is cached. Errors are those of [`read`](Replica::read).
+    pub(crate) fn row_in_memory(
+        &self,
+        key: &StoredKey,
+    ) -> Result<Option<(Bytes, Option<u64>)>, ReplicaError> {
+        self.check_standing(ReadSource::Memory)?;
+        self.inner.check_read(self.inner.engine.row_in_memory(key.as_bytes()))
+    }
+
     /// The digest of a key's record, from memory or disk. Errors are those of [`read_anywhere`](Replica::read_anywhere).
     pub(crate) async fn digest_anywhere(
         &self,

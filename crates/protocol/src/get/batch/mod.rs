@@ -52,16 +52,18 @@ pub enum Held {
     Digest(u64),
     /// Its encoded record.
     Record(Bytes),
+    /// Its encoded record and the cached [`digest`], so that a comparison need not read the record. It is sent as a `Record`.
+    Cached(Bytes, u64),
 }
 
 impl Held {
     /// Whether this replica is known to have the same record as the one that answered `first`.
     pub fn confirms(&self, first: &Self) -> bool {
+        let is_same = |own: u64, other: u64| own == other || seeded_bug(Mutant::BatchIgnoresDigest);
         match (self, first) {
             (Self::Absent, Self::Absent) => true,
-            (Self::Digest(own), Self::Record(record)) => {
-                *own == digest(record) || seeded_bug(Mutant::BatchIgnoresDigest)
-            }
+            (Self::Digest(own), Self::Record(record)) => is_same(*own, digest(record)),
+            (Self::Digest(own), Self::Cached(_, digest)) => is_same(*own, *digest),
             (Self::Unknown, _) => seeded_bug(Mutant::BatchCountsUnknown),
             _ => false,
         }
@@ -76,7 +78,7 @@ impl Held {
                 reply.put_u8(2);
                 reply.put_u64_le(*digest);
             }
-            Self::Record(record) => {
+            Self::Record(record) | Self::Cached(record, _) => {
                 assert!(record.len() <= RECORD_BYTES_MAX, "a longer record is read alone");
                 reply.put_u8(3);
                 reply.put_u32_le(u32::try_from(record.len()).unwrap_or(u32::MAX));

@@ -22,7 +22,6 @@ use crate::cluster::state::PerReplica;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::{Sharded, thread_number};
 use crate::runtime::tasks::yield_to_ready;
-use crate::store::replica::ReadSource;
 
 use running::Batch;
 
@@ -119,12 +118,12 @@ impl Coordinator {
     }
 
     fn held_in_memory(&self, target: &Target) -> Option<Held> {
-        let replica = &self.inner.replica;
-        replica.check_standing(ReadSource::Memory).ok()?;
-        let stored = replica.read_encoded(&target.stored, ReadSource::Memory).ok()?;
-        if stored.as_ref().is_some_and(|record| record.len() > OWN_RECORD_BYTES_MAX) {
-            return None;
-        }
-        self.admits_own(target).then(|| stored.map_or(Held::Absent, Held::Record))
+        let held: Held = match self.inner.replica.row_in_memory(&target.stored).ok()? {
+            None => Held::Absent,
+            Some((record, _)) if record.len() > OWN_RECORD_BYTES_MAX => return None,
+            Some((record, Some(digest))) => Held::Cached(record, digest),
+            Some((record, None)) => Held::Record(record),
+        };
+        self.admits_own(target).then_some(held)
     }
 }

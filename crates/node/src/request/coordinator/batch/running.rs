@@ -207,7 +207,9 @@ impl Batch {
     fn decode(&self, held: &Held) -> Option<Record> {
         let record = match held {
             Held::Absent => self.plan.empty.clone(),
-            Held::Record(bytes) => self.coordinator.inner.replica.decode(bytes.clone())?,
+            Held::Record(bytes) | Held::Cached(bytes, _) => {
+                self.coordinator.inner.replica.decode(bytes.clone())?
+            }
             _ => return None,
         };
         (record.conflict() == self.plan.empty.conflict()).then_some(record)

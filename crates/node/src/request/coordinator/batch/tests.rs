@@ -127,6 +127,24 @@ async fn a_key_that_differs_follows_separately() {
 }
 
 #[tokio::test]
+async fn a_cached_digest_is_compared_and_follows_writes() {
+    let node = Fixture::new(1).await;
+    for _ in 0..2 {
+        let mut a = node.get("a", Level::Quorum);
+        let [request] = node.sent().await;
+        node.answer(&request, &[same("a")]);
+        assert_eq!(a.try_recv(), Ok(Some(record("a", 1))));
+    }
+    assert!(matches!(node.coordinator.held_in_memory(&node.target("a")), Some(Held::Cached(..))));
+    node.deps.replica.apply(node.target("a").stored, record("other", 2).encode()).await.unwrap();
+    let mut gets = ["a", "a"].map(|key| node.get(key, Level::Quorum));
+    let [request] = node.sent().await;
+    node.answer(&request, &[same("a"), same("a")]);
+    assert!(gets.iter_mut().all(|get| get.try_recv().is_err()));
+    node.deps.tasks.stop().await;
+}
+
+#[tokio::test]
 async fn overdue_gets_speculate_and_still_take_the_reply() {
     let node = Fixture::new(2).await;
     let [mut a, mut b] = ["a", "b"].map(|key| node.get(key, Level::Quorum));
