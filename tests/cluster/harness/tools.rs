@@ -15,6 +15,8 @@ pub(crate) fn shell(script: &str) -> Command {
     let binaries = Path::new(env!("CARGO_BIN_EXE_atoll")).parent().unwrap().display();
     let path = format!("{binaries}:{binaries}/../python/bin:{}", std::env::var("PATH").unwrap());
     let mut command = Command::new("bash");
+    // With a socket as its input, Bash would read `~/.bashrc`, which may change the path.
+    command.arg("--norc");
     command.args(["-c", script]).env("PATH", path).env("no_proxy", "*").stdin(Stdio::null());
     command.env_remove("ATOLL_BACKUP_REPOSITORY").env_remove("ATOLL_BACKUP_KEY_FILE");
     command.env_remove("ATOLL_PROFILE").env_remove("ATOLL_KEYSPACE").env_remove("XDG_CONFIG_HOME");
