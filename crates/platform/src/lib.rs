@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-pub use priority::{lower_thread_priority, yield_if_low_priority};
+pub use priority::{has_yielded, lower_thread_priority, yield_if_low_priority};
 
 /// Whether this build uses the features of Linux.
 pub const USES_LINUX: bool = cfg!(target_os = "linux") && option_env!("ATOLL_PORTABLE").is_none();

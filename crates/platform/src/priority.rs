@@ -29,7 +29,8 @@ pub fn lower_thread_priority(niceness: i32) {
     }
 }
 
-/// Lets waiting threads run, if this one has low priority and its turn has ended.
+/// Lets waiting threads run, if this one has low priority and its turn has ended. On a busy CPU that can take 100 ms, so the caller
+/// must hold no lock that every request needs.
 #[inline]
 pub fn yield_if_low_priority() {
     let Some(end) = TURN_END.get() else { return };
@@ -41,20 +42,25 @@ pub fn yield_if_low_priority() {
     }
 }
 
+/// Whether this thread has ever yielded. For tests.
+pub fn has_yielded() -> bool {
+    TURN_END.get().is_some_and(|end| !end.is_zero())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_a_thread_of_low_priority_takes_turns() {
-        let has_yielded = || {
+        let yields = || {
             yield_if_low_priority();
-            TURN_END.get().is_some_and(|end| !end.is_zero())
+            has_yielded()
         };
         let lowered = std::thread::spawn(move || {
             lower_thread_priority(1);
-            has_yielded()
+            yields()
         });
-        assert_eq!((lowered.join().unwrap(), has_yielded()), (USES_LINUX, false));
+        assert_eq!((lowered.join().unwrap(), yields()), (USES_LINUX, false));
     }
 }

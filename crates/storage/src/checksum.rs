@@ -26,8 +26,6 @@ pub(crate) struct ChecksumSeed {
 impl ChecksumSeed {
     /// The CRC32C of the seed followed by `parts`.
     pub(crate) fn checksum(&self, parts: &[&[u8]]) -> u32 {
-        // Flushes, compactions and scans all pass here for each block.
-        atoll_platform::yield_if_low_priority();
         if seeded_bug(Mutant::ChecksumWithoutPlace) {
             return parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
         }

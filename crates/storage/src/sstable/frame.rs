@@ -75,6 +75,7 @@ pub(super) fn seal(
 ) -> usize {
     assert!(!payload.is_empty(), "a block has content");
     debug_assert!(compression == Compression::None || kind == BlockKind::Data);
+    atoll_platform::yield_if_low_priority();
     let tags = [kind.tag(), compression.tag()];
     let crc = seed.checksum(&[payload, &tags]);
     out.extend_from_slice(payload);
@@ -89,6 +90,7 @@ pub(crate) fn open(
     kind: BlockKind,
     seed: ChecksumSeed,
 ) -> Result<Bytes, &'static str> {
+    atoll_platform::yield_if_low_priority();
     let payload_bytes = frame.len().checked_sub(TRAILER_BYTES).ok_or("block is too short")?;
     let trailer = frame.split_off(payload_bytes);
     let mut reader = Reader::new(&trailer);

@@ -132,6 +132,7 @@ impl RecordHeader {
 
     /// Verifies the record at the start of `bytes`, which were read at `offset` of file `file_id`, and returns its header.
     pub(crate) fn decode(bytes: &[u8], file_id: u64, offset: u64) -> Option<RecordHeader> {
+        atoll_platform::yield_if_low_priority();
         let mut reader = Reader::new(bytes);
         if reader.bytes(RECORD_MAGIC.len())? != RECORD_MAGIC {
             return None;

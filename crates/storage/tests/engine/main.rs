@@ -27,6 +27,8 @@ mod group_commit;
 
 mod model;
 
+mod priority;
+
 mod quarantine;
 
 mod reads;
