@@ -100,7 +100,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
     /// CPU time limit of each run; the wall-clock limit is 15 times as long
-    #[arg(long, value_name = "SPAN", default_value = "2m", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }
 
