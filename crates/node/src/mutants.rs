@@ -24,6 +24,11 @@ atoll_seeded_bug::mutants! {
     StrongLevelBlocksKey = "strong-level-blocks-key", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_request_at_all"),
         "a read at ALL makes writes at QUORUM time out";
 
+    /// A proposer that has handed its key over does not ask the new replicas for the outcome (`request/coordinator/serial`).
+    /// Circumstance: a contended serial key moves.
+    FormerReplicaGivesUp = "former-replica-gives-up", "Atoll 2027-01", "P11", Tests("scenarios", "scaling::busy_serial_keys"),
+        "a write in flight at the end of a move has an unknown outcome";
+
     /// A process on another host replaces one that does not reply within a second (`cluster/net/duplicate_node`).
     /// Circumstance: a clone starts while the original is slow.
     SlowOriginalReplaced = "slow-original-replaced", "Atoll 2027-01", "P1", Tests("scenarios", "regressions::a_clone_does_not"),

@@ -438,6 +438,11 @@ atoll_seeded_bug::mutants! {
     ShortListMeansNo = "short-list-means-no", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
         "a write takes effect twice";
 
+    /// A former replica takes its Paxos round for lost although no later term is decided (`protocol::serial`).
+    /// Circumstance: the key moves while its accept is delayed.
+    UnlistedRoundIsLost = "unlisted-round-is-lost", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
+        "a write takes effect twice";
+
     /// A retry applies a completed Paxos round again if it has more changes than a record can list rounds (`protocol::serial`).
     /// Circumstance: a round of more than eight changes loses to a later ballot.
     LongRoundRunsAgain = "long-round-runs-again", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),

@@ -4,6 +4,8 @@
 //! 2. With a term, it applies all changes in order to the latest known cell, and offers the result as one round.
 //! 3. After a round without a majority it starts again. If the latest cell lists one of its rounds, that round's outcomes stand
 //!    once the cell is accepted. If the list shows that none took effect, the changes run again. Otherwise it gives up.
+//! 4. A node that is no longer a replica cannot start again. It [resolves](Proposal::resolve) its rounds from what the new
+//!    replicas have decided.
 //!
 //! Invariants
 //! - A node runs one proposal for a key at a time, so a cell needs to list only the last round of each proposer.
@@ -239,6 +241,38 @@ impl Proposal {
         self.has_offered_change()
     }
 
+    /// Determines the outcome of an abandoned proposal from `read`, the result of a linearizable get.
+    ///
+    /// Returns [`Next::Retry`] if a later read may tell. After [`Next::GiveUp`], [`abandon`](Self::abandon) says whether the
+    /// outcome is still unknown.
+    pub fn resolve(&mut self, read: &Record) -> Next {
+        assert_eq!(self.stage, Stage::Abandoned, "no further round is offered");
+        // A value behind a promise may not be decided, and a proposer's answer to a get lists no rounds.
+        if read.promise().is_some() || read.rounds().is_empty() {
+            return Next::Retry;
+        }
+        if let Some(found) = self.listed_attempt(read) {
+            self.stage = Stage::Accepted(found);
+            return self.advance();
+        }
+        // An unlisted round can still be accepted, until a value with a later term is decided.
+        let last = self.attempts.iter().filter_map(|attempt| Some(attempt.round?.term)).max();
+        if read.top_term() <= last && !seeded_bug(Mutant::UnlistedRoundIsLost) {
+            return Next::Retry;
+        }
+        // The purge frontier of a former replica is out of date, so assume that the key may have been purged.
+        if !self.may_be_forgotten(read, Timestamp(u64::MAX)) {
+            self.attempts.clear();
+        }
+        Next::GiveUp
+    }
+
+    /// The index of the attempt whose round has taken effect in `known`.
+    fn listed_attempt(&self, known: &Record) -> Option<usize> {
+        let is_listed = |round: RoundId| known.rounds().contains(&round);
+        self.attempts.iter().position(|attempt| attempt.round.is_some_and(is_listed))
+    }
+
     fn has_offered_change(&self) -> bool {
         self.attempts.iter().any(|attempt| attempt.round.is_some())
     }
@@ -264,10 +298,7 @@ impl Proposal {
             .next()
             .map_or_else(|| tombstone(round.term.time), |(_, cell)| cell.clone());
         let history = known.rounds().iter().copied();
-        let is_listed =
-            |attempt: &Attempt| attempt.round.is_some_and(|round| known.rounds().contains(&round));
-        if let Some(found) =
-            self.attempts.iter().position(is_listed).filter(|_| !seeded_bug(Mutant::RetryIsNew))
+        if let Some(found) = self.listed_attempt(known).filter(|_| !seeded_bug(Mutant::RetryIsNew))
         {
             if self.changes.len() > ROUNDS_MAX && seeded_bug(Mutant::LongRoundRunsAgain) {
                 cell = self.changes.run(cell, own.now, &NoScripts).cell;

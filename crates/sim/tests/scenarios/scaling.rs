@@ -27,6 +27,15 @@ fn servers_that_join_together_share_their_epochs() {
 
 #[test]
 #[ignore = "slow"]
+fn busy_serial_keys_move_without_unknown_outcomes() {
+    for factor in [1, 2] {
+        let regions = Scenario::dcs(&[factor + 1, factor, factor]).replicas(factor).seeds(1..=2);
+        regions.adjusted(|plan| plan.shape.rtt_ms = 240).drill(Drill::BusySerialKeys);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_datacenter_of_333_servers_halves_within_six_simulated_hours() {
     let outcome = time_to_halve(111).unwrap();
     assert!(outcome.span <= Duration::from_hours(6), "{outcome:?}");

@@ -145,3 +145,45 @@ fn versions_exceed_the_floor_whatever_the_clock() {
         assert_eq!(key.finish(0, put, ALL), [Outcome::Applied(Version(expected))]);
     }
 }
+
+/// A key that replica 0 has written once, and a second addition that only that replica has stored.
+fn abandoned_second_write() -> (Key, Proposal) {
+    let (mut key, mut second) = (Key::new(), proposal(&[add(1)]));
+    key.run(0, add(1));
+    assert_eq!(key.offer(0, &mut second, &[]), Next::Retry);
+    assert!(second.abandon());
+    (key, second)
+}
+
+#[test]
+fn a_former_replica_finds_its_round_in_a_decided_value() {
+    let (mut key, mut moved) = abandoned_second_write();
+    let mut rival = proposal(&[add(10)]);
+    assert_eq!(key.offer(1, &mut rival, &[0]), Next::Offer);
+    assert_eq!(moved.resolve(&key.stored[0]), Next::Retry, "the round is behind a promise");
+    key.finish(1, rival, ALL);
+    let Next::Decided(decisions) = moved.resolve(&key.stored[1]) else { panic!("it took effect") };
+    assert!(matches!(decisions[0].outcome, Outcome::Sum(_, 2)));
+}
+
+#[test]
+fn a_former_replica_rules_its_round_out_only_after_a_later_term() {
+    let (mut key, mut moved) = abandoned_second_write();
+    assert_eq!(moved.resolve(&key.stored[1]), Next::Retry, "the accept may still arrive");
+    key.finish(1, proposal(&[add(10)]), &[2]);
+    assert_eq!(moved.resolve(&key.stored[1]), Next::GiveUp);
+    assert!(!moved.abandon(), "it had no effect");
+    assert!(matches!(key.run(2, add(0)), Outcome::Sum(_, 11)));
+}
+
+#[test]
+fn a_former_replica_cannot_rule_out_a_round_that_may_have_been_forgotten() {
+    let (mut key, mut moved) = abandoned_second_write();
+    (1..=ROUNDS_MAX).for_each(|by| _ = key.run(by, add(10)));
+    assert_eq!((moved.resolve(&key.stored[1]), moved.abandon()), (Next::GiveUp, true));
+
+    let (_, mut moved) = abandoned_second_write();
+    let mut purged = Key { now: 300, ..Key::new() };
+    purged.run(1, add(10));
+    assert_eq!((moved.resolve(&purged.stored[1]), moved.abandon()), (Next::GiveUp, true));
+}

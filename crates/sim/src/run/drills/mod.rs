@@ -9,11 +9,11 @@ mod damage;
 mod dead_node;
 mod deltas;
 mod founders;
-mod levels;
 mod newcomers;
 mod purge_leaders;
 mod quotas;
 mod releases;
+mod serial;
 mod steps;
 mod tables;
 mod voters;
@@ -84,6 +84,8 @@ pub enum Drill {
     ConcurrentUpdates,
     /// A serial key is written at `ALL`, then at `QUORUM`. The plan's fault must hit the last of three nodes for 30 s.
     QuorumBehindAll,
+    /// Clients in all datacenters increment serial counters, while the first node is drained and refilled. It needs a spare node.
+    BusySerialKeys,
 }
 
 impl Drill {
@@ -111,7 +113,8 @@ impl Drill {
             Self::CounterChurn => counters::restart_and_move,
             Self::EarlyDataTypes => counters::create_before_finalization,
             Self::ConcurrentUpdates => counters::update_through_all_nodes,
-            Self::QuorumBehindAll => levels::write_behind_all,
+            Self::QuorumBehindAll => serial::write_behind_all,
+            Self::BusySerialKeys => serial::move_busy_keys,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,

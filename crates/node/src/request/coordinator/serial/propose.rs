@@ -2,7 +2,7 @@
 //! topology.
 //!
 //! Invariants
-//! - After a cell with a change was offered, the only failure is `Unknown`.
+//! - After a cell with a change was offered, the only failure is `Unknown`, unless a later decision rules it out (`moved.rs`).
 //! - A key has one proposal at a time, so one that cannot meet a level above `QUORUM` fails early if weaker levels wait behind it.
 
 use std::sync::Arc;
@@ -51,7 +51,12 @@ impl Coordinator {
     /// Decides the changes of one serial key in one proposal, and answers them.
     pub(in crate::request::coordinator) async fn decide(&self, batch: Vec<Pending>, now: MonoTime) {
         let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
-        let decided = self.run_proposal(&proposal, target, params).await;
+        let decided = match self.run_proposal(&proposal, target, params).await {
+            Err(failure) => {
+                Box::pin(self.resolve_if_moved(&proposal, target, params, failure)).await
+            }
+            decided => decided,
+        };
         match decided.inspect_err(|failure| self.report_refused(params.subject(target), failure)) {
             Ok((decisions, acked)) => {
                 self.inner.counters.add(Counter::SerialChanges, batch.len() as u64);

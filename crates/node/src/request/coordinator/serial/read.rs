@@ -55,7 +55,7 @@ impl Coordinator {
         })
     }
 
-    fn read_at_proposer(&self, get: Get, answer: Answer<GetAnswer>) {
+    pub(super) fn read_at_proposer(&self, get: Get, answer: Answer<GetAnswer>) {
         let Get { target, level, ttl, deadline, arrival, .. } = get;
         let change = Change::always(ttl.map_or(Action::Read, Action::Touch));
         let found = |Decided { reply, record, .. }| {

@@ -1,0 +1,70 @@
+//! Finds the outcome of a proposal whose key has moved to other nodes.
+//!
+//! Only a replica can run a Paxos round. A proposer that needs another round after it has handed the key over reads the key from
+//! the new replicas instead: the record lists the rounds that took effect.
+//!
+//! Invariant: the proposal keeps the key's queue meanwhile, so no later round of this node replaces its entry in that list.
+
+use std::time::Duration;
+
+use atoll_protocol::backoff::Backoff;
+use atoll_protocol::serial::{Decision, Next, Proposal};
+use atoll_protocol::wire::Failure;
+use parking_lot::Mutex;
+
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::request::PutParams;
+use crate::request::coordinator::{Coordinator, Get, Target, answer_of};
+use crate::telemetry::Arrival;
+
+/// The delays between reads that do not show the outcome: from about one sync at each end to a fraction of the default deadline.
+const REREAD: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
+
+impl Coordinator {
+    /// The result of a proposal that has ended with `failure`: its decisions and the number of replicas that store them, if its key
+    /// has moved and it took effect.
+    pub(super) async fn resolve_if_moved(
+        &self,
+        proposal: &Mutex<Proposal>,
+        target: &Target,
+        params: PutParams,
+        failure: Failure,
+    ) -> Result<(Vec<Decision>, u16), Failure> {
+        let is_unknown = proposal.lock().abandon() && !seeded_bug(Mutant::FormerReplicaGivesUp);
+        match self.edits().retarget(target) {
+            Err(moved @ Failure::NotServing { .. }) if is_unknown => {
+                let reading = self.read_outcome(proposal, target, params);
+                self.inner.env.until(params.deadline, reading).await.flatten().ok_or(moved)
+            }
+            _ => Err(failure),
+        }
+    }
+
+    /// Reads the key until it shows the outcome. Returns `None` if the proposal had no effect, or if no read can tell.
+    async fn read_outcome(
+        &self,
+        proposal: &Mutex<Proposal>,
+        target: &Target,
+        PutParams { level, local, deadline, arrival, .. }: PutParams,
+    ) -> Option<(Vec<Decision>, u16)> {
+        let (env, mut pause) = (&self.inner.env, Duration::ZERO);
+        loop {
+            let arrival = Arrival { at: env.mono(), ..arrival };
+            let get = Get::plain(self.relocate(target)?, level, local, deadline, arrival);
+            if let Ok(found) = self.await_get(get.clone()).await {
+                let next = proposal.lock().resolve(&found.record);
+                match next {
+                    Next::Decided(decisions) => return Some((decisions, found.answered)),
+                    Next::GiveUp => return None,
+                    Next::Offer | Next::Retry | Next::Yield => {}
+                }
+                // If the get needed no round, have the new proposer run one. Its later term includes or excludes this proposal.
+                if !found.record.rounds().is_empty() {
+                    drop(answer_of(|answer| self.read_at_proposer(get, answer)).await);
+                }
+            }
+            pause = REREAD.after(pause);
+            env.sleep(pause).await;
+        }
+    }
+}

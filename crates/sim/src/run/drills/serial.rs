@@ -1,0 +1,146 @@
+//! I39: writes of a serial key fail neither behind a request at `ALL` that a sick replica holds up, nor while the key moves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::{Action, Addition, Change, Outcome};
+use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::Edit;
+use atoll_protocol::wire::{Failure, KeyspaceRequest, Reply, Request, SerialReply, SerialRequest};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::steps::{FOUNDER, command, happens, name, newest, pause, require, settle};
+use crate::check::applications::{AVAILABLE, COUNTED_ONCE};
+use crate::run::recovery::{Operator, RECOVERABLE, wait_for};
+use crate::world::World;
+
+const KEYSPACE: &str = "locks";
+
+/// The deadline of the write at `QUORUM`, and its delay after the write at `ALL`.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of counters. Several of them have the first node as their proposer.
+const COUNTERS: usize = 32;
+
+/// The number of clients. With three datacenters, each counter has one in each.
+const CLIENTS: usize = 3 * COUNTERS;
+
+/// Clients start within this time. Datacenters contend for a key every 5 s, so some always do.
+const STAGGER_MS: u64 = 5_000;
+
+/// The deadline of an increment. It is long enough for any contention, so that only a move can fail a request.
+const CONTENDED_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A serial key, and the sums with which its increments were answered.
+struct Counter {
+    key: Bytes,
+    sums: Mutex<Vec<i64>>,
+}
+
+pub(super) fn write_behind_all(world: &mut World) -> Option<()> {
+    create_keyspace(world)?;
+    world.schedule_faults();
+    // A node notices its sick disk only when it writes.
+    command(world, FOUNDER, write(Level::Quorum))?;
+    pause(world);
+    let blocker = Operator::start(world, 1, async move |Operator { mut admin, .. }| {
+        admin.budget = 4 * TIMEOUT;
+        admin.ask(FOUNDER.0, &write(Level::All), "all".into()).await;
+    });
+    let waiter =
+        Operator::start(world, 1, async move |Operator { mut admin, recorder, .. }| {
+            admin.budget = TIMEOUT;
+            admin.env.sleep(TIMEOUT).await;
+            let reply = admin.ask(FOUNDER.0, &write(Level::Quorum), "quorum".into()).await;
+            if !matches!(reply, Some((Reply::Serial(_), _))) {
+                recorder.find(AVAILABLE, format!("a write at QUORUM behind one at ALL: {reply:?}"));
+            }
+        });
+    (wait_for(world, &waiter) && wait_for(world, &blocker)).then_some(())
+}
+
+pub(super) fn move_busy_keys(world: &mut World) -> Option<()> {
+    create_keyspace(world)?;
+    pause(world);
+    let (is_over, members) = (Arc::new(AtomicBool::new(false)), world.members());
+    let counters: Vec<Arc<Counter>> = (0..COUNTERS).map(Counter::new).map(Arc::new).collect();
+    let mut clients = Vec::new();
+    for (client, counter) in (0..CLIENTS).zip(counters.iter().cycle()) {
+        let local = world.next_client_dc();
+        let nodes = (0..).zip(&members).filter(|(_, (_, dc))| *dc == local).map(|(node, _)| node);
+        let node: usize = nodes.cycle().nth(client / COUNTERS)?;
+        let (counter, is_over) = (counter.clone(), is_over.clone());
+        clients.push(Operator::start(world, 1, async move |operator| {
+            counter.count(operator, node, &is_over).await;
+        }));
+    }
+    pause(world);
+    let node = newest(world).node(NodeIndex(0))?.name.clone();
+    for capacity in [0, 100] {
+        let weigh = Edit::Weigh { node: node.clone(), capacity };
+        command(world, FOUNDER, Request::EditTopology(vec![weigh]))?;
+        require(world, RECOVERABLE, "no partition moves", |world| {
+            happens(world, |world| newest(world).moves().len() > 0)
+        })?;
+        settle(world)?;
+    }
+    is_over.store(true, Ordering::Relaxed);
+    clients.iter().all(|client| wait_for(world, client)).then_some(())?;
+    counters.iter().try_for_each(|counter| counter.check(world))
+}
+
+impl Counter {
+    fn new(number: usize) -> Self {
+        Self { key: format!("counter-{number}").into(), sums: Mutex::default() }
+    }
+
+    /// Increments the counter through `node` without a pause, until the drill `is_over`.
+    async fn count(&self, operator: Operator, node: usize, is_over: &AtomicBool) {
+        let Operator { mut admin, recorder, .. } = operator;
+        let (keyspace, key, level) = (name(KEYSPACE), self.key.clone(), Level::Quorum);
+        let change = Change::always(Action::Add(Addition::of(1)));
+        let request = Request::Serial(SerialRequest { keyspace, key, level, change, trace: None });
+        admin.budget = CONTENDED_TIMEOUT;
+        admin.env.sleep(Duration::from_millis(admin.prng.below(STAGGER_MS))).await;
+        while !is_over.load(Ordering::Relaxed) {
+            match admin.ask(node, &request, Bytes::new()).await.map(|(reply, _)| reply) {
+                Some(Reply::Serial(SerialReply { outcome: Outcome::Sum(_, sum), .. })) => {
+                    self.sums.lock().push(sum);
+                }
+                // The SDKs retry this failure, because it had no effect.
+                Some(Reply::Failed(Failure::NotServing { .. })) => {}
+                reply => return recorder.find(AVAILABLE, format!("{:?}: {reply:?}", self.key)),
+            }
+        }
+    }
+
+    /// Checks that exactly the acknowledged increments took effect: no sum is missing or repeated.
+    fn check(&self, world: &mut World) -> Option<()> {
+        let mut sums = self.sums.lock();
+        sums.sort_unstable();
+        require(world, COUNTED_ONCE, &format!("{:?} has the sums {sums:?}", self.key), |_| {
+            !sums.is_empty() && sums.iter().copied().eq((1..).take(sums.len()))
+        })
+    }
+}
+
+fn create_keyspace(world: &mut World) -> Option<()> {
+    let keyspace = KeyspaceRequest {
+        name: name(KEYSPACE),
+        replication_factor: Vec::new(),
+        conflict: Conflict::Lww,
+        ttl: None,
+        record_bytes_max: None,
+    };
+    command(world, FOUNDER, Request::CreateSerialKeyspace(keyspace, Grouping::WholeKey))
+}
+
+fn write(level: Level) -> Request {
+    let (key, change) = (Bytes::from_static(b"lock"), Change::always(Action::Put(None)));
+    Request::Serial(SerialRequest { keyspace: name(KEYSPACE), key, level, change, trace: None })
+}
