@@ -29,6 +29,16 @@ atoll_seeded_bug::mutants! {
     FormerReplicaGivesUp = "former-replica-gives-up", "Atoll 2027-01", "P11", Tests("scenarios", "scaling::busy_serial_keys"),
         "a write in flight at the end of a move has an unknown outcome";
 
+    /// A link that the peer closes after the handshake is reopened at once (`cluster/membership/dial`).
+    /// Circumstance: a node joins while another cannot store the topology.
+    RedialWithoutBackoff = "redial-without-backoff", "Atoll 2027-01", "P11", Tests("scenarios", "scaling::a_new_server_backs_off"),
+        "a node with a full disk gets hundreds of handshakes a second";
+
+    /// A topology that was not stored is fetched again at once (`control/topology/follow`).
+    /// Circumstance: the topology changes while a disk is full.
+    RefetchWithoutBackoff = "refetch-without-backoff", "Atoll 2027-01", "P11", Tests("scenarios", "scaling::a_new_server_backs_off"),
+        "a node with a full disk fetches and decodes the topology in a busy loop";
+
     /// A process on another host replaces one that does not reply within a second (`cluster/net/duplicate_node`).
     /// Circumstance: a clone starts while the original is slow.
     SlowOriginalReplaced = "slow-original-replaced", "Atoll 2027-01", "P1", Tests("scenarios", "regressions::a_clone_does_not"),

@@ -66,6 +66,11 @@ impl Net {
         })
     }
 
+    /// The number of links that nodes have opened to each other.
+    pub fn peer_links_opened(&self) -> u64 {
+        self.shared.state.lock().peer_links_opened
+    }
+
     /// Opens a link, and returns the listener's end and the dialler's end.
     fn open(
         &self,
@@ -85,6 +90,7 @@ impl Net {
             return None;
         }
         let id = state.pairs.insert(Pair::new([End::new(owner, now), End::new(their_owner, now)]));
+        state.peer_links_opened += u64::from(protocol != Protocol::Client);
         drop(state);
         self.watch(id);
         let link = |side, identity, other| {

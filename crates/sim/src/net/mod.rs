@@ -67,6 +67,7 @@ struct Shared {
 struct State {
     pairs: Pairs,
     listeners: BTreeMap<ProcessId, Listener>,
+    peer_links_opened: u64,
 }
 
 /// A process that accepts connections.

@@ -13,9 +13,15 @@ pub(super) struct Documents {
     by_checksum: BTreeMap<u64, Bytes>,
     /// The hashes of the updates already decoded. Most nodes receive identical updates.
     read: BTreeSet<u64>,
+    sent: u64,
 }
 
 impl Recorder {
+    /// How often a node has sent its topology to a peer.
+    pub(crate) fn topologies_sent(&self) -> u64 {
+        self.state().documents.sent
+    }
+
     /// Keeps the document of a new epoch as a base for differences.
     pub(super) fn note_document(&self, topology: &Topology) {
         if topology.has_placeholders() {
@@ -30,6 +36,7 @@ impl Recorder {
     /// already has. If the update is a difference from a document that the recorder never saw, the topology is instead recorded
     /// when the nodes are next sampled.
     pub(super) fn on_topology_sent(&self, known: Option<u64>, update: &Bytes) {
+        self.state().documents.sent += 1;
         let base = known.and_then(|known| self.state().documents.by_checksum.get(&known).cloned());
         let hash = xxh3_64_with_seed(update, base.as_deref().map_or(0, difference::checksum));
         if update.is_empty() || !self.state().documents.read.insert(hash) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use atoll_node::control::autoscale::model::time_to_halve;
+use atoll_sim::plan::FaultKind;
 use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
@@ -23,6 +24,15 @@ fn servers_that_start_slowly_or_never_cost_no_quorum() {
 #[ignore = "slow"]
 fn servers_that_join_together_share_their_epochs() {
     founders().drill(Drill::ManyNewcomers);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_server_backs_off_from_a_peer_with_a_full_disk() {
+    let scenario = founders().seeds(1..=1).lasting(30_000);
+    scenario
+        .during(0..30_000, FaultKind::DiskFull { node: 2 })
+        .drill(Drill::NewcomerBesideFullDisk);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use std::time::Duration;
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::time::MonoTime;
 use atoll_quic::CONNECT_DEADLINE;
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -21,6 +22,7 @@ use tokio::sync::Notify;
 use super::Membership;
 use super::dial_pacer::{Attempt, DialPacer};
 use crate::cluster::net::{Link, LinkClose, PeerAddress};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The initial and maximum reconnect delays, for exponential backoff with jitter. A healed partition is noticed within the
 /// maximum delay plus a handshake.
@@ -91,9 +93,22 @@ impl Membership {
         if self.cluster.own() > peer {
             self.env.sleep(YIELD_TO_SMALLER).await;
         }
+        // A peer can accept each link and then close it, for example if its full disk cannot store the topology that lists this
+        // node. So back off from the second link in a row that was short-lived.
+        let (mut stable_from, mut short_links) = (MonoTime::ZERO, 0_u32);
         while self.address_of(peer).is_some() {
             if !self.peers.is_connected(peer) {
-                self.reconnect(peer, pacer).await;
+                let was_short =
+                    self.env.mono() < stable_from && !seeded_bug(Mutant::RedialWithoutBackoff);
+                short_links = if was_short { short_links.saturating_add(1) } else { 0 };
+                if let Some(retries) = short_links.checked_sub(2) {
+                    let pause = Backoff::new(REDIAL_FIRST, REDIAL_LONGEST).delay(retries);
+                    self.env.sleep(self.env.jitter(pause)).await;
+                }
+                if !self.peers.is_connected(peer) {
+                    self.reconnect(peer, pacer).await;
+                }
+                stable_from = self.env.mono().after(REDIAL_LONGEST);
                 continue;
             }
             if self.peers.needs_renewal(peer) {

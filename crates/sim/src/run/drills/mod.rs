@@ -86,6 +86,8 @@ pub enum Drill {
     QuorumBehindAll,
     /// Clients in all datacenters increment serial counters, while the first node is drained and refilled. It needs a spare node.
     BusySerialKeys,
+    /// Three nodes get a fourth. The plan's fault must fill the disk of the last one for 30 s.
+    NewcomerBesideFullDisk,
 }
 
 impl Drill {
@@ -117,6 +119,7 @@ impl Drill {
             Self::BusySerialKeys => serial::move_busy_keys,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
+            Self::NewcomerBesideFullDisk => newcomers::start_beside_full_disk,
             Self::ManyNewcomers => newcomers::start_together,
         };
         run_script(world, script);

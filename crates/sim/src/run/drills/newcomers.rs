@@ -1,4 +1,4 @@
-//! Adding several servers at once must keep quorums available, and take few epochs.
+//! Adding servers must keep quorums available, take few epochs, and not flood a peer with handshakes.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::world::{Newcomer, World};
 
 const AVAILABLE: &str = "a starting server costs no quorum";
 const BATCHED: &str = "servers that join together share their epochs";
+const PACED: &str = "nodes back off while a topology cannot be stored";
 
 /// The pause between two gets of a client.
 const THINK: Duration = Duration::from_millis(40);
@@ -23,6 +24,12 @@ const THINK: Duration = Duration::from_millis(40);
 /// The maximum number of topology epochs that adding the nodes may take. It allows for a few rounds of moves, each with a joint
 /// and a settled epoch, for recording the new data directories, and for changing the voters.
 const EPOCHS_MAX: u64 = 10;
+
+/// The maximum number of links that a refused node opens in 10 s, once its backoff has reached 1 s.
+const REFUSED_LINKS_MAX: u64 = 10;
+
+/// The maximum number of topologies that a node with a full disk fetches in 10 s: four a second, and one in each handshake.
+const FAILED_FETCHES_MAX: u64 = 40 + REFUSED_LINKS_MAX;
 
 /// Checks that reads stay available while new nodes are slow to connect. Three new owners are at first cut off from one founder,
 /// and a fourth never starts. A fifth new node, which owns no data, can reach only one founder.
@@ -66,6 +73,23 @@ pub(super) fn start_together(world: &mut World) -> Option<()> {
         topology.node_indices().filter(|node| topology.member(*node).never_came()).count();
     let detail = format!("{epochs} epochs, and {unnamed} directories are not recorded");
     require(world, BATCHED, &detail, |_| epochs <= EPOCHS_MAX && unnamed == 0)
+}
+
+/// The node with the full disk cannot store the topology that lists the new node, so it closes each link after the handshake.
+pub(super) fn start_beside_full_disk(world: &mut World) -> Option<()> {
+    world.schedule_faults();
+    let owner = world.prepare_newcomer("owner");
+    command(world, FOUNDER, Request::EditTopology(vec![addition(&owner, 100)]))?;
+    world.join(&owner)();
+    pause(world);
+    let before = (world.net.peer_links_opened(), world.recorder.topologies_sent());
+    pause(world);
+    let links: u64 = world.net.peer_links_opened() - before.0;
+    let fetches: u64 = world.recorder.topologies_sent() - before.1;
+    require(world, PACED, &format!("{links} links and {fetches} topologies in 10 s"), |_| {
+        (1..=REFUSED_LINKS_MAX).contains(&links) && (1..=FAILED_FETCHES_MAX).contains(&fetches)
+    })?;
+    settle(world)
 }
 
 fn addition(newcomer: &Newcomer, capacity: u32) -> Edit {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ballot::Vote;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
@@ -15,6 +16,7 @@ use super::decide::{ChangeError, Source, has_epoch_of};
 use crate::cluster::features::Party;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::MetaError;
 
@@ -34,6 +36,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a fetch checks that its connection is still the current one: a quarter of a request's default deadline.
 const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The delays between fetches that do not advance this node's epoch, as on a full disk. Each reply announces the newer epoch
+/// again, so without them the node would fetch in a busy loop.
+const REFETCH: Backoff = Backoff::new(Duration::from_millis(10), LINK_CHECK_INTERVAL);
 
 /// How long a majority of voters must have had new data directories before the voters are replaced. It must outlast any proposal
 /// that they answered with their old directories.
@@ -56,26 +62,40 @@ pub(super) struct Follower {
     forgotten: Option<MonoTime>,
     /// How often this node has left the recording of its data directory to others.
     turns_waited: usize,
+    /// The number of fetches in a row that did not advance this node's epoch.
+    failed_fetches: u32,
 }
 
 impl Follower {
     pub(super) fn new(epochs: Epochs) -> Self {
         let started = epochs.inner.deps.env.mono();
-        Self { epochs, started, unfinished: None, forgotten: None, turns_waited: 0 }
+        Self {
+            epochs,
+            started,
+            unfinished: None,
+            forgotten: None,
+            turns_waited: 0,
+            failed_fetches: 0,
+        }
     }
 }
 
 impl Worker for Follower {
     async fn step(&mut self, report: &Report) -> Next {
         let env = self.epochs.inner.deps.env.clone();
-        let ahead = self.epochs.inner.ahead.lock().take();
+        let peers = self.epochs.inner.deps.peers.clone();
+        let before = peers.epoch();
         // Compare the epochs again, because the last fetch has usually brought any epoch that was announced while it ran.
-        if let Some((node, epoch)) = ahead
-            && epoch > self.epochs.inner.deps.peers.epoch()
+        let ahead = self.epochs.inner.ahead.lock().take().filter(|(_, epoch)| *epoch > before);
+        if let Some((node, _)) = ahead
             && let Err(error) = self.fetch(node).await
         {
             report.error(format!("the newest topology is not stored: {error}"));
         }
+        let has_failed = ahead.is_some()
+            && peers.epoch() == before
+            && !seeded_bug(Mutant::RefetchWithoutBackoff);
+        self.failed_fetches = if has_failed { self.failed_fetches.saturating_add(1) } else { 0 };
         self.epochs.recheck_peers();
         self.epochs.report_vote();
         if env.mono().since(self.started) < SETTLE {
@@ -97,7 +117,7 @@ impl Worker for Follower {
 
     async fn woken(&mut self) -> Duration {
         self.epochs.inner.heard.notified().await;
-        Duration::ZERO
+        self.failed_fetches.checked_sub(2).map_or(Duration::ZERO, |retries| REFETCH.delay(retries))
     }
 }
 
