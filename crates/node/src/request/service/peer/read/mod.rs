@@ -19,7 +19,7 @@ use super::{PeerService, storage_failure};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::params::RequestParams;
-use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
+use crate::store::replica::{ReplicaError, StoredKey};
 use crate::telemetry::SpanKind;
 
 impl PeerService {
@@ -51,11 +51,10 @@ impl PeerService {
         let held = if form == Form::Digests {
             replica.digest_in_memory(&key).ok()?.map(Held::Digest)
         } else {
-            replica.check_standing(ReadSource::Memory).ok()?;
-            let record = replica.read_encoded(&key, ReadSource::Memory).ok()?;
-            record.map(
-                |record| if record.len() <= room { Held::Record(record) } else { Held::Unknown },
-            )
+            replica.row_in_memory(&key).ok()?.map(|(record, _)| match record.len() <= room {
+                true => Held::Record(record),
+                false => Held::Unknown,
+            })
         };
         self.check_admitted(request).ok().map(|()| held.unwrap_or(Held::Absent))
     }
@@ -83,9 +82,8 @@ impl PeerService {
         planned: Epoch,
     ) -> Result<Option<Bytes>, ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        self.parts.deps.replica.check_standing(ReadSource::Memory)?;
-        let read = self.parts.deps.replica.read_encoded(&key, ReadSource::Memory)?;
-        self.check_admitted(request).map(|()| read)
+        let row = self.parts.deps.replica.row_in_memory(&key)?;
+        self.check_admitted(request).map(|()| row.map(|(record, _)| record))
     }
 
     pub(super) async fn read(
