@@ -10,6 +10,9 @@ use atoll_sim::run::{FailureKind, Layout, Trace};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ColorChoice, Parser, Subcommand, ValueEnum};
 
+/// The default CPU time limit of one run. The slowest known seed takes 200 s.
+const RUN_LIMIT: &str = "5m";
+
 /// Deterministic simulation of Atoll clusters under faults; each run is reproducible from its seed
 #[derive(Debug, Parser)]
 #[command(name = "atoll-sim", version, color = ColorChoice::Never, max_term_width = 110)]
@@ -100,7 +103,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
     /// CPU time limit of each run; the wall-clock limit is 15 times as long
-    #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = RUN_LIMIT, value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }
 
@@ -149,7 +152,7 @@ pub(crate) struct ShrinkArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     pub(crate) runs: u32,
     /// CPU time limit of each run; the wall-clock limit is 15 times as long
-    #[arg(long, value_name = "SPAN", default_value = "2m", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = RUN_LIMIT, value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }
 
