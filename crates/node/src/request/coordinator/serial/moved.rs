@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Decision, Next, Proposal};
 use atoll_protocol::wire::Failure;
 use parking_lot::Mutex;
@@ -32,7 +33,10 @@ impl Coordinator {
     ) -> Result<(Vec<Decision>, u16), Failure> {
         let is_unknown = proposal.lock().abandon() && !seeded_bug(Mutant::FormerReplicaGivesUp);
         match self.edits().retarget(target) {
-            Err(moved @ Failure::NotServing { .. }) if is_unknown => {
+            // A read at a higher level could wait for a sick replica, while writes at `QUORUM` wait for the queue.
+            Err(moved @ Failure::NotServing { .. })
+                if is_unknown && params.level == Level::Quorum =>
+            {
                 let reading = self.read_outcome(proposal, target, params);
                 self.inner.env.until(params.deadline, reading).await.flatten().ok_or(moved)
             }
@@ -47,10 +51,13 @@ impl Coordinator {
         target: &Target,
         PutParams { level, local, deadline, arrival, .. }: PutParams,
     ) -> Option<(Vec<Decision>, u16)> {
-        let (env, mut pause) = (&self.inner.env, Duration::ZERO);
+        let (env, own) = (&self.inner.env, self.inner.cluster.own());
+        let (mut pause, mut previous) = (Duration::ZERO, None);
         loop {
+            // Stop if the key has returned, because a round for the get would wait in this node's queue.
+            let current = self.relocate(target).filter(|it| !it.replicas.is_complete(own))?;
             let arrival = Arrival { at: env.mono(), ..arrival };
-            let get = Get::plain(self.relocate(target)?, level, local, deadline, arrival);
+            let get = Get::plain(current, level, local, deadline, arrival);
             if let Ok(found) = self.await_get(get.clone()).await {
                 let next = proposal.lock().resolve(&found.record);
                 match next {
@@ -58,9 +65,13 @@ impl Coordinator {
                     Next::GiveUp => return None,
                     Next::Offer | Next::Retry | Next::Yield => {}
                 }
-                // If the get needed no round, have the new proposer run one. Its later term includes or excludes this proposal.
+                let accepted = found.record.accepted();
                 if !found.record.rounds().is_empty() {
+                    // Have the new proposer run a round. Its later term includes or excludes this proposal.
                     drop(answer_of(|answer| self.read_at_proposer(get, answer)).await);
+                } else if previous.replace(accepted) == Some(accepted) {
+                    // A proposer's answer always has a new round, so this is the stored record, and it has no history.
+                    return None;
                 }
             }
             pause = REREAD.after(pause);
