@@ -68,13 +68,14 @@ fn run_plan(root: &Path, scope: Scope) -> io::Result<Vec<Outcome>> {
     let tenth = tenth(&String::from_utf8_lossy(&head), day);
     if scope == Scope::Full {
         say(&format!("ci: this run includes `cargo xtask sim mutants --tenth {tenth}`"));
+        say(&format!("ci: this run includes `cargo xtask sim {}`", plan::seeds(tenth)));
     }
     let variables = [("XTASK", env::current_exe()?), ("TARGET_DIR", target_dir(root))];
     let runner = Runner { root, logs: &logs, variables: &variables, started: timing::now() };
     Ok(runner.run(&plan::lanes(scope, tenth)))
 }
 
-/// The tenth of the mutants to run. It rotates with the commit, or daily without one.
+/// The tenth of the mutants and seeds to run. It rotates with the commit, or daily without one.
 fn tenth(commit: &str, day: u64) -> u64 {
     commit.get(..8).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(day) % 10
 }

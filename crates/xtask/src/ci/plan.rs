@@ -51,7 +51,7 @@ const BATCHES: [(&str, &str); 9] = [
     ("overload-seeds", "run --with overload --from 1 --seeds 2"),
 ];
 
-/// The lanes of `scope`. `tenth` selects the mutants.
+/// The lanes of `scope`. `tenth` selects the mutants and the seeds.
 pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
     let normal = |steps| Lane { priority: Priority::Normal, steps };
     let idle = |steps| Lane { priority: Priority::Idle, steps };
@@ -76,9 +76,14 @@ pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
         idle(vec![
             simulator("crash-images", "enumerate --images 30000"),
             simulator("quic-seeds", "run --tier quic --seeds 40"),
-            simulator("seeds", "run --seeds 600"),
+            simulator("seeds", &seeds(tenth)),
         ]),
     ]
+}
+
+/// The simulator's arguments for one tenth of the 3,000 plans that a release must pass.
+pub(super) fn seeds(tenth: u64) -> String {
+    format!("run --from {} --seeds 300", 300 * tenth)
 }
 
 /// The first half of the main lane.

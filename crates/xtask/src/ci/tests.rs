@@ -104,7 +104,7 @@ fn every_step_says_what_it_runs() {
         "tests/linearizability/run quick",
         "cargo test -p engines",
         "terraform/tests/run quick",
-        "run --seeds 600",
+        "run --from 2100 --seeds 300",
         "run --tier quic --seeds 40",
         "enumerate --images 30000",
         "mutants --time-per 3m --tenth 7",
