@@ -4,8 +4,8 @@
 //! 2. With a term, it applies all changes in order to the latest known cell, and offers the result as one round.
 //! 3. After a round without a majority it starts again. If the latest cell lists one of its rounds, that round's outcomes stand
 //!    once the cell is accepted. If the list shows that none took effect, the changes run again. Otherwise it gives up.
-//! 4. A node that is no longer a replica cannot start again. It [resolves](Proposal::resolve) its rounds from what the new
-//!    replicas have decided.
+//! 4. A node that is no longer a replica cannot retry. [`Proposal::resolve`] determines the outcome from the record that the
+//!    new replicas have committed.
 //!
 //! Invariants
 //! - A node runs one proposal for a key at a time, so a cell needs to list only the last round of each proposer.
