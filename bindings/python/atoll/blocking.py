@@ -1,3 +1,4 @@
+# Generated from aio.py by `bindings/python/generate_blocking.py`. Do not edit.
 """The blocking client."""
 
 from collections.abc import Callable, Iterable, Iterator
@@ -52,7 +53,7 @@ class Keyspace(FeedSource[Feed]):
 
     def get(self, key: Data, *, level: str | None = None) -> bytes | None:
         """Return the value or None; raise SiblingsError if there are concurrent values."""
-        return self._run(self._at(level).read(Get(key))).single()
+        return (self._run(self._at(level).read(Get(key)))).single()
 
     def get_versions(self, key: Data, *, level: str | None = None) -> Versions:
         """Return all values of the key, with their context."""
@@ -159,7 +160,7 @@ class Keyspace(FeedSource[Feed]):
         change = Add(
             key, amount, at_least=at_least, at_most=at_most, ttl=ttl, renew_ttl=renew_ttl, once=once
         )
-        return self.apply(change, level=level).sum
+        return (self.apply(change, level=level)).sum
 
     def edit_map(
         self,
@@ -181,7 +182,7 @@ class Keyspace(FeedSource[Feed]):
         change = EditMap(
             key, remove=remove, set=set, add=add, ttl=ttl, renew_ttl=renew_ttl, once=once
         )
-        return self.apply(change, level=level).sums
+        return (self.apply(change, level=level)).sums
 
     def edit_set(
         self,
@@ -213,7 +214,7 @@ class Keyspace(FeedSource[Feed]):
         change = EditSortedSet(
             key, remove=remove, set=set, add=add, ttl=ttl, renew_ttl=renew_ttl, once=once
         )
-        return self.apply(change, level=level).sums
+        return (self.apply(change, level=level)).sums
 
     def apply(self, change: Change[T], *, level: str | None = None) -> T:
         """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
@@ -393,7 +394,7 @@ class Keyspace(FeedSource[Feed]):
 
     def _items(self, pager: Pager) -> Iterator[Any]:
         while pager.has_more():
-            yield from self._run(pager.next_page()).items
+            yield from (self._run(pager.next_page())).items
 
     def _run(self, call: Call[T]) -> T:
         try:
