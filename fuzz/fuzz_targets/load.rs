@@ -57,7 +57,7 @@ fuzz_target!(|data: &[u8]| {
     let mut rows = 0;
     let read = source.read(|row| {
         assert!((1..=LIMITS.key_bytes).contains(&row.key.len()));
-        assert!(row.values().all(|of| row.key.len() + of.value.len() <= LIMITS.record_bytes));
+        assert!(row.values().all(|value| row.key.len() + value.value.len() <= LIMITS.record_bytes));
         rows += 1;
         ControlFlow::Continue(())
     });

@@ -117,7 +117,7 @@ async fn list(client: &Client, format: ReportFormat, console: &mut Console) -> R
 pub(super) async fn known(client: &Client) -> Result<BTreeMap<Name, Row>, atoll_client::Error> {
     let mut rows: BTreeMap<Name, Row> = BTreeMap::new();
     for report in
-        client.keyspace_reports().await?.into_iter().filter(|of| of.dropped_until.is_none())
+        client.keyspace_reports().await?.into_iter().filter(|report| report.dropped_until.is_none())
     {
         for (name, right) in report.grants.into_iter().flatten() {
             rows.entry(name)

@@ -40,7 +40,7 @@ pub(super) async fn connect_for(args: &ConnectArgs, keyspace: &Name) -> Result<C
         && client
             .keyspaces()
             .await
-            .is_ok_and(|visible| visible.iter().all(|of| of.name != *keyspace));
+            .is_ok_and(|visible| visible.iter().all(|definition| definition.name != *keyspace));
     Ok(if is_hidden { elevated(client, args).await } else { client })
 }
 

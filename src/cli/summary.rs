@@ -87,5 +87,5 @@ pub(super) fn warnings(problems: &[NodeProblem]) -> Vec<(String, &String)> {
         return problems.iter().map(|problem| (problem.node.clone(), &problem.detail)).collect();
     }
     let groups = group_by(problems, |problem| &problem.detail).into_iter();
-    groups.map(|(detail, all)| (listed(all.iter().map(|of| &of.node)), detail)).collect()
+    groups.map(|(detail, all)| (listed(all.iter().map(|report| &report.node)), detail)).collect()
 }

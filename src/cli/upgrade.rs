@@ -153,7 +153,8 @@ impl Survey {
         if let Some(node) = survey.newest.as_ref().map(|(node, _)| node).or(survey.older.first()) {
             // Commits are optional, and release 0.1.0 cannot report them.
             let replies = client.call_node(node, &GetBuild::default()).await.unwrap_or_default();
-            let builds = replies.into_iter().filter_map(|of| Some((of.node, of.result.ok()?)));
+            let builds =
+                replies.into_iter().filter_map(|reply| Some((reply.node, reply.result.ok()?)));
             survey.builds = builds.collect();
         }
         Ok(survey)
@@ -213,7 +214,11 @@ impl Survey {
             latest: status.latest,
             blockers,
             rollback_blocker: status.rollback_blocker.as_deref(),
-            nodes: status.nodes.iter().map(|of| self.row(&of.node, of.supports)).collect(),
+            nodes: status
+                .nodes
+                .iter()
+                .map(|member| self.row(&member.node, member.supports))
+                .collect(),
         }
     }
 
@@ -233,7 +238,11 @@ impl Survey {
             version: are_all_up.then_some(ClusterVersion::V1),
             latest: ClusterVersion::LATEST,
             blockers: names.map(Name::as_str).collect(),
-            nodes: self.members.iter().map(|of| self.row(&of.node, supports(of))).collect(),
+            nodes: self
+                .members
+                .iter()
+                .map(|member| self.row(&member.node, supports(member)))
+                .collect(),
         }
     }
 
@@ -259,7 +268,9 @@ impl Report<'_> {
         );
         let is_summary = all.summarizes(self.nodes.len());
         let groups: Vec<Vec<&Row<'_>>> = if is_summary {
-            group_by(&self.nodes, |of| (of.supports, of.release, of.commit)).into_values().collect()
+            group_by(&self.nodes, |member| (member.supports, member.release, member.commit))
+                .into_values()
+                .collect()
         } else {
             self.nodes.iter().map(|row| vec![row]).collect()
         };

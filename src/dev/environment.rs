@@ -101,9 +101,9 @@ impl Environment {
             }
         }
         let memcached = listener([MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER]);
-        lines.extend(
-            memcached.map(|of| export("ATOLL_MEMCACHED", &format!("{}://{}", of.name, of.address))),
-        );
+        lines.extend(memcached.map(|listener| {
+            export("ATOLL_MEMCACHED", &format!("{}://{}", listener.name, listener.address))
+        }));
         Ok(lines.join("\n"))
     }
 
@@ -133,7 +133,8 @@ async fn ensure_password(client: &Client, layout: &Layout) -> Result<Password, D
     let _lock = lock.map_err(DevError::io("lock", &path))?;
     let existing = client.passwords().await?;
     let saved = fs::read_to_string(&path).ok().map(|text| Password::from(text.trim().to_owned()));
-    if let Some(saved) = saved.filter(|saved| existing.iter().any(|of| of.id == saved.hash().id()))
+    if let Some(saved) =
+        saved.filter(|saved| existing.iter().any(|password| password.id == saved.hash().id()))
     {
         return Ok(saved);
     }

@@ -167,7 +167,7 @@ fn place(topology: &Topology, file: &TopologyFile, wanted: Option<&Name>) -> Nod
     let racks = racks_of(dc);
     let rack = racks
         .iter()
-        .min_by_key(|rack| racks.iter().filter(|of| of == rack).count())
+        .min_by_key(|rack| racks.iter().filter(|other| other == rack).count())
         .unwrap_or(&"a");
     let is_free = |id: &String| file.node.iter().all(|node| node.id != *id) && !is_removed(id);
     let next = || (1..).map(|number| format!("{dc}-{number}")).find(is_free).unwrap_or_default();

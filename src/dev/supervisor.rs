@@ -116,7 +116,8 @@ impl Supervisor {
         restart: Restart,
     ) -> Self {
         let nodes = nodes.into_iter();
-        let managed = |(of, launch): (PlannedNode, Launch)| Managed::new(of.name, launch, restart);
+        let managed =
+            |(planned, launch): (PlannedNode, Launch)| Managed::new(planned.name, launch, restart);
         let nodes = nodes.map(managed).collect();
         Self {
             deps,

@@ -44,7 +44,7 @@ async fn a_thousand_parallel_changes_succeed_and_survive_a_kill() {
     cluster.restart(0).await;
     let found: Vec<Value> = records(&cluster.cli(), "--outcome ok").await;
     let distinct: BTreeSet<String> =
-        found.iter().map(|of| format!("{}{}", of["action"], of["details"])).collect();
+        found.iter().map(|record| format!("{}{}", record["action"], record["details"])).collect();
     assert_eq!((found.len(), distinct.len()), (1_000, 1_000));
 }
 
@@ -87,7 +87,7 @@ async fn actions_and_refusals_name_their_caller_and_no_secret() {
     for (action, count) in [("data.write", 2), ("keyspace.open", 1)] {
         let denied: Vec<Value> =
             records(&admin, &format!("--caller shop --outcome denied --action {action}")).await;
-        assert_eq!(denied.iter().filter_map(|of| of["count"].as_u64()).sum::<u64>(), count);
+        assert_eq!(denied.iter().filter_map(|record| record["count"].as_u64()).sum::<u64>(), count);
     }
     assert!(records(&admin, "--until 2020-01-01").await.is_empty());
     run(&admin, "audit --since soon").await.expect_code(2).expect_words(&["such as 2h"]);
@@ -127,7 +127,7 @@ async fn the_records_of_all_nodes_are_merged_and_a_missing_node_is_named() {
     }
     until("both nodes report", async || {
         let found: Vec<Value> = records(&cli, "--outcome ok").await;
-        let nodes: Vec<&Value> = found.iter().map(|of| &of["node"]).collect();
+        let nodes: Vec<&Value> = found.iter().map(|record| &record["node"]).collect();
         (nodes == ["eu-0", "us-0", "eu-0"]).then_some(()).ok_or(format!("{found:?}"))
     })
     .await;

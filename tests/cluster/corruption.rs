@@ -286,7 +286,7 @@ async fn a_table_keeps_its_filter_while_a_replica_is_down() {
 
 pub(crate) fn newest_table(store: &Path) -> PathBuf {
     let paths = fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.extension().is_some_and(|of| of == "sst")).max().unwrap()
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).max().unwrap()
 }
 
 /// Two replicas have lost the same value, so neither can finish its repair.

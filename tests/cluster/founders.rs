@@ -167,8 +167,10 @@ async fn a_running_client_follows_a_rebuild_from_the_same_files() {
     erase(&mut cluster, 0).await;
     cluster.restart(0).await;
     decided(&cli).await;
-    until("the client has moved", async || keys.put("k", "new").await.map_err(|it| it.to_string()))
-        .await;
+    until("the client has moved", async || {
+        keys.put("k", "new").await.map_err(|error| error.to_string())
+    })
+    .await;
     assert_eq!(value(&cli, "k").await, "new");
 }
 

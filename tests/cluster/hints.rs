@@ -24,7 +24,9 @@ async fn hints(cluster: &Cluster) -> Vec<Value> {
 /// Hints that wait for `target` at all running nodes.
 fn waiting(nodes: &[Value], target: &str) -> u64 {
     let all = nodes.iter().flat_map(|node| node["waiting"].as_array().unwrap());
-    all.filter(|of| of["target"] == target).map(|of| of["hints"].as_u64().unwrap()).sum()
+    all.filter(|waiting| waiting["target"] == target)
+        .map(|waiting| waiting["hints"].as_u64().unwrap())
+        .sum()
 }
 
 fn sum(nodes: &[Value], counter: &str) -> u64 {

@@ -27,8 +27,12 @@ async fn a_keyspace_is_created_once_and_known_everywhere() {
         assert_eq!(shown["ttl_seconds"], 30 * 24 * 60 * 60);
         assert_eq!(shown["conflict"], "siblings");
         let listed = at(index).ok(&["keyspace", "list", "-o", "json"]).await.json();
-        let names: Vec<&str> =
-            listed.as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect();
+        let names: Vec<&str> = listed
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|keyspace| keyspace["name"].as_str().unwrap())
+            .collect();
         assert_eq!(names, ["default", "orders"], "at node {index}");
     }
     at(1).ok(&["put", "k", "v", "--keyspace", "orders", "--level", "ALL"]).await;

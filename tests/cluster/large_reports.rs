@@ -101,12 +101,13 @@ fn full_status(names: &[Name], own: usize, reaches: Reaches) -> wire::NodeStatus
         since: SECOND,
         path: reaches(own, other).then_some(path),
     });
-    let suspicions = others().filter(|of| !reaches(own, *of)).map(|other| wire::SuspicionStatus {
-        node: names[other].clone(),
-        state: wire::SuspicionState::Convicted,
-        since: SECOND,
-        observers: names[..8].to_vec(),
-    });
+    let suspicions =
+        others().filter(|peer| !reaches(own, *peer)).map(|other| wire::SuspicionStatus {
+            node: names[other].clone(),
+            state: wire::SuspicionState::Convicted,
+            since: SECOND,
+            observers: names[..8].to_vec(),
+        });
     wire::NodeStatus {
         version: "0.1.2".to_owned(),
         pid: 1,
@@ -131,7 +132,7 @@ fn full_status(names: &[Name], own: usize, reaches: Reaches) -> wire::NodeStatus
 /// The status that node 0 gathers.
 fn gather(reaches: Reaches) -> Reply {
     let names = Vec::from_iter((0..NODES_MAX).map(node));
-    let down = BTreeSet::from_iter((0..NODES_MAX).filter(|of| !reaches(0, *of)).map(node));
+    let down = BTreeSet::from_iter((0..NODES_MAX).filter(|peer| !reaches(0, *peer)).map(node));
     let state = |index| {
         if !reaches(0, index) {
             return NodeState::Down { silent_for: Some(60 * SECOND), reason: "x".repeat(1_000) };
@@ -166,7 +167,7 @@ fn status(view: &wire::ClusterView, reaches: Reaches, space: ReplySpace) -> Stat
     let mut replies = of_all(|index| reaches(0, index).then(|| links(index)));
     large::merge_replication(&mut replies, &names[0], &view.topology);
     let replication =
-        called(&replies).into_iter().filter_map(|of| Some((of.node, of.result.ok()?)));
+        called(&replies).into_iter().filter_map(|reply| Some((reply.node, reply.result.ok()?)));
     let Reply::Status(statuses) = received(gather(reaches), space) else { panic!() };
     assert_eq!(statuses.len(), NODES_MAX);
     let answers = Answers { statuses, replication: replication.collect(), ..Answers::default() };
@@ -176,8 +177,13 @@ fn status(view: &wire::ClusterView, reaches: Reaches, space: ReplySpace) -> Stat
 /// The codes and subjects of the problems that make the cluster unhealthy.
 fn problems(status: &Status) -> Vec<String> {
     let mut groups = status.problem_groups();
-    groups.retain(|of| of.severity == Severity::Degraded.into() && of.code != "no-voter-majority");
-    groups.iter().map(|of| format!("{} {}", of.code, of.subject.replace('x', ""))).collect()
+    groups.retain(|group| {
+        group.severity == Severity::Degraded.into() && group.code != "no-voter-majority"
+    });
+    groups
+        .iter()
+        .map(|group| format!("{} {}", group.code, group.subject.replace('x', "")))
+        .collect()
 }
 
 #[test]
@@ -253,7 +259,8 @@ fn the_longest_lists_keep_their_worst_item_and_their_totals() {
     ];
     conditions[30..].iter_mut().for_each(|condition| condition.severity = Severity::Degraded);
     conditions[60].code = "disk-full".to_owned();
-    let waiting = |of| wire::HintsWaiting { target: node(of), hints: 1, bytes: 9, oldest: SECOND };
+    let waiting =
+        |index| wire::HintsWaiting { target: node(index), hints: 1, bytes: 9, oldest: SECOND };
     let mut hints = wire::HintsStatus {
         waiting: (1..NODES_MAX).map(waiting).collect(),
         bytes_max: 1,
@@ -294,7 +301,10 @@ fn the_longest_lists_keep_their_worst_item_and_their_totals() {
             assert!(list.iter().any(|condition| condition.code == "disk-full"));
         }
         for status in results!(Hints, HintsReport, hints, space) {
-            assert_eq!(status.unwrap().waiting.iter().map(|of| of.hints).sum::<u64>(), 1_023);
+            assert_eq!(
+                status.unwrap().waiting.iter().map(|waiting| waiting.hints).sum::<u64>(),
+                1_023
+            );
         }
         for status in results!(Tombstones, TombstonesReport, tombstones, space) {
             assert_eq!(status.unwrap().obstacles[0].keys, 64);
@@ -306,7 +316,7 @@ fn the_longest_lists_keep_their_worst_item_and_their_totals() {
 
 #[test]
 fn the_most_keyspaces_grants_and_passwords_are_listed() {
-    let grants = (0..GRANTS_MAX / KEYSPACES_MAX).map(|of| (long("client", of), Right::Read));
+    let grants = (0..GRANTS_MAX / KEYSPACES_MAX).map(|index| (long("client", index), Right::Read));
     let mut definition = Keyspace::default_for(&topology(3, 16));
     definition.name = long("keyspace", 0);
     definition.replication_factor = (0..DCS_MAX).map(|dc| (long("dc", dc), 3)).collect();
@@ -367,6 +377,7 @@ fn merged_traffic_has_the_rates_of_all_nodes() {
     });
     large::merge_traffic(&mut replies);
     let all = called(&replies).into_iter().flat_map(|reply| reply.result);
-    let rates = all.filter_map(|of| Some(of.clients.get("web")?.reads / of.period.as_secs()));
+    let rates = all
+        .filter_map(|traffic| Some(traffic.clients.get("web")?.reads / traffic.period.as_secs()));
     assert_eq!(rates.sum::<u64>(), 7 * 1_024);
 }

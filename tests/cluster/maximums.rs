@@ -102,8 +102,8 @@ async fn the_topology_of_a_thousand_nodes_is_small_and_a_password_is_a_small_dif
     edits.extend(lost().map(|node| Edit::Remove { node }));
     let settled = decide(&joint, &edits).unwrap();
     assert_eq!(settled.node_indices().count(), 1_000);
-    let [base, target] =
-        [&settled, &decide(&settled, &[password(0)]).unwrap()].map(|of| of.to_document().unwrap());
+    let [base, target] = [&settled, &decide(&settled, &[password(0)]).unwrap()]
+        .map(|topology| topology.to_document().unwrap());
     let sizes = (base.len(), difference::encode(&base, &target).len());
     eprintln!("bytes of the topology and of the difference: {sizes:?}");
     assert!(sizes.0 <= 1_500_000 && sizes.1 <= 1_000, "{sizes:?}");

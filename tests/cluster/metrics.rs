@@ -61,8 +61,9 @@ async fn a_collector_gets_the_metrics_although_it_refuses_some() {
     let (node, durations) = loop {
         let (node, metrics) = collector.metrics().await;
         assert!(!format!("{metrics:?}").contains("a-secret-key"), "keys are no attributes");
-        let requests = metrics.iter().find(|it| it.name == "atoll.coordinator.request.duration");
-        if let Some(Data::Histogram(durations)) = requests.and_then(|it| it.data.clone()) {
+        let requests =
+            metrics.iter().find(|metric| metric.name == "atoll.coordinator.request.duration");
+        if let Some(Data::Histogram(durations)) = requests.and_then(|metric| metric.data.clone()) {
             assert_eq!(requests.unwrap().unit, "s");
             break (node, durations);
         }

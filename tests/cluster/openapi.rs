@@ -35,7 +35,8 @@ impl OpenApi {
                     described.extend(self.apply(target, value)?);
                 }
                 "anyOf" | "oneOf" => {
-                    let results = Vec::from_iter(items(rule).map(|of| self.apply(of, value)));
+                    let results =
+                        Vec::from_iter(items(rule).map(|subschema| self.apply(subschema, value)));
                     let matches = results.iter().flatten().count();
                     if matches == 0 || (keyword == "oneOf" && matches > 1) {
                         return Err(format!("{keyword} has {matches} matches: {results:?}"));

@@ -94,7 +94,7 @@ async fn converted(folder: &Folder) {
     until("the values are converted", async || {
         let entries = fs::read_dir(folder.path("eu-0/storage")).unwrap();
         let names =
-            Vec::from_iter(entries.map(|of| of.unwrap().file_name().into_string().unwrap()));
+            Vec::from_iter(entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
         let count = |extension| names.iter().filter(|name| name.ends_with(extension)).count();
         (count(".wal") == 1 && count(".vlog") > 0).then_some(()).ok_or_else(|| format!("{names:?}"))
     })

@@ -38,7 +38,10 @@ async fn keyspaces_passwords_and_sessions_are_managed_through_the_sdk() {
     let keys = admin.keyspace("default");
     keys.batch().set("a", "1").set("b", "2").await.into_result().unwrap();
     let found = keys.get_many(["a", "c"]).await;
-    assert_eq!(Vec::from_iter(found.into_iter().map(|it| it.unwrap().is_none())), [false, true]);
+    assert_eq!(
+        Vec::from_iter(found.into_iter().map(|result| result.unwrap().is_none())),
+        [false, true]
+    );
 
     let session = admin.session();
     session.keyspace("default").put("k", "v").trace(admin.begin_trace()).await.unwrap();

@@ -71,8 +71,12 @@ async fn blind_writes_become_siblings_and_a_context_resolves_them() {
     assert!(raw.stdout.is_empty(), "{raw}");
     raw.expect_words(&["`cart` has 2 siblings"]);
     let got = cli.ok(&["get", "cart", "-o", "json"]).await.json();
-    let mut values: Vec<&str> =
-        got["values"].as_array().unwrap().iter().map(|it| it["value"].as_str().unwrap()).collect();
+    let mut values: Vec<&str> = got["values"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|sibling| sibling["value"].as_str().unwrap())
+        .collect();
     values.sort_unstable();
     assert_eq!(values, ["apples", "pears"]);
 

@@ -67,8 +67,9 @@ async fn a_damaged_dictionary_and_value_are_repaired_from_other_replicas() {
     assert!(cluster.stop(2).await.success());
 
     let mut paths =
-        fs::read_dir(cluster.path("eu-2/storage")).unwrap().map(|of| of.unwrap().path());
-    let path = paths.find(|path| path.extension().is_some_and(|of| of == "vlog")).unwrap();
+        fs::read_dir(cluster.path("eu-2/storage")).unwrap().map(|entry| entry.unwrap().path());
+    let path =
+        paths.find(|path| path.extension().is_some_and(|extension| extension == "vlog")).unwrap();
     let mut bytes = fs::read(&path).unwrap();
     let dictionary = bytes.windows(10).position(|window| window == b"dictionary").unwrap();
     bytes[dictionary + 1_000] ^= 1;

@@ -341,7 +341,7 @@ async fn a_datacenter_comes_and_another_one_goes_under_load() {
     let mut plan = vec!["topology", "plan", "-o", "json", "--factor", "default:ap=2"];
     additions.iter().for_each(|addition| plan.extend(["--add", addition]));
     let planned = cli.ok(&plan).await.json();
-    let bytes = |of| planned[of].as_u64().unwrap();
+    let bytes = |member| planned[member].as_u64().unwrap();
     assert!(bytes("bytes") > 0, "{planned}");
     assert_eq!(bytes("bytes_between_dcs") * 2, bytes("bytes"), "one of two copies is local");
     plan.push("--apply");

@@ -211,7 +211,7 @@ pub(crate) fn versions<'py>(
         Form::Typed => class!(py, "TypedVersions"),
     };
     let values =
-        found.values().iter().map(|of| value(py, of, form)).collect::<PyResult<Vec<_>>>()?;
+        found.values().iter().map(|sibling| value(py, sibling, form)).collect::<PyResult<Vec<_>>>()?;
     class.call1((PyTuple::new(py, values)?, found.context().to_base64url()))
 }
 

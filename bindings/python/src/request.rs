@@ -176,7 +176,7 @@ impl Work {
                 let batch = requests.fold(keyspace.batch(), Batch::with);
                 let results = batch.await;
                 let outcomes =
-                    operations.iter().zip(results).map(|(of, result)| of.outcome(result));
+                    operations.iter().zip(results).map(|(operation, result)| operation.outcome(result));
                 Ok(Outcome::Batch(outcomes.collect()))
             }
             Self::Lookup(lookup) => lookup.execute(keyspace, options).await,

@@ -198,7 +198,7 @@ impl Table {
             let own: usize = self.clients.get(client).map_or(0, Group::len);
             eviction_victim(own, self.clients.values(), |group| group.len())?
                 .values()
-                .min_by_key(|of| of.last_used())
+                .min_by_key(|connection| connection.last_used())
                 .cloned()
         })
     }
@@ -207,10 +207,12 @@ impl Table {
         self.clients
             .values()
             .filter(|group| group.len() * self.clients.len() >= self.authenticated)
-            .flat_map(|group| group.values().map(|of| (group.len(), of)))
-            .filter(|(_, of)| !of.is_executing())
-            .min_by_key(|(held, of)| (Reverse(*held), of.is_subscriber(), of.last_used()))
-            .map(|(_, of)| of.clone())
+            .flat_map(|group| group.values().map(|connection| (group.len(), connection)))
+            .filter(|(_, connection)| !connection.is_executing())
+            .min_by_key(|(held, connection)| {
+                (Reverse(*held), connection.is_subscriber(), connection.last_used())
+            })
+            .map(|(_, connection)| connection.clone())
     }
 
     fn evict(&mut self, victim: &Activity) {

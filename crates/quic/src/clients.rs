@@ -140,11 +140,12 @@ impl Open {
     /// Evicts the oldest connection of the application with the most connections, if `newcomer` has clearly fewer.
     fn evict_for(&mut self, newcomer: &Identity) -> bool {
         let own: usize = self.by_client.get(newcomer).map_or(0, BTreeMap::len);
-        let applications = self.by_client.iter().filter(|(of, _)| !of.is_admin());
+        let applications = self.by_client.iter().filter(|(client, _)| !client.is_admin());
         let oldest: Option<(Identity, u64)> =
             eviction_victim(own, applications, |(_, held)| held.len())
-                .and_then(|(of, held)| Some((of.clone(), *held.keys().next()?)));
-        let Some(evicted) = oldest.and_then(|(of, number)| self.release(&of, number)) else {
+                .and_then(|(client, held)| Some((client.clone(), *held.keys().next()?)));
+        let Some(evicted) = oldest.and_then(|(client, number)| self.release(&client, number))
+        else {
             return false;
         };
         evicted.connection.iter().for_each(close_evicted);

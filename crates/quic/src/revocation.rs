@@ -224,8 +224,10 @@ impl RevocationList {
             .map(|entry| (entry.serial().to_bytes_be(), wall(entry.revocation_date)))
             .collect();
         let issuer = parsed.issuer().as_raw().to_vec();
-        let key =
-            parsed.extensions().iter().find(|it| it.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
+        let key = parsed
+            .extensions()
+            .iter()
+            .find(|extension| extension.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
         let issuer_key = key.map(|extension| extension.value.to_vec()).unwrap_or_default();
         Ok(Self { issuer, issuer_key, number, serials, der: der.to_vec() })
     }

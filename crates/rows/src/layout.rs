@@ -83,7 +83,7 @@ fn format_of(head: &[u8], options: &LoadOptions, path: &Path) -> Format {
         return format;
     }
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let is_named = |extensions: &[&str]| extensions.iter().any(|it| extension == *it);
+    let is_named = |extensions: &[&str]| extensions.iter().any(|known| extension == *known);
     let has_bracket = matches!(head.trim_ascii_start().first(), Some(b'{' | b'['));
     if options.columns.is_some() {
         Format::Csv

@@ -182,7 +182,8 @@ impl<'a> Ledger<'a> {
         text: impl FnOnce() -> T,
     ) -> Result<(), Stop> {
         if let Ok(row @ Row { more: Some(_), .. }) = &row {
-            self.survey.has_collections |= row.values().any(|of| of.value_type.is_collection());
+            self.survey.has_collections |=
+                row.values().any(|value| value.value_type.is_collection());
         }
         let flow = match row.and_then(|row| check(row, &self.limits, self.target)) {
             Ok(row) => {
@@ -238,10 +239,10 @@ fn check(row: Row, limits: &Limits, target: Target) -> Result<Row, String> {
     let Limits { key_bytes, record_bytes, siblings, siblings_bytes, .. } = *limits;
     let mut longest = row.value.len();
     if row.more.is_some() {
-        let types = row.values().try_for_each(|of| target.check_type(of.value_type));
+        let types = row.values().try_for_each(|value| target.check_type(value.value_type));
         types.map_err(|reason| format!("the key {reason}"))?;
-        let limited = row.values().filter(|of| !target.allows_oversized(of, limits));
-        longest = limited.map(|of| of.value.len()).max().unwrap_or(0);
+        let limited = row.values().filter(|value| !target.allows_oversized(value, limits));
+        longest = limited.map(|value| value.value.len()).max().unwrap_or(0);
     }
     let key = row.key.len();
     let (record, count, total) = (key + longest, row.siblings().len() + 1, row.size() - key);

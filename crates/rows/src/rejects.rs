@@ -37,7 +37,8 @@ pub(crate) fn check_path(path: &Path, input: &Input) -> Result<(), Error> {
         return Err(refused(path, "is both the input and the rejects file", fix));
     }
     // `/dev/stderr` and its like resolve to whatever the stream is redirected to.
-    let is_stream = ["/dev/stdout", "/dev/stderr", "/dev/fd"].iter().any(|it| path.starts_with(it));
+    let is_stream =
+        ["/dev/stdout", "/dev/stderr", "/dev/fd"].iter().any(|prefix| path.starts_with(prefix));
     if is_stream || !existing.is_file() {
         return Ok(());
     }

@@ -230,7 +230,9 @@ impl TableLayout {
             [(key, options.key_encoding, HEX_KEYS), (value, options.value_encoding, HEX_VALUES)]
         {
             let digits = field.strip_prefix(prefix);
-            if encoding.is_none() && digits.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit)) {
+            if encoding.is_none()
+                && digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
+            {
                 ledger.note(note);
             }
         }
@@ -247,8 +249,12 @@ fn repeats(header: &Record, record: &Record) -> Result<bool, Stop> {
     if raw.eq_ignore_ascii_case(&header.raw) {
         return Ok(true);
     }
-    let names = |of: &Record| -> BTreeSet<String> {
-        of.texts().iter().map(|name| name.trim_matches(['\u{feff}', '"']).to_lowercase()).collect()
+    let names = |record: &Record| -> BTreeSet<String> {
+        record
+            .texts()
+            .iter()
+            .map(|name| name.trim_matches(['\u{feff}', '"']).to_lowercase())
+            .collect()
     };
     if record.quoted <= header.quoted && names(header) == names(record) {
         return Err(Stop::refused(

@@ -52,7 +52,9 @@ pub(crate) fn recover(RecoverArgs { kinds, layout, seed, tracing }: &RecoverArgs
     for failure in failures {
         let report = run_recovery(&failure, tracing.mode());
         let mut line = format!("{}: {} s", failure.command(), report.simulated.as_secs());
-        for event in RECOVERY_EVENTS.into_iter().filter(|of| report.situations.contains_key(*of)) {
+        for event in
+            RECOVERY_EVENTS.into_iter().filter(|event| report.situations.contains_key(*event))
+        {
             line.extend([", ", event]);
         }
         say(&format!("{line}\n"));

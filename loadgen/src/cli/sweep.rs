@@ -65,8 +65,9 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
         // The next step must neither read the keys that this one has cached, nor insert its keys again.
         plan.seed = plan.seed.wrapping_add(1);
         let samples = report.intervals.iter().map(|interval| &interval.sample);
-        plan.workload.earlier_inserts +=
-            samples.map(|of| of.sum(Some(Op::Insert)).total() + of.dropped).sum::<u64>();
+        plan.workload.earlier_inserts += samples
+            .map(|sample| sample.sum(Some(Op::Insert)).total() + sample.dropped)
+            .sum::<u64>();
     }
     let printed = match args.output.output {
         Format::Table => data(&text(&sweep)),

@@ -60,7 +60,7 @@ pub(super) fn problems(options: &PlanOptions<'_>, target: &Target) -> Vec<String
     let is_redis = target.protocol() == Some(Protocol::Redis);
     let candidates = [
         (
-            target.endpoints.iter().any(|of| Some(of.protocol()) != target.protocol()),
+            target.endpoints.iter().any(|endpoint| Some(endpoint.protocol()) != target.protocol()),
             "--target: use either Redis or HTTP in one run, and `compare` two runs",
         ),
         (

@@ -68,7 +68,7 @@ impl Native {
             let settings = client.keyspace_settings().await.unwrap_or_default();
             if id.is_serial() {
                 kind = KeyspaceKind::Serial;
-            } else if settings.get(&id).is_some_and(|of| of.data_types == Some(true)) {
+            } else if settings.get(&id).is_some_and(|settings| settings.data_types == Some(true)) {
                 kind = KeyspaceKind::Merged;
             }
             let group_bytes = match id.grouping() {

@@ -115,8 +115,9 @@ fn failures(report: &Report) -> Vec<String> {
             found.push(format!("{} of {} keys were not written", grouped(left), grouped(keys)));
         }
     }
-    let has_default_limit =
-        |op: &Op| plan.kind == Kind::Run && !objectives.iter().any(|of| of.limits_errors(*op));
+    let has_default_limit = |op: &Op| {
+        plan.kind == Kind::Run && !objectives.iter().any(|objective| objective.limits_errors(*op))
+    };
     for op in total.ops().into_iter().filter(has_default_limit) {
         let tally = total.sum(Some(op));
         if share(tally.failed(), tally.total()) > FAILURES_SHARE {

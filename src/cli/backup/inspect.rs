@@ -73,7 +73,7 @@ impl Summary {
         let keyspaces = manifest
             .keyspaces
             .iter()
-            .map(|of| json!({"name": of.definition.name, "keys": of.keys(), "bytes": of.bytes()}));
+            .map(|keyspace| json!({"name": keyspace.definition.name, "keys": keyspace.keys(), "bytes": keyspace.bytes()}));
         Self {
             id: manifest.id.clone(),
             cluster: manifest.cluster.clone(),

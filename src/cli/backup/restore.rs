@@ -135,9 +135,15 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         sources: &choice.sources,
         unavailable: &choice.unavailable,
         at,
-        marks: followed.iter().map(|of| (&of.name, format_time(of.mark))).collect(),
-        times: followed.iter().map(|of| (&of.name, format_time(of.time))).collect(),
-        uncovered: followed.iter().map(|of| (&of.name, uncovered(of))).collect(),
+        marks: followed
+            .iter()
+            .map(|keyspace| (&keyspace.name, format_time(keyspace.mark)))
+            .collect(),
+        times: followed
+            .iter()
+            .map(|keyspace| (&keyspace.name, format_time(keyspace.time)))
+            .collect(),
+        uncovered: followed.iter().map(|keyspace| (&keyspace.name, uncovered(keyspace))).collect(),
         left_out,
     };
     let printed =

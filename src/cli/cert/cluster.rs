@@ -125,7 +125,9 @@ impl Cluster {
         let has_file = |name: &Name| {
             let mut holders =
                 entries.iter().flat_map(|entry| &entry.certificate.summary().identity);
-            holders.any(|of| matches!(&of.role, identity::Role::Node { node, .. } if node == name))
+            holders.any(
+                |holder| matches!(&holder.role, identity::Role::Node { node, .. } if node == name),
+            )
         };
         let mut omitted: Vec<&Name> = self.members.nodes.iter().map(|node| &node.name).collect();
         omitted.retain(|name| !has_file(name));

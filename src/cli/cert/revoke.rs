@@ -192,7 +192,9 @@ fn names(ca_dir: &Path, console: &mut Console) -> BTreeMap<String, String> {
         .into_iter()
         .flat_map(Result::unwrap_or_default)
         .map(|entry| entry.certificate.summary().clone())
-        .map(|it| (it.serial, it.identity.map_or(it.subject, |id| id.to_string())))
+        .map(|summary| {
+            (summary.serial, summary.identity.map_or(summary.subject, |id| id.to_string()))
+        })
         .collect()
 }
 

@@ -177,14 +177,16 @@ fn values(item: &Item) -> Result<Vec<ExpiringValue>, Error> {
             "merge them with `atoll get` and `atoll put --context`, and export again",
         ));
     }
-    let convert = |of: &Value| ExpiringValue {
-        value: of.bytes().clone(),
-        value_type: of.value_type(),
-        expires_at: of.expires_at(),
+    let convert = |sibling: &Value| ExpiringValue {
+        value: sibling.bytes().clone(),
+        value_type: sibling.value_type(),
+        expires_at: sibling.expires_at(),
     };
     Ok(values.iter().map(convert).collect())
 }
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {
-    path.extension().is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
+    path.extension().is_some_and(|found| {
+        extensions.iter().any(|extension| found.eq_ignore_ascii_case(extension))
+    })
 }

@@ -52,8 +52,8 @@ impl<'a> Access<'a> {
             .grants
             .as_ref()
             .map(|grants| grants.iter().map(|(client, right)| (client, right.as_str())).collect());
-        let is_closed: bool =
-            clients.is_some() || policy.is_some_and(|of| of.closed.contains(&report.definition.id));
+        let is_closed: bool = clients.is_some()
+            || policy.is_some_and(|policy| policy.closed.contains(&report.definition.id));
         Self {
             access: if is_closed { Some(Mode::Closed) } else { policy.map(|_| Mode::Open) },
             clients,
@@ -127,8 +127,8 @@ async fn set(
     client.close().await;
     let open: Vec<&str> = keyspaces
         .iter()
-        .filter(|of| !policy.closed.contains(&of.id))
-        .map(|of| of.name.as_str())
+        .filter(|keyspace| !policy.closed.contains(&keyspace.id))
+        .map(|keyspace| keyspace.name.as_str())
         .collect();
     if access == DefaultAccess::Closed && !open.is_empty() {
         console.talk(format!(

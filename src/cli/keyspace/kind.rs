@@ -24,7 +24,8 @@ pub(in crate::cli) fn of(
     keyspace: &KeyspaceDefinition,
     settings: &BTreeMap<KeyspaceId, KeyspaceSettings>,
 ) -> Kind {
-    let data_types: Option<bool> = settings.get(&keyspace.id).and_then(|of| of.data_types);
+    let data_types: Option<bool> =
+        settings.get(&keyspace.id).and_then(|settings| settings.data_types);
     Kind::of(keyspace).with_data_types(data_types == Some(true))
 }
 

@@ -96,7 +96,7 @@ pub(super) fn list<'a>(
         &Vec::from_iter(reports.iter().map(|report| &report.definition));
     let access = |keyspace: &KeyspaceDefinition| {
         let report: Option<&KeyspaceReport> =
-            reports.iter().find(|of| of.definition.id == keyspace.id);
+            reports.iter().find(|report| report.definition.id == keyspace.id);
         report.map(|report| Access::of(report, policy)).unwrap_or_default()
     };
     let listed: Vec<&KeyspaceDefinition> =
@@ -110,8 +110,8 @@ pub(super) fn list<'a>(
             size: sizes.get(&keyspace.id).copied(),
             next_replication_factor: pending
                 .iter()
-                .find(|of| of.keyspace == keyspace.name.as_str())
-                .map(|of| &of.replication_factor),
+                .find(|change| change.keyspace == keyspace.name.as_str())
+                .map(|change| &change.replication_factor),
         };
         return console.json(&listed.iter().copied().zip(others).map(row).collect::<Vec<_>>());
     }
@@ -246,15 +246,17 @@ fn table_with_sizes(
     ]);
     for (line, keyspace) in lines.zip(keyspaces) {
         let measured: Option<&KeyspaceSize> = sizes.get(&keyspace.id);
-        let quota: Option<u64> = settings.get(&keyspace.id).and_then(|of| of.quota_bytes);
-        let state: &str = if measured.is_some_and(|of| of.is_full) { " (full)" } else { "" };
+        let quota: Option<u64> =
+            settings.get(&keyspace.id).and_then(|settings| settings.quota_bytes);
+        let state: &str =
+            if measured.is_some_and(|measured| measured.is_full) { " (full)" } else { "" };
         let cells: [Option<String>; 6] = [
             Some(line),
-            measured.map(|of| of.keys.to_string()),
-            measured.map(|of| size(of.bytes)),
+            measured.map(|measured| measured.keys.to_string()),
+            measured.map(|measured| size(measured.bytes)),
             quota.map(|quota| format!("{}{state}", size(quota))),
-            measured.map(|of| of.dead_keys.to_string()),
-            measured.map(|of| size(of.dead_bytes)),
+            measured.map(|measured| measured.dead_keys.to_string()),
+            measured.map(|measured| size(measured.dead_bytes)),
         ];
         wider.row(cells.map(|cell| cell.unwrap_or_else(|| NOTHING.to_owned())));
     }

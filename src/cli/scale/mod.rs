@@ -211,7 +211,7 @@ fn announcements(
         return Err(Error::usage("that time has passed", "announce what is to come"));
     };
     let announce = |dc: Name| {
-        let demand = status.iter().find(|of| of.dc == dc).and_then(|of| of.demand);
+        let demand = status.iter().find(|status| status.dc == dc).and_then(|status| status.demand);
         let Some(demand) = demand else {
             let found = format!("no node of `{dc}` says how busy it is");
             return Err(Error::usage(found, "see `atoll scale status`, and try again"));

@@ -35,8 +35,10 @@ pub(super) fn print(
 ) -> Result<(), Error> {
     let mut outlooks = Vec::new();
     for (dc, agreed) in scaling.dcs() {
-        let status = status.iter().find(|of| of.dc == *dc);
-        if let Some((demand, racks)) = status.and_then(|of| Some((of.demand?, of.racks))) {
+        let status = status.iter().find(|status| status.dc == *dc);
+        if let Some((demand, racks)) =
+            status.and_then(|status| Some((status.demand?, status.racks)))
+        {
             outlooks.extend(TIMES.map(|times| {
                 OutlookJson::of((dc, &agreed.rules), (demand, times), usize::from(racks))
             }));

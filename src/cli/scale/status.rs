@@ -58,16 +58,19 @@ fn headline(scaling: &Autoscaling) -> Vec<String> {
     let trouble =
         scaling.trouble.iter().map(|trouble| format!("  servers do not come or end: {trouble}"));
     lines.extend(trouble);
-    let under_way = scaling.servers.iter().filter(|of| of.stage != "joined");
-    lines.extend(under_way.map(|of| {
-        format!("  server {} in rack {}: {} since {}", of.request, of.rack, of.stage, of.since)
+    let under_way = scaling.servers.iter().filter(|server| server.stage != "joined");
+    lines.extend(under_way.map(|server| {
+        format!(
+            "  server {} in rack {}: {} since {}",
+            server.request, server.rack, server.stage, server.since
+        )
     }));
-    lines.extend(scaling.announced.iter().map(|of| {
+    lines.extend(scaling.announced.iter().map(|peak| {
         format!(
             "  announced: {} servers needed from {} to {}",
-            servers(Some(of.demand)),
-            of.from,
-            of.to
+            servers(Some(peak.demand)),
+            peak.from,
+            peak.to
         )
     }));
     lines

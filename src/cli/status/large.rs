@@ -18,7 +18,8 @@ use crate::cli::summary::{HINT, Rack, WORST_MAX, by_rack, group_by, remarks};
 pub(super) fn nodes(cluster: &Status) -> Vec<(Mark, String)> {
     let plain = |line| (Mark::Well, line);
     let groups = cluster.problem_groups();
-    let degraded = groups.iter().filter(|of| of.severity == ProblemSeverity::Degraded).count();
+    let degraded =
+        groups.iter().filter(|group| group.severity == ProblemSeverity::Degraded).count();
     let health = format!("health {}", cluster.verdict());
     let mut lines = vec![plain(title(cluster)), (Mark::of(degraded), health)];
     lines.extend((!groups.is_empty()).then(|| plain(String::new())));
@@ -55,12 +56,12 @@ pub(super) fn storage(reports: &[StorageReport]) -> String {
         table.row([
             dc.to_string(),
             format!("{}/{}", up.len(), nodes.len()),
-            size(sum(|of| of.levels.iter().map(|level| level.bytes).sum())),
-            size(sum(|of| of.value_files.bytes)),
-            size(sum(|of| of.value_files.bytes.saturating_sub(of.value_live_bytes))),
-            size(sum(|of| of.memtable_bytes)),
-            size(sum(|of| of.written_bytes)),
-            sum(|of| of.stalls).to_string(),
+            size(sum(|storage| storage.levels.iter().map(|level| level.bytes).sum())),
+            size(sum(|storage| storage.value_files.bytes)),
+            size(sum(|storage| storage.value_files.bytes.saturating_sub(storage.value_live_bytes))),
+            size(sum(|storage| storage.memtable_bytes)),
+            size(sum(|storage| storage.written_bytes)),
+            sum(|storage| storage.stalls).to_string(),
         ]);
     }
     text(remarks(problems), &table)
@@ -68,7 +69,11 @@ pub(super) fn storage(reports: &[StorageReport]) -> String {
 
 pub(super) fn workers(reports: &[ActivityReport]) -> String {
     let all = reports.iter().flat_map(|report| {
-        report.told.iter().flat_map(|of| &of.workers).map(move |worker| (report, worker))
+        report
+            .told
+            .iter()
+            .flat_map(|activity| &activity.workers)
+            .map(move |worker| (report, worker))
     });
     let mut problems = unanswered(reports);
     problems.extend(remarks(all.clone().filter_map(|(report, worker)| {
@@ -84,12 +89,12 @@ pub(super) fn workers(reports: &[ActivityReport]) -> String {
         table.row([
             dc.to_string(),
             name.clone(),
-            sum(|of| of.count.into()),
-            sum(|of| of.working.into()),
-            sum(|of| of.resting.into()),
-            sum(|of| of.pending),
-            sum(|of| of.steps),
-            sum(|of| of.errors),
+            sum(|worker| worker.count.into()),
+            sum(|worker| worker.working.into()),
+            sum(|worker| worker.resting.into()),
+            sum(|worker| worker.pending),
+            sum(|worker| worker.steps),
+            sum(|worker| worker.errors),
         ]);
     }
     text(problems, &table)
@@ -97,13 +102,15 @@ pub(super) fn workers(reports: &[ActivityReport]) -> String {
 
 pub(super) fn counters(reports: &[ActivityReport]) -> String {
     let all = reports.iter().flat_map(|report| {
-        let counters = report.told.iter().flat_map(|of| &of.counters);
+        let counters = report.told.iter().flat_map(|activity| &activity.counters);
         counters.filter(|counter| counter.value > 0).map(move |counter| (report, counter))
     });
     let mut table = columns(&["DC", "COUNTER"], &["TOTAL", "HIGHEST", "AT NODE"]);
     for ((dc, name), group) in group_by(all, |(report, counter)| (&report.dc, &counter.name)) {
-        let Some((at, highest)) = group.iter().max_by_key(|(_, of)| of.value) else { continue };
-        let total = group.iter().map(|(_, of)| of.value).fold(0, u64::saturating_add);
+        let Some((at, highest)) = group.iter().max_by_key(|(_, counter)| counter.value) else {
+            continue;
+        };
+        let total = group.iter().map(|(_, counter)| counter.value).fold(0, u64::saturating_add);
         let [total, highest] = [total, highest.value].map(|value| match highest.unit {
             Unit::Bytes => size(value),
             Unit::Count => value.to_string(),
@@ -140,7 +147,8 @@ fn rack_row(cluster: &Status, rack: &Rack<'_, NodeReport>) -> [String; 6] {
     let up = Vec::from_iter(rack.nodes.iter().copied().filter_map(status_of));
     let versions = BTreeSet::from_iter(rack.nodes.iter().filter_map(|report| {
         let mut version = status_of(report)?.version.clone();
-        version.extend(cluster.answers.commits.get(&report.node).map(|of| format!("+{of}")));
+        version
+            .extend(cluster.answers.commits.get(&report.node).map(|commits| format!("+{commits}")));
         Some(version)
     }));
     let data = || up.iter().map(|status| status.data_bytes);
@@ -167,8 +175,11 @@ fn notes(cluster: &Status) -> Vec<String> {
         if status.lww_dropped > 0 {
             notes.insert((&report.node, "lww writes dropped".to_owned()));
         }
-        let suspects = status.suspicions.iter().filter(|of| of.state == SuspicionState::Suspect);
-        notes.extend(suspects.map(|of| (&of.node, "suspected by other nodes".to_owned())));
+        let suspects =
+            status.suspicions.iter().filter(|suspicion| suspicion.state == SuspicionState::Suspect);
+        notes.extend(
+            suspects.map(|suspicion| (&suspicion.node, "suspected by other nodes".to_owned())),
+        );
     }
     remarks(notes.into_iter())
 }
@@ -178,7 +189,11 @@ fn status_of(report: &NodeReport) -> Option<&NodeStatus> {
 }
 
 fn unanswered(reports: &[ActivityReport]) -> Vec<String> {
-    remarks(reports.iter().filter_map(|of| Some((&of.node, of.told.as_ref().err()?.clone()))))
+    remarks(
+        reports
+            .iter()
+            .filter_map(|report| Some((&report.node, report.told.as_ref().err()?.clone()))),
+    )
 }
 
 fn text(problems: Vec<String>, table: &Columns) -> String {

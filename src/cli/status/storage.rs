@@ -63,9 +63,10 @@ fn holdings(reports: &[StorageReport], activity: &[ActivityReport]) -> Columns {
                     size(status.wal_bytes),
                     size(status.cache_bytes),
                     thousandths(status.space_amplification_per_mille),
-                    values
-                        .map_or(NOTHING.to_owned(), |of| format!("{:.2}", of.compression_ratio())),
-                    values.map_or(NOTHING.to_owned(), |of| size(of.unsorted_bytes)),
+                    values.map_or(NOTHING.to_owned(), |values| {
+                        format!("{:.2}", values.compression_ratio())
+                    }),
+                    values.map_or(NOTHING.to_owned(), |values| size(values.unsorted_bytes)),
                     note(status),
                 ]
             }

@@ -122,7 +122,7 @@ fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
     let line = "eu-2: disk-full for 4m12s: free some space";
     assert_eq!(status.degraded(), [line]);
     let lines = nodes::lines(&status);
-    assert_eq!(lines.len() - lines.iter().position(|(_, it)| it == line).unwrap(), 3);
+    assert_eq!(lines.len() - lines.iter().position(|(_, text)| text == line).unwrap(), 3);
     let document = serde_json::to_value(status.document()).unwrap();
     assert_eq!(document["health"], "degraded");
     assert_eq!(document["conditions"][0]["since_ms"], 252_000);
@@ -255,7 +255,7 @@ fn the_document_has_units_in_its_names() {
     );
     assert_eq!(up["peers"][0]["rtt_us"], 1_250);
     let down =
-        document["nodes"].as_array().unwrap().iter().find(|it| it["node"] == "us-2").unwrap();
+        document["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "us-2").unwrap();
     assert_eq!((&down["state"], &down["silent_for_ms"]), (&"down".into(), &252_000.into()));
 }
 
@@ -503,8 +503,8 @@ fn listed(status: &Status, code: &str, member: &str) -> Vec<String> {
     let document = serde_json::to_value(status.document()).unwrap();
     let problems = document["problem_details"].as_array().unwrap().iter();
     problems
-        .filter(|of| of["code"] == code)
-        .map(|of| of[member].as_str().unwrap().to_owned())
+        .filter(|problem| problem["code"] == code)
+        .map(|problem| problem[member].as_str().unwrap().to_owned())
         .collect()
 }
 

@@ -54,7 +54,9 @@ pub(super) async fn print_with(
 fn summary(document: &TopologyDocument) -> Columns {
     let mut table = columns(&["DC", "RACK", "VOTERS"], &["NODES", "CAPACITY"]);
     for Rack { dc, label, nodes } in by_rack(&document.nodes, |node| (&node.dc, &node.rack)) {
-        let voters = Vec::from_iter(nodes.iter().filter(|of| of.voter).map(|of| of.node.as_str()));
+        let voters = Vec::from_iter(
+            nodes.iter().filter(|member| member.voter).map(|member| member.node.as_str()),
+        );
         table.row([
             dc.to_string(),
             label,

@@ -34,8 +34,8 @@ async fn any_bytes_are_stored_and_siblings_are_resolved_by_their_context() {
     let siblings = gateway.get(&key).await.refused(409, "siblings").json();
     let values = siblings["values"].as_array().unwrap();
     assert!(
-        values.iter().any(|of| of["value"] == "other")
-            && values.iter().any(|of| of["value_base64"] == "PGh0bWw+/wA=")
+        values.iter().any(|sibling| sibling["value"] == "other")
+            && values.iter().any(|sibling| sibling["value_base64"] == "PGh0bWw+/wA=")
     );
     let context = siblings["context"].as_str().unwrap();
     gateway

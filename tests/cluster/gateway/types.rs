@@ -20,8 +20,9 @@ pub(super) async fn start() -> (Cluster, Gateway, Connection) {
     let client = cluster.client().await;
     let address = until("the Redis gateway is open", async || {
         let mut reports = client.listeners().await.map_err(|error| error.to_string())?;
-        let listener = reports.remove(0).told?.into_iter().find(|of| of.name == "redis");
-        listener.map(|of| of.address).ok_or_else(|| "no listener".to_owned())
+        let listener =
+            reports.remove(0).told?.into_iter().find(|listener| listener.name == "redis");
+        listener.map(|listener| listener.address).ok_or_else(|| "no listener".to_owned())
     });
     let redis = Connection::to(&address.await).await;
     (cluster, gateway, redis)

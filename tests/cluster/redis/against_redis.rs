@@ -38,9 +38,10 @@ async fn random_commands_have_the_replies_of_redis() {
     for (rule, database, version) in [("serial", 0, 2), ("serial", 0, 3), ("available", 1, 3)] {
         let mut own = Pair::new(gateways.database(database).await, &real, version).await;
         let mut other = Pair::new(gateways.database(database).await, &real, version).await;
-        let is_available =
-            |it: &Command| !matches!(it.requirement, Requirement::Serial | Requirement::DataTypes);
-        let table = COMMANDS.iter().filter(|it| rule == "serial" || is_available(it));
+        let is_available = |command: &Command| {
+            !matches!(command.requirement, Requirement::Serial | Requirement::DataTypes)
+        };
+        let table = COMMANDS.iter().filter(|command| rule == "serial" || is_available(command));
         for sequence in sequences(&mut grammar, rule, table) {
             let found = own.compare_sequence(&mut other, sequence).await;
             differences.extend(found.map(|found| format!("({rule}, RESP{version}) {found}")));
@@ -68,7 +69,7 @@ async fn data_types_have_the_replies_of_redis() {
             differences.extend(own.compare_sequence(&mut other, sequence).await);
         }
     }
-    let table = COMMANDS.iter().filter(|it| it.requirement == Requirement::DataTypes);
+    let table = COMMANDS.iter().filter(|command| command.requirement == Requirement::DataTypes);
     for Command { name, .. } in table.clone() {
         assert!(own.succeeded.contains(*name), "no valid call of {name}; see cases/data-types.txt");
     }
@@ -135,9 +136,9 @@ fn needs_serial(text: &str) -> bool {
     let words = BTreeSet::from_iter(text.split([' ', '\'']));
     words.contains("watch")
         || (text.starts_with("set ") && words.contains("get"))
-        || COMMANDS
-            .iter()
-            .any(|it| it.requirement == Requirement::Serial && words.contains(it.name))
+        || COMMANDS.iter().any(|command| {
+            command.requirement == Requirement::Serial && words.contains(command.name)
+        })
 }
 
 /// Random sequences of commands. Every second one has the next command of `table`.
@@ -147,7 +148,7 @@ fn sequences<'a>(
     table: impl Iterator<Item = &'a Command> + Clone,
 ) -> Vec<Sequence> {
     let mut drawn = Vec::new();
-    for (round, command) in (0..2 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
+    for (round, command) in (0..2 * rounds()).zip(table.flat_map(|command| [command; 2]).cycle()) {
         let commands =
             if round % 2 == 0 { grammar.commands(rule) } else { any_call(grammar, command, rule) };
         drawn.push(Sequence { commands, is_pipelined: grammar.random.per_mille(500) });

@@ -79,7 +79,8 @@ impl Gateways {
         let client = cluster.client().await;
         until("the gateways are open", async || {
             let reports = client.listeners().await.map_err(|error| error.to_string())?;
-            let listeners = reports.into_iter().find(|of| of.node.as_str() == id).unwrap().told?;
+            let listeners =
+                reports.into_iter().find(|report| report.node.as_str() == id).unwrap().told?;
             let address = |name| {
                 let found = listeners.iter().find(|listener| listener.name.starts_with(name));
                 found.map(|listener| listener.address.clone()).ok_or(format!("no {name} listener"))

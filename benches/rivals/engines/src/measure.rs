@@ -69,8 +69,8 @@ impl Usage {
     /// What was used after `earlier`.
     pub(crate) fn since(&self, earlier: &Usage) -> Spent {
         let cpu = self.cpu.saturating_sub(earlier.cpu);
-        let ticks = |of: fn(&MachineTicks) -> u64| {
-            of(&self.machine).saturating_sub(of(&earlier.machine)) as f64
+        let ticks = |field: fn(&MachineTicks) -> u64| {
+            field(&self.machine).saturating_sub(field(&earlier.machine)) as f64
         };
         let total = ticks(|machine| machine.total).max(1.0);
         let own = cpu.as_secs_f64() * TICKS_PER_SECOND;

@@ -98,7 +98,10 @@ fn client_access(name: &Name, passwords: &[PasswordReport], policy: &ClientPolic
     ClientAccess {
         name: name.to_string(),
         passwords: own
-            .map(|of| ClientPassword { id: of.id.to_string(), created_at: wall_moment(of.created) })
+            .map(|password| ClientPassword {
+                id: password.id.to_string(),
+                created_at: wall_moment(password.created),
+            })
             .collect(),
         rate_limit: policy.rate_limits.get(name).copied().map(NonZeroU32::get),
     }

@@ -108,25 +108,25 @@ pub fn document(scaling: &Scaling, status: &[ScalingStatus]) -> Vec<Autoscaling>
 
 impl Autoscaling {
     fn of(dc: &Name, agreed: &DcScaling, status: Option<&ScalingStatus>) -> Self {
-        let nodes = status.iter().flat_map(|of| &of.nodes);
+        let nodes = status.iter().flat_map(|status| &status.nodes);
         let node = |(node, told): &(Name, Option<Signals>)| NodeLoad {
             node: node.clone(),
-            load: told.map(|of| of.load(agreed.rules.objective)),
-            requests_per_second: told.map(|of| of.served),
-            refused_per_second: told.map(|of| of.refused),
-            p99_us: told.map(|of| micros(of.p99)),
-            disk_used: told.map(|of| of.disk),
+            load: told.map(|signals| signals.load(agreed.rules.objective)),
+            requests_per_second: told.map(|signals| signals.served),
+            refused_per_second: told.map(|signals| signals.refused),
+            p99_us: told.map(|signals| micros(signals.p99)),
+            disk_used: told.map(|signals| signals.disk),
         };
-        let server = |of: &atoll_client::ElasticServer| ScaledServer {
-            request: of.request,
-            rack: of.rack.clone(),
-            stage: match of.stage {
+        let server = |server: &atoll_client::ElasticServer| ScaledServer {
+            request: server.request,
+            rack: server.rack.clone(),
+            stage: match server.stage {
                 ServerStage::Ordered => "ordered",
                 ServerStage::Joined(_) => "joined",
                 ServerStage::Leaving(_) => "leaving",
                 ServerStage::Unwanted => "ending",
             },
-            since: wall_moment(of.since),
+            since: wall_moment(server.since),
         };
         Self {
             dc: dc.clone(),
@@ -134,20 +134,20 @@ impl Autoscaling {
             per_rack_min: agreed.rules.per_rack_min,
             per_rack_max: agreed.rules.per_rack_max,
             paused: agreed.paused.clone(),
-            decided_by: status.map(|of| of.decided_by.clone()),
-            decision: status.map(|of| of.decision.clone()),
-            trouble: status.and_then(|of| of.trouble.clone()),
-            demand: status.and_then(|of| of.demand),
-            capacity: status.map(|of| of.capacity),
+            decided_by: status.map(|status| status.decided_by.clone()),
+            decision: status.map(|status| status.decision.clone()),
+            trouble: status.and_then(|status| status.trouble.clone()),
+            demand: status.and_then(|status| status.demand),
+            capacity: status.map(|status| status.capacity),
             nodes: nodes.map(node).collect(),
             servers: agreed.servers.iter().map(server).collect(),
             announced: agreed
                 .peaks
                 .iter()
-                .map(|of| AnnouncedPeak {
-                    from: wall_moment(of.from),
-                    to: wall_moment(of.to),
-                    demand: of.demand,
+                .map(|peak| AnnouncedPeak {
+                    from: wall_moment(peak.from),
+                    to: wall_moment(peak.to),
+                    demand: peak.demand,
                 })
                 .collect(),
             changes: agreed.events.iter().map(ScalingEvent::of).collect(),

@@ -93,11 +93,13 @@ pub async fn fetch(client: &Client, limit: usize) -> Result<TopDocument, Error> 
         sums.clients.entry(name.into()).and_modify(|row| row.rate_limit = Some(limit.get()));
     }
     Ok(TopDocument {
-        clients: busiest(sums.clients, limit, |of| {
-            of.reads_per_second + of.writes_per_second + of.refused_per_second
+        clients: busiest(sums.clients, limit, |client| {
+            client.reads_per_second + client.writes_per_second + client.refused_per_second
         }),
-        keyspaces: busiest(sums.keyspaces, limit, |of| of.reads_per_second + of.writes_per_second),
-        keys: busiest(sums.keys, limit, |of| of.requests_per_second),
+        keyspaces: busiest(sums.keyspaces, limit, |keyspace| {
+            keyspace.reads_per_second + keyspace.writes_per_second
+        }),
+        keys: busiest(sums.keys, limit, |key| key.requests_per_second),
         problems,
     })
 }

@@ -97,7 +97,9 @@ impl Tally {
 /// The usage of one keyspace from a tenth of the usual sample, with a standard error of 1 %.
 pub async fn estimate(client: &Client, name: &Name) -> Result<Usage, Error> {
     let reports = client.keyspace_reports().await?;
-    let found = reports.iter().find(|of| of.definition.name == *name && of.dropped_until.is_none());
+    let found = reports
+        .iter()
+        .find(|report| report.definition.name == *name && report.dropped_until.is_none());
     let keyspace = found.ok_or_else(|| Invalid::UnknownKeyspace { name: name.clone() })?;
     count(client, &keyspace.definition, SAMPLE_GROUPS / 10).await
 }
@@ -144,8 +146,11 @@ mod tests {
         }
         let usage = tally.into_usage(Name::new("mail").unwrap(), 0.25);
         assert_eq!(usage.amount, Amount { keys: 120, bytes: 1_200 });
-        let named: Vec<_> =
-            usage.largest_groups.iter().map(|of| (of.group.as_str(), of.amount.keys)).collect();
+        let named: Vec<_> = usage
+            .largest_groups
+            .iter()
+            .map(|largest| (largest.group.as_str(), largest.amount.keys))
+            .collect();
         assert_eq!(named, [("g", 8), ("b", 7), ("f", 5), ("e", 4), ("d", 3)]);
     }
 }

@@ -86,8 +86,9 @@ async fn check_silent(client: &Client, lost: &[Name]) -> Result<(), ClientError>
         return Ok(());
     }
     let reports = client.status().await?;
-    let Some(running) =
-        reports.iter().find(|of| lost.contains(&of.node) && matches!(of.state, NodeState::Up(_)))
+    let Some(running) = reports
+        .iter()
+        .find(|report| lost.contains(&report.node) && matches!(report.state, NodeState::Up(_)))
     else {
         return Ok(());
     };

@@ -37,7 +37,8 @@ impl MoveBacklog {
 async fn new_replicas(client: &Client) -> usize {
     let reports = client.activity().await.unwrap_or_default();
     let told = reports.iter().filter_map(|report| report.told.as_ref().ok());
-    let copiers = told.flat_map(|activity| &activity.workers).filter(|of| of.name == REPLICAS_COPY);
+    let copiers =
+        told.flat_map(|activity| &activity.workers).filter(|worker| worker.name == REPLICAS_COPY);
     copiers.map(|copier| usize::try_from(copier.pending).unwrap_or(0)).sum()
 }
 

@@ -69,7 +69,8 @@ impl Measured {
     /// What it copies in a second. Where it has not copied yet, it is as fast as `others`.
     pub(super) fn rate(&self, resting: Resting, others: Rates) -> u64 {
         let Rates { calm, busy } = self.rates.or(others);
-        let scaled = |rate: u64, of: Resting| rate.saturating_mul(resting.speed()) / of.speed();
+        let scaled =
+            |rate: u64, measured: Resting| rate.saturating_mul(resting.speed()) / measured.speed();
         let by_calm = calm.map(|rate| scaled(rate, Resting::Neither));
         let by_busy = busy.map(|rate| scaled(rate, Resting::Itself));
         let known =
@@ -81,12 +82,13 @@ impl Measured {
 impl Rates {
     /// The medians of `nodes`.
     pub(super) fn medians<'a>(nodes: impl Iterator<Item = &'a Measured> + Clone) -> Self {
-        let median = |of: fn(&Rates) -> Option<u64>| {
-            let mut rates: Vec<u64> = nodes.clone().filter_map(|node| of(&node.rates)).collect();
+        let median = |select: fn(&Rates) -> Option<u64>| {
+            let mut rates: Vec<u64> =
+                nodes.clone().filter_map(|node| select(&node.rates)).collect();
             rates.sort_unstable();
             rates.get(rates.len() / 2).copied()
         };
-        Self { calm: median(|of| of.calm), busy: median(|of| of.busy) }
+        Self { calm: median(|rates| rates.calm), busy: median(|rates| rates.busy) }
     }
 
     /// These, and those of `others` where nothing is known.

@@ -112,5 +112,7 @@ impl Proposal {
 fn has_same_layout(one: &Topology, other: &Topology, keyspaces: &KeyspaceMap) -> bool {
     one.dcs() == other.dcs()
         && one.nodes() == other.nodes()
-        && keyspaces.iter().all(|of| target_factors(of, one) == target_factors(of, other))
+        && keyspaces
+            .iter()
+            .all(|keyspace| target_factors(keyspace, one) == target_factors(keyspace, other))
 }

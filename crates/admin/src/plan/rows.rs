@@ -41,8 +41,8 @@ pub(super) fn visit_rows(
                 let factor = after.get(&dc).copied().unwrap_or(0);
                 let handovers = next.handovers((dc, partition), factor);
                 for node in &mut after_row {
-                    let follower = handovers.iter().find(|of| of.from == *node);
-                    *node = follower.map_or(*node, |of| of.to);
+                    let follower = handovers.iter().find(|handover| handover.from == *node);
+                    *node = follower.map_or(*node, |handover| handover.to);
                 }
                 let before_row = old(dc);
                 let near = if before_row.is_empty() { &far } else { &before_row };
@@ -53,9 +53,15 @@ pub(super) fn visit_rows(
                     if let Some(first) = first.filter(|first| *first != node) {
                         return Some((first, node));
                     }
-                    let replaced = handovers.iter().find(|of| of.to == node).map(|of| of.from);
+                    let replaced = handovers
+                        .iter()
+                        .find(|handover| handover.to == node)
+                        .map(|handover| handover.from);
                     let spread = near.get(partition.0 as usize % near.len().max(1)).copied();
-                    Some((replaced.filter(|of| before_row.contains(of)).or(spread)?, node))
+                    Some((
+                        replaced.filter(|previous| before_row.contains(previous)).or(spread)?,
+                        node,
+                    ))
                 };
                 let new = after_row.iter().filter(|node| !before_row.contains(node));
                 let copies = new.filter_map(|node| source(*node)).collect();

@@ -36,16 +36,18 @@ impl Answers {
         let (mut statuses, conditions) = (statuses?, optional(conditions)?);
         // A node whose conditions are late may serve nothing, so it counts as silent.
         let reason = CallError::Deadline.to_string();
-        let late = conditions.iter().filter(|of| of.told.as_ref().err() == Some(&reason));
-        let late = BTreeSet::from_iter(late.map(|of| of.node.clone()));
+        let late = conditions.iter().filter(|report| report.told.as_ref().err() == Some(&reason));
+        let late = BTreeSet::from_iter(late.map(|report| report.node.clone()));
         for status in &mut statuses {
             if matches!(status.state, NodeState::Up(_)) && late.contains(&status.node) {
                 status.state = NodeState::Down { silent_for: None, reason: reason.clone() };
             }
         }
-        let conditions = conditions.into_iter().filter_map(|of| Some((of.node, of.told.ok()?)));
-        let replication =
-            optional(replication)?.into_iter().filter_map(|of| Some((of.node, of.result.ok()?)));
+        let conditions =
+            conditions.into_iter().filter_map(|report| Some((report.node, report.told.ok()?)));
+        let replication = optional(replication)?
+            .into_iter()
+            .filter_map(|reply| Some((reply.node, reply.result.ok()?)));
         // The health of the cluster does not depend on builds.
         let commits =
             builds.into_iter().flatten().filter_map(|(node, build)| Some((node, build.commit?)));
@@ -119,10 +121,10 @@ impl Answers {
             let mut gains = BTreeMap::<&Name, i32>::new();
             for NodeReport { node, dc, .. } in &self.statuses {
                 let [ours, theirs] = [&self.replication, &other.replication]
-                    .map(|of| i32::from(of.contains_key(node)));
+                    .map(|links| i32::from(links.contains_key(node)));
                 *gains.entry(dc).or_default() += theirs - ours;
             }
-            for status in self.statuses.iter().filter(|of| gains.get(&of.dc) > Some(&0)) {
+            for status in self.statuses.iter().filter(|status| gains.get(&status.dc) > Some(&0)) {
                 self.replication.remove(&status.node);
                 self.replication.extend(other.replication.remove_entry(&status.node));
             }

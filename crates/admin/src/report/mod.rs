@@ -193,8 +193,9 @@ impl ClusterReport {
 impl DcHealth<'_> {
     /// Combines the connections of all nodes here to those of `to`.
     pub fn link_to(&self, to: &Self) -> LinkState {
-        let targets =
-            BTreeMap::from_iter(to.nodes.iter().map(|of| (&of.name, of.connections.is_some())));
+        let targets = BTreeMap::from_iter(
+            to.nodes.iter().map(|node| (&node.name, node.connections.is_some())),
+        );
         let running = targets.values().filter(|is_running| **is_running).count();
         let sources =
             Vec::from_iter(self.nodes.iter().filter_map(|node| node.connections.as_ref()));
@@ -205,7 +206,9 @@ impl DcHealth<'_> {
             Connections::Counts(counts) => counts.get(to.name) == Some(&0),
         };
         let misses_some = |source: &&Connections| match source {
-            Connections::Missing(peers) => peers.iter().any(|of| targets.get(of) == Some(&true)),
+            Connections::Missing(peers) => {
+                peers.iter().any(|peer| targets.get(peer) == Some(&true))
+            }
             Connections::Counts(counts) => {
                 counts.get(to.name).is_some_and(|count| *count < running)
             }
@@ -224,7 +227,8 @@ impl DcHealth<'_> {
     /// Whether the replication reports of a large cluster say that no node here reaches `to`.
     fn counts_none_reachable(&self, to: &Self) -> bool {
         let links = || self.nodes.iter().filter_map(|node| replication::link_of(node, to.name));
-        links().all(|of| of.reachable_nodes == Some(0) || of.unreachable.len() == to.nodes.len())
+        links()
+            .all(|link| link.reachable_nodes == Some(0) || link.unreachable.len() == to.nodes.len())
             && links().any(|link| link.reachable_nodes.is_some())
     }
 }

@@ -113,7 +113,7 @@ impl NodeHealth {
     }
 
     pub(super) fn reports(&self, kind: ConditionKind) -> bool {
-        self.conditions.iter().any(|of| of.code == kind.code())
+        self.conditions.iter().any(|condition| condition.code == kind.code())
     }
 
     /// The peers that it has no connection to, if the source names them.

@@ -28,8 +28,10 @@ impl ClusterReport {
     /// Where `dc` is unreachable from: the observer's whole datacenter if no node there is connected to it, or else the observer.
     pub(crate) fn unreachable_from(&self, dc: &Name) -> &Name {
         let dcs = self.dcs();
-        let home = dcs.iter().find(|of| of.nodes.iter().any(|node| node.name == self.observer));
-        match home.zip(dcs.iter().find(|of| of.name == dc)) {
+        let home = dcs
+            .iter()
+            .find(|candidate| candidate.nodes.iter().any(|node| node.name == self.observer));
+        match home.zip(dcs.iter().find(|candidate| candidate.name == dc)) {
             Some((home, far)) if home.link_to(far) == LinkState::Down => home.name,
             _ => &self.observer,
         }

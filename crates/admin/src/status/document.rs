@@ -161,8 +161,10 @@ fn node<'a>(report: &'a NodeReport, cluster: &'a Status) -> NodeJson<'a> {
         dc: report.dc.as_str(),
         rack: report.rack.as_str(),
         address: &report.address,
-        admin: sockets().find(|of| of.name == ADMIN_LISTENER).map(|of| of.address.as_str()),
-        http: sockets().find_map(|of| of.http_url()),
+        admin: sockets()
+            .find(|socket| socket.name == ADMIN_LISTENER)
+            .map(|socket| socket.address.as_str()),
+        http: sockets().find_map(|socket| socket.http_url()),
         owns_per_mille: report.owns_per_mille,
         state,
     }

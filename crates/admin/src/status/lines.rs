@@ -25,11 +25,15 @@ impl Status {
 
     /// Like [`degraded`](Self::degraded), without the problems that have one of these codes.
     pub fn degraded_except(&self, codes: &[String]) -> Vec<String> {
-        let mut problems = Vec::from_iter(self.problems.iter().filter(|of| of.is_degraded()));
+        let mut problems =
+            Vec::from_iter(self.problems.iter().filter(|problem| problem.is_degraded()));
         problems.retain(|problem| !codes.contains(&problem.code));
-        let positions = BTreeMap::from_iter(self.report.nodes.iter().map(|of| &of.name).zip(0..));
+        let positions =
+            BTreeMap::from_iter(self.report.nodes.iter().map(|node| &node.name).zip(0..));
         problems.sort_by_cached_key(|problem| match &problem.cause {
-            Cause::Nodes(names) => names.iter().filter_map(|of| positions.get(of).copied()).min(),
+            Cause::Nodes(names) => {
+                names.iter().filter_map(|name| positions.get(name).copied()).min()
+            }
             _ => Some(positions.len()),
         });
         let outages = self.describe_outages();
@@ -57,7 +61,11 @@ impl Status {
         let mut parts = vec![format!("{} down", counted(down, "node"))];
         parts.extend((late > 0).then(|| format!("{late} slow to answer")));
         parts.extend(self.describe_availability());
-        if self.problems.iter().any(|of| of.is_degraded() && matches!(of.cause, Cause::Lag)) {
+        if self
+            .problems
+            .iter()
+            .any(|problem| problem.is_degraded() && matches!(problem.cause, Cause::Lag))
+        {
             parts.push("replication lags".to_owned());
         }
         if self.problems.iter().any(ClusterProblem::stops_administration) {
@@ -103,7 +111,9 @@ impl Status {
 
     fn describe(&self, problem: &ClusterProblem, outages: &Outages<'_>) -> Vec<String> {
         let lines = match &problem.cause {
-            Cause::Nodes(names) => names.iter().filter_map(|of| outages.get(of).cloned()).collect(),
+            Cause::Nodes(names) => {
+                names.iter().filter_map(|name| outages.get(name).cloned()).collect()
+            }
             Cause::Link(one, other) => self.describe_links(one.min(other), one.max(other)),
             Cause::Quorum(dc) => {
                 let caveat = if self.report.is_state_unknown(dc) {
@@ -114,8 +124,8 @@ impl Status {
                 let lines = self
                     .dcs
                     .iter()
-                    .filter(|of| of.dc == *dc)
-                    .flat_map(|of| self.describe_quorums(of));
+                    .filter(|replicas| replicas.dc == *dc)
+                    .flat_map(|replicas| self.describe_quorums(replicas));
                 lines.map(|line| line + caveat).collect()
             }
             Cause::Condition(node, Condition { code, detail, since, .. }) => {

@@ -80,8 +80,10 @@ impl Status {
             Err(error) if error.is_not_understood() => {}
             Err(error) => return Err(error),
         }
-        status.listeners =
-            listeners.into_iter().filter_map(|of| Some((of.node, of.told.ok()?))).collect();
+        status.listeners = listeners
+            .into_iter()
+            .filter_map(|report| Some((report.node, report.told.ok()?)))
+            .collect();
         status.factor_changes = pending_factors(client, &topology).await;
         Ok(status)
     }
@@ -131,7 +133,7 @@ impl Status {
                 .report
                 .nodes
                 .iter()
-                .any(|of| of.name == *node && of.liveness == Liveness::Silent)
+                .any(|member| member.name == *node && member.liveness == Liveness::Silent)
     }
 
     async fn query_unreachable_dcs(

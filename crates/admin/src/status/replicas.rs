@@ -50,9 +50,10 @@ pub(super) fn count(
     let partitions = topology.partitions();
     let pairs = view.keyspaces.pairs(topology);
     let placement = Placement::compute(topology, pairs.iter().copied());
-    let default = view.keyspaces.iter().find(|of| of.name.as_str() == DEFAULT_KEYSPACE_NAME);
+    let default =
+        view.keyspaces.iter().find(|keyspace| keyspace.name.as_str() == DEFAULT_KEYSPACE_NAME);
     let dcs = topology.dc_indices().zip(topology.dcs()).map(|(index, dc)| {
-        let factors = pairs.iter().filter(|(of, _)| *of == index);
+        let factors = pairs.iter().filter(|(dc_index, _)| *dc_index == index);
         let tables = BTreeMap::from_iter(
             factors.filter_map(|&(_, factor)| Some((factor, placement.table(index, factor)?))),
         );
@@ -61,12 +62,15 @@ pub(super) fn count(
         let by_factor = tables.into_iter().map(|(factor, table)| {
             (factor, count_unusable(std::iter::once(table), partitions, access).0)
         });
-        let all = report.availability.iter().find(|of| of.level == Level::All && of.dc == dc.name);
+        let all = report
+            .availability
+            .iter()
+            .find(|availability| availability.level == Level::All && availability.dc == dc.name);
         DcReplicas {
             dc: dc.name.clone(),
             nodes: topology.nodes_in(index).count(),
             up: topology.nodes_in(index).filter(|&node| is_up(node)).count(),
-            replication_factor: default.map_or(0, |of| of.replicas_in(topology, index)),
+            replication_factor: default.map_or(0, |keyspace| keyspace.replicas_in(topology, index)),
             partitions: partitions.count(),
             without_quorum,
             without_all,

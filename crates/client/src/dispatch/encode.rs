@@ -17,7 +17,9 @@ impl Job {
 
     /// Whether it is a lookup, or an edit that renews a TTL.
     pub(super) fn needs_version_6(&self) -> bool {
-        let renews = |of: &Operation| of.as_edit().is_some_and(|edit| edit.renewal().is_some());
+        let renews = |operation: &Operation| {
+            operation.as_edit().is_some_and(|edit| edit.renewal().is_some())
+        };
         self.extensions.is_lookup
             || (matches!(self.request, Request::Redis(_))
                 && decode_operations(&self.payload).is_ok_and(|all| all.iter().any(renews)))

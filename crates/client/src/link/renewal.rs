@@ -39,7 +39,9 @@ impl Renewal {
             return;
         }
         let problem = match Credentials::load(&self.paths, runtime::wall()) {
-            Ok(credentials) => endpoint.set_credentials(&credentials).map_err(|it| it.to_string()),
+            Ok(credentials) => {
+                endpoint.set_credentials(&credentials).map_err(|error| error.to_string())
+            }
             Err(problem) => Err(problem.to_string()),
         };
         if let Err(problem) = problem {

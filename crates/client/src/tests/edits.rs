@@ -27,7 +27,10 @@ fn refuse(code: ErrorCode) -> Act {
 
 /// Whether the context of the last put names the key and covers nothing.
 fn last_put_covers_nothing(cluster: &FakeCluster) -> bool {
-    let last = cluster.data_requests().into_iter().rfind(|(_, of)| matches!(of, Request::Put(_)));
+    let last = cluster
+        .data_requests()
+        .into_iter()
+        .rfind(|(_, request)| matches!(request, Request::Put(_)));
     let Some((_, Request::Put(put))) = last else { panic!("no put") };
     let context = version::Context::decode_any(&put.context.unwrap()).unwrap();
     context.entries().next().is_none()

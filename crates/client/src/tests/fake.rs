@@ -321,7 +321,10 @@ impl Shared {
         let features =
             if claim.is_some() { features } else { features.common(Features(0xdff_ffff)) };
         let claim = claim.filter(|_| features.has(wire::Feature::Finalization));
-        Some((Reply::Features(features), claim.map(|it| it.encode().unwrap()).unwrap_or_default()))
+        Some((
+            Reply::Features(features),
+            claim.map(|claim| claim.encode().unwrap()).unwrap_or_default(),
+        ))
     }
 
     fn create(&self, wanted: &wire::KeyspaceRequest) {

@@ -179,7 +179,8 @@ async fn the_order_of_the_seeds_does_not_choose_the_cluster() {
 async fn seeds_of_two_clusters_are_an_error_if_neither_knows_them_all() {
     let cluster = FakeCluster::three();
     cluster.set_claim("n2", Some(claim(2, 2)));
-    let seeds = cluster.endpoints.values().map(|it| it.local_addr().unwrap().to_string());
+    let seeds =
+        cluster.endpoints.values().map(|endpoint| endpoint.local_addr().unwrap().to_string());
     let builder = cluster.builder().seeds(seeds.chain([nowhere(7_001)]));
     let error = within(builder.connect()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);

@@ -136,10 +136,10 @@ pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
         problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
         problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
         requests: requests(sample, report.nodes.iter()),
-        dcs: dcs.iter().map(|of| dc(sample, report, of)).collect(),
+        dcs: dcs.iter().map(|name| dc(sample, report, name)).collect(),
         links: links.collect(),
         replication: report.replication(),
-        nodes: report.nodes.iter().map(|of| node(sample, of)).collect(),
+        nodes: report.nodes.iter().map(|member| node(sample, member)).collect(),
         moving: report.topology.moves().len(),
         paused: report.topology.is_paused(),
     }
@@ -152,7 +152,9 @@ fn verdict(
     problems: &[ClusterProblem],
 ) -> (&'static str, String) {
     let (mut serving, mut failing, mut cut_off) = (Vec::new(), Vec::new(), Vec::new());
-    for of in report.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
+    for of in
+        report.availability.iter().filter(|availability| availability.level == Level::LocalQuorum)
+    {
         match of.share {
             Some(_) if problems.iter().any(|problem| problem.cuts_off(&of.dc)) => {
                 cut_off.push(of.dc.as_str())
@@ -216,18 +218,18 @@ fn listed(names: &[&str]) -> String {
 fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) -> Option<Requests> {
     let rates = Vec::from_iter(nodes.filter_map(|node| sample.rates.get(&node.name)));
     (!rates.is_empty()).then(|| Requests {
-        reads: Rate::sum(rates.iter().map(|of| &of.reads)),
-        writes: Rate::sum(rates.iter().map(|of| &of.writes)),
+        reads: Rate::sum(rates.iter().map(|rate| &rate.reads)),
+        writes: Rate::sum(rates.iter().map(|rate| &rate.writes)),
     })
 }
 
 fn dc(sample: &Sample, report: &ClusterReport, dc: &DcHealth<'_>) -> DcOverview {
-    let levels = report.availability.iter().filter(|of| of.dc == *dc.name);
+    let levels = report.availability.iter().filter(|availability| availability.dc == *dc.name);
     DcOverview {
         dc: dc.name.clone(),
         nodes: dc.nodes.len(),
         up: dc.up,
-        levels: levels.map(|of| level_share(report, of)).collect(),
+        levels: levels.map(|availability| level_share(report, availability)).collect(),
         serial_share: report.serial_availability.get(dc.name).copied(),
         requests: requests(sample, dc.nodes.iter().copied()),
     }
@@ -247,7 +249,7 @@ fn level_share(report: &ClusterReport, of: &Availability) -> LevelShare {
 
 fn node(sample: &Sample, node: &NodeHealth) -> NodeOverview {
     let summary = sample.summary(node);
-    let rate = sample.rates.get(&node.name).map(|of| Rate::sum([&of.reads, &of.writes]));
+    let rate = sample.rates.get(&node.name).map(|rates| Rate::sum([&rates.reads, &rates.writes]));
     NodeOverview {
         node: node.name.clone(),
         dc: node.dc.clone(),
@@ -255,9 +257,9 @@ fn node(sample: &Sample, node: &NodeHealth) -> NodeOverview {
         state: node.liveness,
         version: node.version.clone(),
         commit: node.commit.clone(),
-        uptime_seconds: summary.map(|of| of.uptime.as_secs()),
-        data_bytes: summary.map(|of| of.data_bytes),
-        requests_per_second: rate.map(|of| of.per_second),
-        p99_us: rate.and_then(|of| of.p99_us),
+        uptime_seconds: summary.map(|summary| summary.uptime.as_secs()),
+        data_bytes: summary.map(|summary| summary.data_bytes),
+        requests_per_second: rate.map(|rate| rate.per_second),
+        p99_us: rate.and_then(|rate| rate.p99_us),
     }
 }

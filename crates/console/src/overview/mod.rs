@@ -69,11 +69,12 @@ async fn overview(sampler: Arc<Sampler>, call: Call) -> Reply<Overview> {
 async fn certificates(sampler: Arc<Sampler>, call: Call) -> Reply<Vec<NodeResult<Certificate>>> {
     let sample = sampler.current(&call.client).await;
     let entry = |node: &NodeHealth| {
-        let warnings = node.conditions.iter().filter(|of| of.code.starts_with("certificate"));
+        let warnings =
+            node.conditions.iter().filter(|condition| condition.code.starts_with("certificate"));
         let certificate = match sample.summary(node) {
             Some(summary) => Ok(Certificate {
                 expires_at: summary.certificate_expiry.map(wall_moment),
-                warnings: warnings.map(|of| of.detail.clone()).collect(),
+                warnings: warnings.map(|condition| condition.detail.clone()).collect(),
             }),
             None if node.liveness == Liveness::Up => Err("it runs an older release"),
             None => Err("it does not answer"),

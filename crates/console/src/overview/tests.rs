@@ -133,7 +133,7 @@ fn problems_are_bounded_and_the_worst_come_first() {
     assert_eq!(codes, ["dc-cut-off", "link-down", "node-silent", "node-down", "older-release"]);
     assert_eq!(all["problems_omitted"], 13);
     let groups = all["problem_groups"].as_array().unwrap();
-    assert_eq!(Vec::from_iter(groups.iter().map(|of| of["code"].as_str().unwrap())), codes);
+    assert_eq!(Vec::from_iter(groups.iter().map(|group| group["code"].as_str().unwrap())), codes);
     assert_eq!(groups[4]["subject"], "59 nodes");
     assert!(groups[4]["detail"].as_str().unwrap().contains("59 of 100 nodes in rack eu/a"));
 }

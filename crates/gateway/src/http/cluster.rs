@@ -121,7 +121,7 @@ pub(super) async fn keyspace(
     let found = visible_keyspaces(host, client, role)
         .await?
         .into_iter()
-        .find(|of| of.name == name.as_str());
+        .find(|keyspace| keyspace.name == name.as_str());
     Ok(Reply::json(&found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?))
 }
 
@@ -148,10 +148,10 @@ fn evaluate(host: &GatewayHost, answers: &Answers, role: &Role, dc: String) -> S
         version: node.version.clone(),
         commit: node.commit.clone(),
         disconnected_from: node.disconnected_from().iter().map(Name::to_string).collect(),
-        conditions: Vec::from_iter(node.conditions.iter().map(|of| Condition {
-            code: of.code.clone(),
-            degraded: of.severity == Severity::Degraded,
-            detail: of.detail.clone(),
+        conditions: Vec::from_iter(node.conditions.iter().map(|condition| Condition {
+            code: condition.code.clone(),
+            degraded: condition.severity == Severity::Degraded,
+            detail: condition.detail.clone(),
         })),
     };
     Status {
@@ -172,26 +172,26 @@ async fn visible_keyspaces(
     // The definitions are useful without sizes.
     let sizes = client.keyspace_sizes().await.unwrap_or_default();
     let (topology, _) = host.topology();
-    let describe = |of: KeyspaceDefinition| Keyspace {
-        name: of.name.to_string(),
-        conflict: of.conflict_name(),
-        data_types: topology.has_data_types(of.id),
-        replication_factor: of
+    let describe = |definition: KeyspaceDefinition| Keyspace {
+        name: definition.name.to_string(),
+        conflict: definition.conflict_name(),
+        data_types: topology.has_data_types(definition.id),
+        replication_factor: definition
             .replication_factor
             .iter()
             .map(|(dc, factor)| (dc.to_string(), *factor))
             .collect(),
-        ttl_seconds: of.ttl.map(|ttl| ttl.as_secs_f64()),
-        record_bytes_max: of.record_bytes_max,
-        grouping: of
+        ttl_seconds: definition.ttl.map(|ttl| ttl.as_secs_f64()),
+        record_bytes_max: definition.record_bytes_max,
+        grouping: definition
             .id
             .grouping()
             .ok()
             .filter(|rule| *rule != Grouping::WholeKey)
             .map(|rule| rule.to_string()),
-        writable: host.may_write(role, of.id),
-        quota_bytes: topology.quota(of.id),
-        size: sizes.get(&of.id).map(|size| KeyspaceSize {
+        writable: host.may_write(role, definition.id),
+        quota_bytes: topology.quota(definition.id),
+        size: sizes.get(&definition.id).map(|size| KeyspaceSize {
             bytes: size.bytes,
             keys: size.keys,
             dead_bytes: size.dead_bytes,
@@ -199,7 +199,10 @@ async fn visible_keyspaces(
             is_full: size.is_full,
         }),
     };
-    let in_use =
-        client.keyspace_reports().await?.into_iter().filter(|of| of.dropped_until.is_none());
+    let in_use = client
+        .keyspace_reports()
+        .await?
+        .into_iter()
+        .filter(|report| report.dropped_until.is_none());
     Ok(in_use.map(|report| describe(report.definition)).collect())
 }

@@ -155,7 +155,9 @@ impl HttpServer {
                     .max_buf_size(HEADER_BYTES_MAX.into())
                     .serve_connection(TokioIo::new(&stream), service);
                 let connection = pin!(connection);
-                let driven = pin!(self.drive(&slot, connection, |it| it.graceful_shutdown()));
+                let driven = pin!(
+                    self.drive(&slot, connection, |connection| connection.graceful_shutdown())
+                );
                 stream.run(&peer.hang_up, driven).await
             }
             Version::Http2 => {
@@ -165,7 +167,11 @@ impl HttpServer {
                     .max_header_list_size(HEADER_BYTES_MAX.into())
                     .serve_connection(TokioIo::new(&corked), service);
                 let connection = pin!(connection);
-                corked.run(pin!(self.drive(&slot, connection, |it| it.graceful_shutdown()))).await
+                corked
+                    .run(pin!(
+                        self.drive(&slot, connection, |connection| connection.graceful_shutdown())
+                    ))
+                    .await
             }
         }
     }

@@ -67,7 +67,9 @@ pub(super) async fn serve(
     let keyspace = open(client, session.as_ref(), keyspace);
     let reply: Result<Reply, Problem> = match operation {
         Operation::Lookup => lookup(&keyspace, options).await,
-        _ => execute(&keyspace, operation, options, value).await.map(|of| of.into_reply(operation)),
+        _ => execute(&keyspace, operation, options, value)
+            .await
+            .map(|outcome| outcome.into_reply(operation)),
     };
     let reply: Reply = reply.unwrap_or_else(Reply::from);
     let token = session.map(|session| tokens.header(&session)).transpose();

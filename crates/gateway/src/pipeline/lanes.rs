@@ -326,8 +326,12 @@ fn request(
     id: LaneId,
     operations: Vec<Operation>,
 ) -> BoxFuture<'static, Finished> {
-    let bytes = |of: &Operation| {
-        if of.right() == Right::Read { READ_BYTES } else { database.window_bytes(of.size()) }
+    let bytes = |operation: &Operation| {
+        if operation.right() == Right::Read {
+            READ_BYTES
+        } else {
+            database.window_bytes(operation.size())
+        }
     };
     let mut slot = window.enter(operations.iter().map(bytes).sum());
     Box::pin(async move {

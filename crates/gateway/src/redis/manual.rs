@@ -55,7 +55,8 @@ pub fn command_table() -> String {
         ),
     );
     while let Some(&(group, ..)) = commands.first() {
-        let row = Vec::from_iter(commands.extract_if(.., |(of, ..)| *of == group));
+        let row =
+            Vec::from_iter(commands.extract_if(.., |(command_group, ..)| *command_group == group));
         let cell = |wanted: &[Requirement]| {
             let names = row.iter().filter(|(.., requirement)| wanted.contains(requirement));
             code(names.map(|(_, name, _)| *name))

@@ -72,8 +72,12 @@ pub(super) fn sample_overload(deps: &Deps, detector: &mut BottleneckDetector, du
 
 /// The bottleneck that a node's `conditions` name. A hung disk counts as `Replicas`, because the node then relies on the others.
 pub(super) fn bottleneck_in(conditions: &[Condition]) -> Option<Resource> {
-    let is_raised = |kind: ConditionKind| conditions.iter().any(|of| of.code == kind.code());
-    let named = BOTTLENECKS.iter().find(|of| is_raised(of.condition)).map(|of| of.resource);
+    let is_raised =
+        |kind: ConditionKind| conditions.iter().any(|condition| condition.code == kind.code());
+    let named = BOTTLENECKS
+        .iter()
+        .find(|bottleneck| is_raised(bottleneck.condition))
+        .map(|bottleneck| bottleneck.resource);
     named.or(is_raised(ConditionKind::DiskStalled).then_some(Resource::Replicas))
 }
 

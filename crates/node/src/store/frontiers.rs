@@ -108,7 +108,7 @@ impl FrontierStore {
             ((keyspace, partition), stored.joined(keyspace, partition, &frontier))
         });
         let joined: Vec<_> = joined.collect();
-        let of: Vec<_> = joined.iter().map(|(of, _)| *of).collect();
+        let of: Vec<_> = joined.iter().map(|(place, _)| *place).collect();
         let (replica, meta, kept) = (self.replica.clone(), self.meta.clone(), joined.clone());
         let store = move || {
             replica.sync().map_err(|error| error.to_string())?;

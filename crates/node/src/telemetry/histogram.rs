@@ -61,9 +61,11 @@ impl DurationHistogram {
 
     /// Takes a snapshot.
     pub fn durations(&self) -> Durations {
-        let sum = |of: &dyn Fn(&Stripe) -> u64| self.stripes.iter().map(of).sum::<u64>();
+        let sum = |field: &dyn Fn(&Stripe) -> u64| self.stripes.iter().map(field).sum::<u64>();
         let bucket = |index: usize| {
-            sum(&|stripe| stripe.buckets.get(index).map_or(0, |it| it.load(Ordering::Relaxed)))
+            sum(&|stripe| {
+                stripe.buckets.get(index).map_or(0, |bucket| bucket.load(Ordering::Relaxed))
+            })
         };
         let micros = sum(&|stripe| stripe.sum_micros.load(Ordering::Relaxed));
         Durations {

@@ -87,8 +87,10 @@ impl Protocols {
         [
             REQUESTS.of(requests),
             Family { metric: DURATION, samples },
-            CONNECTIONS.of(gateways.iter().map(|of| value(of.protocol, &of.connections))),
-            EVICTIONS.of(gateways.iter().map(|of| value(of.protocol, &of.evictions))),
+            CONNECTIONS
+                .of(gateways.iter().map(|gateway| value(gateway.protocol, &gateway.connections))),
+            EVICTIONS
+                .of(gateways.iter().map(|gateway| value(gateway.protocol, &gateway.evictions))),
         ]
     }
 }

@@ -75,7 +75,8 @@ impl RequestDurations {
             RequestKind::Get(level) => (&self.gets, level),
             RequestKind::Put(level) => (&self.puts, level),
         };
-        let histogram = operation.get(place_of(level)).and_then(|it| it.get(result_of(failure)));
+        let histogram =
+            operation.get(place_of(level)).and_then(|results| results.get(result_of(failure)));
         if let Some(histogram) = histogram {
             histogram.record(took);
         }
@@ -88,7 +89,8 @@ impl RequestDurations {
             for (level, of_results) in of_levels.iter().enumerate() {
                 let durations: Vec<_> =
                     of_results.iter().map(|result| result.durations().buckets).collect();
-                let count = |result: usize| durations.get(result).map_or(0, |of| of.iter().sum());
+                let count =
+                    |result: usize| durations.get(result).map_or(0, |buckets| buckets.iter().sum());
                 totals.refused += count(REFUSED);
                 totals.served += SERVED.into_iter().map(count).sum::<u64>();
                 if scope == Scope::Everywhere || LOCAL.contains(&level) {
@@ -105,7 +107,7 @@ impl RequestDurations {
             let (mut totals, mut failed) = (RequestTotals::default(), 0);
             for [ok, failures @ ..] in of_levels {
                 totals.add(&ok.durations().buckets);
-                failed += failures.iter().map(|of| of.durations().count()).sum::<u64>();
+                failed += failures.iter().map(|failure| failure.durations().count()).sum::<u64>();
             }
             RequestCounts { by_latency: totals.took, failed }
         })

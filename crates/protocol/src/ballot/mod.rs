@@ -133,7 +133,10 @@ impl Vote {
             return (vote.clone(), BallotReply::Outbid { promised });
         }
         let accepted = before.and_then(|vote| vote.accepted);
-        debug_assert!(accepted.as_ref().is_none_or(|it| it.ballot <= ballot), "ballots grow");
+        debug_assert!(
+            accepted.as_ref().is_none_or(|accepted| accepted.ballot <= ballot),
+            "ballots grow"
+        );
         match request {
             BallotRequest::Prepare { .. } => {
                 let reply = BallotReply::Promised { accepted: accepted.clone() };

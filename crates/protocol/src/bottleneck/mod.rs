@@ -151,19 +151,19 @@ impl Window {
     /// builds queues for the disk and the links.
     fn attribute(&self, now: MonoTime, usage: &Usage, cpus: u32) -> Option<Resource> {
         let added = |count: fn(&Usage) -> u64| count(usage).saturating_sub(count(&self.before));
-        let shed: u64 = added(|of| of.shed);
+        let shed: u64 = added(|totals| totals.shed);
         let storage_time: Duration = usage.storage_time.saturating_sub(self.before.storage_time);
         if !self.has_shed(usage) {
             None
         } else if self.lacks_cpu(now.since(self.began), usage, cpus) {
             Some(Resource::Cpu)
         } else if self.link_delay / self.samples >= LINK_QUEUED
-            && added(|of| of.shed_remote) * 2 >= shed
+            && added(|totals| totals.shed_remote) * 2 >= shed
             && !seeded_bug(Mutant::FullLinkUnnoticed)
         {
             Some(Resource::Link)
-        } else if mean(storage_time, added(|of| of.storage_requests)) >= STORAGE_QUEUED
-            || added(|of| of.shed_at_disk) * 2 > shed
+        } else if mean(storage_time, added(|totals| totals.storage_requests)) >= STORAGE_QUEUED
+            || added(|totals| totals.shed_at_disk) * 2 > shed
         {
             Some(Resource::Disk)
         } else {

@@ -226,8 +226,13 @@ fn depart(
     let departing = plan.departing.clone();
     let is_lost = removal != Removal::Leaving;
     let with_added = edited(topology, &plan.edits)?;
-    let staying =
-        |dc| with_added.candidates(dc).iter().filter(|of| !departing.contains(&of.node)).count();
+    let staying = |dc| {
+        with_added
+            .candidates(dc)
+            .iter()
+            .filter(|candidate| !departing.contains(&candidate.node))
+            .count()
+    };
     if with_added.dc_indices().all(|dc| staying(dc) == 0) {
         return Err(
             Refusal::new("no node with data would be left", "add another node first").into()

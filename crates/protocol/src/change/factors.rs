@@ -20,7 +20,10 @@ pub(super) fn target(keyspace: &Keyspace, topology: &Topology) -> Factors {
 /// The most replicas that `keyspace` has in `dc`, now or after a change in progress.
 pub(super) fn most_in(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> usize {
     let all = keyspace.pairs(topology).chain(keyspace.next_pairs(topology));
-    all.filter(|(of, _)| *of == dc).map(|(_, factor)| usize::from(factor)).max().unwrap_or(0)
+    all.filter(|(table_dc, _)| *table_dc == dc)
+        .map(|(_, factor)| usize::from(factor))
+        .max()
+        .unwrap_or(0)
 }
 
 /// Plans the `named` replication factors for `keyspace`. Other datacenters are unchanged.

@@ -150,7 +150,9 @@ impl Remembered {
 
     /// Whether both records describe the same process on the same directory.
     pub fn is_of_process_of(&self, other: &Self) -> bool {
-        let process = |of: &Self| of.progress.map(|of| (of.directory, of.starts, of.boot));
+        let process = |state: &Self| {
+            state.progress.map(|progress| (progress.directory, progress.starts, progress.boot))
+        };
         self.generation == other.generation && process(self) == process(other)
     }
 

@@ -71,9 +71,9 @@ impl CaughtUp {
     /// The progress of a node in datacenter `own`, given the partition's other owners.
     pub fn of(own: DcIndex, others: &[Source]) -> Self {
         let majority = |count: usize| count / 2 + 1;
-        let is_enough = |of: &dyn Fn(&Source) -> bool| {
-            let count = others.iter().filter(|source| of(source)).count();
-            let complete = others.iter().filter(|source| of(source) && source.is_complete());
+        let is_enough = |qualifies: &dyn Fn(&Source) -> bool| {
+            let count = others.iter().filter(|source| qualifies(source)).count();
+            let complete = others.iter().filter(|source| qualifies(source) && source.is_complete());
             let needed = if seeded_bug(Mutant::OneSourceIsEnough) { 1 } else { majority(count) };
             complete.count() >= needed
         };

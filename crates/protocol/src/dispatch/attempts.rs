@@ -266,8 +266,9 @@ impl Dispatch {
         };
         let mut near = routing::own_replicas(nodes);
         // Connect to the other local replicas in the background, so that later requests can be spread over them.
-        for unused in
-            near.iter().filter(|of| matches!(of.condition, Condition::Idle | Condition::Away))
+        for unused in near
+            .iter()
+            .filter(|candidate| matches!(candidate.condition, Condition::Idle | Condition::Away))
         {
             nodes.connect(unused.node);
         }

@@ -45,7 +45,9 @@ pub struct Extension {
 /// The replicas that a get queries initially. `replicas` is in preference order.
 pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> impl Iterator<Item = NodeIndex> {
     let mut asked = Tally::new(spec);
-    let alone = replicas.iter().filter(|of| of.liveness == Liveness::Alive && of.partner.is_none());
+    let alone = replicas
+        .iter()
+        .filter(|replica| replica.liveness == Liveness::Alive && replica.partner.is_none());
     alone.filter_map(move |replica| {
         let is_needed = spec.shortfall(&asked).is_some() && spec.wants(&asked, replica);
         is_needed.then(|| {

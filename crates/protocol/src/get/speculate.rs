@@ -128,8 +128,9 @@ impl GetMachine {
         let mut without_overdue = self.tally(|s| matches!(s, ReplicaState::Holds { .. }));
         let overdue = self.overdue();
         let replicas = self.plan.replicas.iter().enumerate();
-        let mut candidates: Vec<(usize, &Replica)> =
-            replicas.filter(|(_, of)| of.partner.is_none_or(|other| other < of.node)).collect();
+        let mut candidates: Vec<(usize, &Replica)> = replicas
+            .filter(|(_, replica)| replica.partner.is_none_or(|other| other < replica.node))
+            .collect();
         // The coordinator's own datacenter has evidently not failed, so only the rack counts there.
         let own = self.position(self.plan.coordinator).and_then(|at| self.plan.replicas.get(at));
         let own_dc = own.map_or(self.plan.spec.local(), |own| own.dc);

@@ -123,7 +123,7 @@ impl Keyspace {
 
     /// Replicas in one datacenter; 0 where there are none.
     pub fn replicas_in(&self, topology: &Topology, dc: DcIndex) -> u8 {
-        self.pairs(topology).find(|(of, _)| *of == dc).map_or(0, |(_, factor)| factor)
+        self.pairs(topology).find(|(table_dc, _)| *table_dc == dc).map_or(0, |(_, factor)| factor)
     }
 
     /// The current (datacenter, replication factor) pairs of the keyspace. Empty if it was erased.

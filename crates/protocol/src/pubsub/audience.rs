@@ -131,7 +131,7 @@ impl Audience {
             Destination::Node(node) => self.direct.get(&node),
             Destination::Group(dc) => self.groups.get(&dc).map(|group| &group.announcer),
         };
-        announcer.is_some_and(|of| of.needs_snapshot || !of.changed.is_empty())
+        announcer.is_some_and(|announcer| announcer.needs_snapshot || !announcer.changed.is_empty())
     }
 
     /// Builds the update that brings `to` up to `version`, whose state is `subscribers`; `None` if none is needed. The caller

@@ -30,7 +30,7 @@ fn put(record: &mut Record, dot: Dot, cell: Cell) {
 
 fn frontier(at: u64, counters: &[(u64, u64)]) -> PurgeFrontier {
     let mut frontier = PurgeFrontier::at(WallTime::from_micros(at));
-    counters.iter().for_each(|(of, counter)| frontier.raise(Incarnation(*of), *counter));
+    counters.iter().for_each(|(actor, counter)| frontier.raise(Incarnation(*actor), *counter));
     frontier
 }
 
@@ -329,7 +329,7 @@ impl Model {
     fn purge(&mut self, missing: &[usize]) {
         self.clock += 1;
         let mut frontier = PurgeFrontier::at(WallTime::from_micros(self.clock));
-        (0..3).for_each(|of| frontier.raise(Incarnation(of as u64), self.minted[of]));
+        (0..3).for_each(|actor| frontier.raise(Incarnation(actor as u64), self.minted[actor]));
         self.repair();
         self.gone.clone_from(&self.superseded);
         self.frontiers.iter_mut().for_each(|own| own.join(&frontier));

@@ -53,7 +53,7 @@ impl Fallbacks {
     /// Assigns the next available fallback to the replica in `slot`, and returns it.
     pub(super) fn assign(&mut self, slot: usize) -> Option<NodeIndex> {
         let dc = *self.dcs.get(slot).filter(|_| self.paired.get(slot) == Some(&false))?;
-        let next = self.left.iter().position(|(_, of)| *of == dc)?;
+        let next = self.left.iter().position(|(_, node_dc)| *node_dc == dc)?;
         let (node, _) = self.left.remove(next);
         *self.slots.get_mut(slot)? = Some(Fallback { node, state: FallbackState::Waiting });
         debug_assert!(self.are_distinct(), "no node stands in twice");
@@ -62,7 +62,9 @@ impl Fallbacks {
 
     /// The index of the replica for which `node` is the fallback.
     pub(super) fn slot_of(&self, node: NodeIndex) -> Option<usize> {
-        self.slots.iter().position(|fallback| fallback.is_some_and(|of| of.node == node))
+        self.slots
+            .iter()
+            .position(|fallback| fallback.is_some_and(|fallback| fallback.node == node))
     }
 
     /// Records an acknowledgement from the fallback `from`. Returns the slot that it counts for, unless that replica has already
@@ -100,7 +102,8 @@ impl Fallbacks {
     }
 
     fn are_distinct(&self) -> bool {
-        let nodes: Vec<NodeIndex> = self.slots.iter().flatten().map(|of| of.node).collect();
+        let nodes: Vec<NodeIndex> =
+            self.slots.iter().flatten().map(|fallback| fallback.node).collect();
         nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len()
     }
 }

@@ -173,10 +173,12 @@ fn count_in(replicas: &[Replica], dc: DcIndex) -> usize {
 /// The replicas that are down, with their positions. Of the old and the new owner in a partition move, at most one appears.
 pub(crate) fn down(replicas: &[Replica]) -> impl Iterator<Item = (usize, &Replica)> {
     debug_assert!(
-        replicas.iter().all(|of| of.partner != Some(of.node)),
+        replicas.iter().all(|replica| replica.partner != Some(replica.node)),
         "a partner is another node"
     );
-    let is_down = |node| replicas.iter().any(|of| of.node == node && of.liveness == Liveness::Down);
+    let is_down = |node| {
+        replicas.iter().any(|replica| replica.node == node && replica.liveness == Liveness::Down)
+    };
     let counts = move |replica: &Replica| {
         replica.partner.is_none_or(|partner| replica.node < partner || !is_down(partner))
     };

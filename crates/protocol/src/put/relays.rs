@@ -79,13 +79,16 @@ impl PutMachine {
         for relay in &mut self.relays {
             let Transit::Moving { queued, class } = relay.transit else { continue };
             let own = progress(relay.node, class);
-            let mut neighbours =
-                self.plan.replicas.iter().filter(|of| of.dc == relay.dc && of.node != relay.node);
+            let mut neighbours = self
+                .plan
+                .replicas
+                .iter()
+                .filter(|replica| replica.dc == relay.dc && replica.node != relay.node);
             let timeout = self.plan.rerelay_after;
             if own.has_received(queued) {
                 relay.transit = Transit::Arrived(now);
             } else if neighbours
-                .any(|of| own.is_stalled_beside(&progress(of.node, class), now, timeout))
+                .any(|replica| own.is_stalled_beside(&progress(replica.node, class), now, timeout))
                 || seeded_bug(Mutant::SlowLinkResends)
             {
                 relay.transit = Transit::Failed;

@@ -178,8 +178,8 @@ impl QuorumSpec {
 
     /// Whether the replicas in `dc` can meet the level without any others.
     pub fn is_satisfiable_in(&self, dc: DcIndex) -> bool {
-        let only_there = |set: &Self, _: &Tally, of: DcIndex| {
-            if of == dc { u16::from(set.replicas_in(dc)) } else { 0 }
+        let only_there = |set: &Self, _: &Tally, candidate: DcIndex| {
+            if candidate == dc { u16::from(set.replicas_in(dc)) } else { 0 }
         };
         self.first_unmet_of_any_set(&Tally::new(self), only_there, only_there).is_none()
     }

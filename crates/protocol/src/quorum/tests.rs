@@ -332,9 +332,10 @@ fn a_joint_level_is_met_in_both_sets() {
     let far: [Change; 4] = [[0, 0, 0], [3, 0, 0], [0, 2, 0], [1, 0, 2]];
     let mut met = 0;
     for shape in counts().flat_map(|near| far.map(|far| [near, far])) {
-        let count = |parts: [usize; 2]| shape.map(|of| parts.iter().map(|part| of[*part]).sum());
+        let count =
+            |parts: [usize; 2]| shape.map(|counts| parts.iter().map(|part| counts[*part]).sum());
         let (before, after): ([u8; 2], [u8; 2]) = (count([0, 1]), count([0, 2]));
-        let all = shape.map(|of| of.iter().sum::<u8>());
+        let all = shape.map(|counts| counts.iter().sum::<u8>());
         for (level, local) in LEVELS.into_iter().flat_map(|level| [(level, 0), (level, 1)]) {
             let Ok(spec) = QuorumSpec::joint(level, (&before, &after), &all, dc(local)) else {
                 let is_possible = |set: &[u8; 2]| QuorumSpec::new(level, set, dc(local)).is_ok();
@@ -342,13 +343,16 @@ fn a_joint_level_is_met_in_both_sets() {
                 continue;
             };
             for acked in counts().flat_map(|near| counts().map(move |far| [near, far])) {
-                let is_real =
-                    |(of, acked): (&Change, &Change)| acked.iter().zip(of).all(|(a, b)| a <= b);
+                let is_real = |(replicas, acked): (&Change, &Change)| {
+                    acked.iter().zip(replicas).all(|(a, b)| a <= b)
+                };
                 if !shape.iter().zip(&acked).all(is_real) {
                     continue;
                 }
                 let acks = |parts: [usize; 2]| {
-                    acked.map(|of| parts.iter().map(|part| u16::from(of[*part])).sum::<u16>())
+                    acked.map(|counts| {
+                        parts.iter().map(|part| u16::from(counts[*part])).sum::<u16>()
+                    })
                 };
                 let (mut tally, mut others_failed) = (Tally::new(&spec), Tally::new(&spec));
                 let memberships = [Membership::Staying, Membership::Leaving, Membership::Joining];

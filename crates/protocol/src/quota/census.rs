@@ -84,7 +84,7 @@ impl Census {
 
     /// Sets what a lookup has found, unless `key` was written after `revision`. Returns whether the end of its life was unknown.
     pub fn verify(&mut self, key: SampleKey, revision: u64, found: Option<Measurement>) -> bool {
-        let end: Option<WallTime> = found.and_then(|of| of.live_until);
+        let end: Option<WallTime> = found.and_then(|found| found.live_until);
         self.valid.end = self.valid.end.min(end.unwrap_or(WallTime::MAX));
         self.live.verify_measured(key, revision, found)
     }

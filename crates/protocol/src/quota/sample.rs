@@ -122,15 +122,19 @@ impl Sample {
     /// The next `count` entries for [`verify`](Self::verify), with their revisions and stored keys. Those of unknown life come first,
     /// in token order, and then those that have waited longest.
     pub fn unverified(&self, count: usize) -> Vec<(u64, SampleKey, Vec<u8>)> {
-        let mut all = Vec::from_iter(self.entries.iter().filter(|(_, of)| of.unverified.is_some()));
-        let rank = |(key, of): &(&SampleKey, &Entry)| (of.live_until.map(|_| of.revision), **key);
+        let mut all =
+            Vec::from_iter(self.entries.iter().filter(|(_, entry)| entry.unverified.is_some()));
+        let rank =
+            |(key, entry): &(&SampleKey, &Entry)| (entry.live_until.map(|_| entry.revision), **key);
         if all.len() > count {
             all.select_nth_unstable_by_key(count, rank);
             all.truncate(count);
         }
         all.sort_unstable_by_key(rank);
         all.into_iter()
-            .filter_map(|(key, of)| Some((of.revision, *key, of.unverified.as_deref()?.to_vec())))
+            .filter_map(|(key, entry)| {
+                Some((entry.revision, *key, entry.unverified.as_deref()?.to_vec()))
+            })
             .collect()
     }
 
@@ -139,7 +143,7 @@ impl Sample {
         self.verify_measured(
             key,
             revision,
-            bytes.map(|of| Measurement::new(of, Some(WallTime::MAX))),
+            bytes.map(|bytes| Measurement::new(bytes, Some(WallTime::MAX))),
         );
     }
 
@@ -150,7 +154,8 @@ impl Sample {
         revision: u64,
         found: Option<Measurement>,
     ) -> bool {
-        let Some(entry) = self.entries.get_mut(&key).filter(|of| of.revision == revision) else {
+        let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.revision == revision)
+        else {
             return false;
         };
         let before = Measurement::new(entry.bytes, entry.live_until);

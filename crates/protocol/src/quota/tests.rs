@@ -63,7 +63,8 @@ fn until(end: u64) -> Measurement {
 fn live_data_stays_exact_beside_many_dead_records() {
     let mut census = Census::default();
     for now in 0..100 {
-        (0..200).for_each(|of| census.set(key(now * 200 + of), until(now + 1), None, CAPACITY));
+        (0..200)
+            .for_each(|offset| census.set(key(now * 200 + offset), until(now + 1), None, CAPACITY));
         assert_eq!(measure(&mut census, now).bytes, 20_000);
     }
     let revision = census.revision();

@@ -109,7 +109,7 @@ impl Collector {
 
     /// The cursor to send to `node`, so that it reports only the sizes that have changed since its last reply.
     pub fn cursor(&self, node: NodeIndex) -> SizeCursor {
-        self.nodes.get(&node).map(|of| of.cursor).unwrap_or_default()
+        self.nodes.get(&node).map(|reported| reported.cursor).unwrap_or_default()
     }
 
     /// The size of one copy of each keyspace.
@@ -126,12 +126,12 @@ impl Collector {
         let mut silent = std::mem::take(&mut self.nodes);
         let mut changed: BTreeSet<KeyspaceId> = BTreeSet::new();
         for (node, dc, update) in answers {
-            let mut rows = silent.remove(&node).map(|of| of.rows).unwrap_or_default();
+            let mut rows = silent.remove(&node).map(|reported| reported.rows).unwrap_or_default();
             changed.extend(update.rows.iter().map(|(id, _)| *id));
             rows.extend(update.rows);
             self.nodes.insert(node, Reported { dc, cursor: update.cursor, rows });
         }
-        changed.extend(silent.into_values().flat_map(|of| of.rows.into_keys()));
+        changed.extend(silent.into_values().flat_map(|reported| reported.rows.into_keys()));
         for keyspace in changed {
             if let Some(total) = self.total(keyspace, partitions.count().into()) {
                 self.totals.set(keyspace, total);
@@ -142,7 +142,7 @@ impl Collector {
     fn total(&self, keyspace: KeyspaceId, partitions: u64) -> Option<Share> {
         let mut sums: BTreeMap<DcIndex, Share> = BTreeMap::new();
         for node in self.nodes.values() {
-            if let Some(share) = node.rows.get(&keyspace).filter(|of| of.partitions > 0) {
+            if let Some(share) = node.rows.get(&keyspace).filter(|share| share.partitions > 0) {
                 let sum: &mut Share = sums.entry(node.dc).or_default();
                 sum.bytes = sum.bytes.saturating_add(share.bytes);
                 sum.keys = sum.keys.saturating_add(share.keys);

@@ -52,9 +52,9 @@ impl Entry {
         let is_outlived = |(counter, cell): &(u64, Cell)| {
             all.iter().any(|(other, longer)| other == counter && longer.outlives(cell))
         };
-        self.cells.retain(|of| !is_outlived(of));
+        self.cells.retain(|cell| !is_outlived(cell));
         debug_assert!(
-            all.iter().all(|of| self.cells.iter().any(|kept| kept.0 == of.0)),
+            all.iter().all(|cell| self.cells.iter().any(|kept| kept.0 == cell.0)),
             "no write is lost"
         );
     }

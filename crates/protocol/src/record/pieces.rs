@@ -141,7 +141,7 @@ mod tests {
                 held.join(piece);
                 let context = held.context(KEY);
                 for (dot, _) in record.cells() {
-                    let is_held = held.cells().any(|(of, _)| of == dot);
+                    let is_held = held.cells().any(|(cell_dot, _)| cell_dot == dot);
                     prop_assert_eq!(context.covers(dot), is_held, "{} of {:?}", dot, record);
                 }
             }

@@ -193,7 +193,8 @@ impl CellBody {
 
     /// The same value or deletion, without the metadata for merging siblings and counters.
     pub(crate) fn without_metadata(&self) -> Self {
-        self.typed_value().map_or(Self::Tombstone, |(of, data)| Self::of_type(of, data.clone()))
+        self.typed_value()
+            .map_or(Self::Tombstone, |(value_type, data)| Self::of_type(value_type, data.clone()))
     }
 
     /// The type and bytes of its value; `None` for a deletion.

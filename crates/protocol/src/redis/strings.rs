@@ -151,8 +151,9 @@ pub(super) fn getdel(key: &mut Key, args: &[Bytes]) -> Outcome {
 }
 
 pub(super) fn getex(key: &mut Key, args: &[Bytes]) -> Outcome {
-    let is_valid =
-        |of: &Options<'_>| of.must_exist.is_none() && !of.returns_old && of.ttl != Some(Ttl::Keep);
+    let is_valid = |options: &Options<'_>| {
+        options.must_exist.is_none() && !options.returns_old && options.ttl != Some(Ttl::Keep)
+    };
     let options = Options::parse(args).filter(is_valid).ok_or_else(Reply::syntax_error)?;
     let Some(value) = key.string()?.cloned() else { return Ok(Reply::Null) };
     if let Some(at) = options.expiry(key, "getex")? {

@@ -51,7 +51,8 @@ impl Overloads {
         let at_disk =
             signals.iter().filter(|(node, _)| bottlenecks.get(*node) == Some(&Resource::Disk));
         // Ignore nodes that serve no requests: their disks have failed, and say nothing about saturation.
-        let rates: Vec<u64> = at_disk.map(|(_, of)| of.served).filter(|rate| *rate > 0).collect();
+        let rates: Vec<u64> =
+            at_disk.map(|(_, signals)| signals.served).filter(|rate| *rate > 0).collect();
         let is_saturated: bool = rates.len() > (servers / 2).max(1)
             || !rates.is_empty() && seeded_bug(Mutant::OneDiskScalesOut);
         self.saturated_since = is_saturated.then_some(self.saturated_since.unwrap_or(now));
@@ -93,7 +94,7 @@ impl Overloads {
 
 /// The requests per second that all nodes serve together.
 fn total_served(signals: &BTreeMap<NodeIndex, Signals>) -> u64 {
-    signals.values().map(|of| of.served).sum()
+    signals.values().map(|signals| signals.served).sum()
 }
 
 #[cfg(test)]
@@ -110,7 +111,7 @@ mod tests {
         let mut signals = nodes().map(|(node, _)| (node, each)).collect();
         let bottlenecks = nodes().filter_map(|(node, limit)| Some((node, (*limit)?))).collect();
         Overloads::default().correct(MonoTime::ZERO, limits.len(), &bottlenecks, &mut signals);
-        signals.values().map(|of| of.load(Duration::from_millis(25))).collect()
+        signals.values().map(|signals| signals.load(Duration::from_millis(25))).collect()
     }
 
     /// Whether scale-in is blocked after `phases`, each given as (seconds, request rate, bottleneck) for all three nodes.

@@ -46,7 +46,8 @@ pub fn merge_in(order: Order, listings: &[Listing<'_>]) -> (Vec<Listed>, Option<
         }
         let (mut digest, mut is_same) = (None, true);
         for (index, keys) in rest.iter_mut().enumerate() {
-            let Some(((_, own), behind)) = keys.split_first().filter(|((of, _), _)| *of == key)
+            let Some(((_, own), behind)) =
+                keys.split_first().filter(|((first, _), _)| *first == key)
             else {
                 is_same = false;
                 continue;

@@ -135,7 +135,8 @@ impl Topology {
                 }
                 Arc::make_mut(&mut self.databases).0.insert(new.number, new);
                 debug_assert!(
-                    self.databases().filter(|of| of.keyspace == new.keyspace).count() <= 1,
+                    self.databases().filter(|database| database.keyspace == new.keyspace).count()
+                        <= 1,
                     "one number for a keyspace"
                 );
             }

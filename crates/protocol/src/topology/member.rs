@@ -59,7 +59,7 @@ impl Membership {
     pub(super) fn reindex(&mut self) {
         let members = (0..=u16::MAX).map(NodeIndex).zip(&self.members);
         self.present =
-            members.filter(|(_, of)| of.removed.is_none()).map(|(node, _)| node).collect();
+            members.filter(|(_, member)| member.removed.is_none()).map(|(node, _)| node).collect();
     }
 }
 
@@ -106,7 +106,8 @@ impl Topology {
     /// The epoch in which the last node called `name` was removed; `None` if there was no such node.
     pub fn was_removed(&self, name: &Name) -> Option<Epoch> {
         let nodes = self.nodes.iter().zip(&self.membership.members).rev();
-        let mut removed = nodes.filter(|(node, of)| !of.is_placeholder() && node.name == *name);
+        let mut removed =
+            nodes.filter(|(node, member)| !member.is_placeholder() && node.name == *name);
         removed.find_map(|(_, member)| member.removed)
     }
 

@@ -63,7 +63,7 @@ impl RawTopology {
         let mut order: Vec<DcIndex> = topology.dc_indices().collect();
         let name_of = |dc: &DcIndex| topology.dc(*dc).map(|dc| dc.name.clone());
         order.sort_by_key(name_of);
-        let place = |dc: DcIndex| order.iter().position(|of| *of == dc);
+        let place = |dc: DcIndex| order.iter().position(|candidate| *candidate == dc);
         let renumbered = |dc| DcIndex(place(dc).and_then(|at| u8::try_from(at).ok()).unwrap_or(0));
         let mut raw = Self::with_nodes(topology, Vec::new());
         raw.dcs = order.iter().filter_map(|dc| topology.dc(*dc).cloned()).collect();

@@ -55,7 +55,11 @@ impl From<DenseAim> for Aim {
     fn from(DenseAim { until, capacities }: DenseAim) -> Self {
         let indices = u16::try_from(capacities.len()).unwrap_or(u16::MAX);
         let capacities = (0..indices).map(NodeIndex).zip(capacities);
-        Self { until, indices, capacities: capacities.filter(|(_, of)| *of > 0).collect() }
+        Self {
+            until,
+            indices,
+            capacities: capacities.filter(|(_, capacity)| *capacity > 0).collect(),
+        }
     }
 }
 

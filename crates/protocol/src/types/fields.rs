@@ -111,8 +111,10 @@ impl MergedFields {
             let grown: Option<&[u8]> = sketch.as_deref().filter(|_| !version.layer.is_carried);
             let carried = copies
                 .iter()
-                .filter(|of| of.layer.is_carried && grown.is_none_or(|all| all == of.entry[1]))
-                .map(|of| of.layer.end);
+                .filter(|version| {
+                    version.layer.is_carried && grown.is_none_or(|all| all == version.entry[1])
+                })
+                .map(|version| version.layer.end);
             let ended: Option<WallTime> =
                 Some(version.layer.end).filter(|at| *at <= ledger.created);
             let expiry = ended.or_else(|| carried.filter(|at| !ledger.revives(*at)).max());
@@ -269,7 +271,7 @@ pub(super) fn layout_of(value_type: ValueType) -> ValueType {
 
 /// The union of the `copies` of a tagged string, if it is a HyperLogLog to which siblings have added different elements.
 fn united(version: Version<'_>, copies: &[Version<'_>]) -> Option<Bytes> {
-    let untag = |of: &Version<'_>| ValueType::untag(&Bytes::copy_from_slice(of.entry[1]));
+    let untag = |version: &Version<'_>| ValueType::untag(&Bytes::copy_from_slice(version.entry[1]));
     let mut others = copies.iter().filter(|copy| copy.entry != version.entry).peekable();
     others.peek()?;
     let (value_type, sketch) = untag(&version)?;

@@ -201,7 +201,9 @@ mod tests {
             ..MergedFields::default()
         };
         let carried = fields.expired_after(ValueType::Hash, &BTreeSet::new(), now).remove(0);
-        let of_fields = |of: &FieldOrigins| [0, 1, 2].map(|position| of.write(of.index(position)));
+        let of_fields = |origins: &FieldOrigins| {
+            [0, 1, 2].map(|position| origins.write(origins.index(position)))
+        };
         assert_eq!(of_fields(&carried.origins), of_fields(&fields.origins));
         assert_eq!(carried.origins.writes.len(), 2 * ORIGIN_BYTES);
     }

@@ -99,7 +99,7 @@ impl Journal {
         (self.lifetime.is_new, self.lifetime.sets_expiry) = (true, false);
         self.start = Start::Replaced(None);
         debug_assert!(
-            self.changes.values().all(|of| of.amounts.is_empty() && of.value.is_none()),
+            self.changes.values().all(|change| change.amounts.is_empty() && change.value.is_none()),
             "each field was removed"
         );
     }

@@ -259,7 +259,9 @@ pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
 /// The live values of an untyped record. Equal siblings count as one, with the dot and timestamp of their newest write.
 fn native_values(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
     let with_newest_write = |(dot, cell): (Dot, &Cell)| {
-        let equal = record.cells().filter(|(of, other)| *of != dot && other.body == cell.body);
+        let equal = record
+            .cells()
+            .filter(|(other_dot, other)| *other_dot != dot && other.body == cell.body);
         let (timestamp, dot) =
             equal.map(|(dot, other)| (other.timestamp, dot)).fold((cell.timestamp, dot), Ord::max);
         (dot, Cell { timestamp, ..cell.clone() })

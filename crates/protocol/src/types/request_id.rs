@@ -68,7 +68,10 @@ impl RequestHorizon {
     /// Whether `body` may be minted with `timestamp`: no earlier attempt of its requests can have been forgotten.
     pub fn admits(self, body: &CellBody, timestamp: Timestamp, now: WallTime) -> bool {
         body.ledger_head().is_none_or(|ledger| {
-            ledger.own.deadline.is_none_or(|of| self.remembers(of, &ledger, timestamp, now))
+            ledger
+                .own
+                .deadline
+                .is_none_or(|deadline| self.remembers(deadline, &ledger, timestamp, now))
         })
     }
 

@@ -57,7 +57,7 @@ impl Round {
     /// partition, or 0. It must be obtained before the record is read.
     pub fn new(record: &Record, rules: Rules, now: WallTime, settled: Timestamp) -> Self {
         let Tallied { mut cell, fields, ledger } = Tallied::for_write(record, now);
-        let carried_type = fields.expired.first().map(|of| of.value_type);
+        let carried_type = fields.expired.first().map(|expired| expired.value_type);
         let stored_type = type_of(&cell).or(carried_type).map(ValueType::without_flags);
         let is_bare: bool = stored_type.is_none() && ledger.past_expiries().is_empty();
         if !cell.is_visible(now) {
@@ -181,12 +181,14 @@ impl Round {
     /// additions in `ledger`.
     fn carry(&self, ledger: &mut Ledger, journal: &Journal) -> Vec<ExpiredFields> {
         let mut fields: Vec<ExpiredFields> = Vec::new();
-        if let Some(value_type) = self.stored_type.filter(|of| self.keeps(*of, journal)) {
+        if let Some(value_type) =
+            self.stored_type.filter(|value_type| self.keeps(*value_type, journal))
+        {
             let written = journal.resets(value_type).map(|(field, _)| field.name.clone()).collect();
             fields = self.fields.expired_after(value_type, &written, journal.now);
         }
         let mut times: BTreeSet<WallTime> = ledger.past_expiries();
-        times.extend(fields.iter().map(|of| of.expired_at));
+        times.extend(fields.iter().map(|expired| expired.expired_at));
         let has_room: bool = ledger.is_v2() && journal.ledger_bytes < LEDGER_BYTES_MAX;
         let is_kept = |at: &WallTime| {
             has_room && *at <= ledger.created && journal.now < at.after(CARRY_TIME_MAX)
@@ -195,7 +197,7 @@ impl Round {
         let kept: Vec<WallTime> = latest.take(CARRIED_EXPIRIES_MAX).collect();
         if kept.len() < times.len() {
             ledger.retain_expired(&kept);
-            fields.retain(|of| kept.contains(&of.expired_at));
+            fields.retain(|expired| kept.contains(&expired.expired_at));
         }
         fields
     }
@@ -346,7 +348,10 @@ fn add_amounts(ledger: &mut Ledger, journal: &Journal, bases: &Bases) -> BTreeMa
         accounts.insert(field.clone(), account);
     }
     ledger.accounts.store(&accounts);
-    accounts.into_iter().map(|(field, of)| (field.name, of.shown(field.value_type))).collect()
+    accounts
+        .into_iter()
+        .map(|(field, account)| (field.name, account.shown(field.value_type)))
+        .collect()
 }
 
 fn account_of(ledger: &Ledger, field: &Field) -> Account {

@@ -79,7 +79,7 @@ impl Tallied {
         let mut types: Vec<ValueType> = living().rev().filter_map(type_of).collect();
         // The other siblings' types show nothing, but their expired fields must be carried on.
         types.extend(
-            cells.iter().zip(&lineages).rev().flat_map(|(of, lineage)| types_of(of.1, lineage)),
+            cells.iter().zip(&lineages).rev().flat_map(|(cell, lineage)| types_of(cell.1, lineage)),
         );
         for ((cell, own), lineage) in siblings.iter().zip(&mut lineages) {
             // In version 1, `PFADD` looks like a replacement of the sketch. It must not remove a concurrent `PFADD` of version 2.
@@ -157,7 +157,8 @@ impl Bases {
     }
 
     fn string(&self) -> Option<(ValueType, Bytes)> {
-        ValueType::untag(&self.entries.get(&[])?).filter(|(of, _)| !of.is_collection())
+        ValueType::untag(&self.entries.get(&[])?)
+            .filter(|(value_type, _)| !value_type.is_collection())
     }
 }
 
@@ -183,7 +184,9 @@ pub(super) fn type_of(cell: &Cell) -> Option<ValueType> {
 
 /// The types of a cell's value and of the expired fields that it carries.
 fn types_of(cell: &Cell, lineage: &Lineage) -> impl Iterator<Item = ValueType> {
-    type_of(cell).into_iter().chain(lineage.history.expired.first().map(|of| of.value_type))
+    type_of(cell)
+        .into_iter()
+        .chain(lineage.history.expired.first().map(|expired| expired.value_type))
 }
 
 /// The assigned values of one cell's fields of this type, without additions.
@@ -194,11 +197,13 @@ fn fields_of(
     value_type: ValueType,
 ) -> MergedFields {
     let is_meant = |other: ValueType| other.without_flags() == value_type.without_flags();
-    let expired = lineage.history.expired.iter().filter(|of| is_meant(of.value_type));
+    let expired = lineage.history.expired.iter().filter(|expired| is_meant(expired.value_type));
     let own: Option<Origin> = Some((cell.timestamp, dot));
     let mut fields =
         MergedFields { own, expired: expired.cloned().collect(), ..MergedFields::default() };
-    if let Some((stored_type, data)) = cell.body.typed_value().filter(|(of, _)| is_meant(*of)) {
+    if let Some((stored_type, data)) =
+        cell.body.typed_value().filter(|(value_type, _)| is_meant(*value_type))
+    {
         fields.data = without_additions(stored_type, data, ledger).unwrap_or_default();
         (fields.origins, fields.expires_at) = (lineage.fields.clone(), cell.expires_at);
     }
@@ -220,7 +225,7 @@ fn without_additions(value_type: ValueType, data: &Bytes, ledger: &Ledger) -> Op
     }
     // Both lists are sorted, and each counted field is in the data.
     for entry @ [name, _] in Collection::decode(value_type, data)?.iter() {
-        match counted.next_if(|of| of.name() == name).map(AccountEntry::base) {
+        match counted.next_if(|account| account.name() == name).map(AccountEntry::base) {
             None => put_entry(&mut out, value_type, entry),
             Some(Some(base)) => put_entry(&mut out, value_type, [name, &base]),
             Some(None) => {}
@@ -237,7 +242,8 @@ fn show(value_type: ValueType, fields: &MergedFields, ledger: &mut Ledger) -> Op
         && let Some((with_flags, newest)) = bases.string()
     {
         bases.value_type = with_flags;
-        let older = fields.origins.hidden.iter().filter_map(|(_, of, _)| ValueType::untag(of));
+        let older =
+            fields.origins.hidden.iter().filter_map(|(_, tagged, _)| ValueType::untag(tagged));
         if let Some(union) = hyperloglog::union(&newest, older.map(|(_, bytes)| bytes)) {
             bases.assign([(Bytes::new(), Some(union))]);
         }
@@ -255,7 +261,9 @@ fn show(value_type: ValueType, fields: &MergedFields, ledger: &mut Ledger) -> Op
     ledger.accounts.store(&rebased);
     bases.assign(sums);
     match value_type {
-        ValueType::String(_) => bases.string().map(|(of, bytes)| CellBody::of_type(of, bytes)),
+        ValueType::String(_) => {
+            bases.string().map(|(value_type, bytes)| CellBody::of_type(value_type, bytes))
+        }
         _ if bases.entries.is_empty() => None,
         _ => Some(CellBody::of_type(value_type, bases.entries.encode())),
     }

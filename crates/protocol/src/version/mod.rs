@@ -161,7 +161,7 @@ impl Context {
 
     /// Records that every live dot of `incarnation` up to `counter` was seen.
     pub fn observe(&mut self, incarnation: Incarnation, counter: u64) {
-        let place = self.entries.partition_point(|(of, _)| *of < incarnation);
+        let place = self.entries.partition_point(|(actor, _)| *actor < incarnation);
         match self.entries.get_mut(place) {
             Some((of, seen)) if *of == incarnation => *seen = counter.max(*seen),
             Some(_) | None => self.entries.insert(place, (incarnation, counter)),
@@ -185,7 +185,7 @@ impl Context {
 
     /// The highest counter seen for `incarnation`.
     pub fn counter(&self, incarnation: Incarnation) -> Option<u64> {
-        let place = self.entries.binary_search_by_key(&incarnation, |(of, _)| *of).ok()?;
+        let place = self.entries.binary_search_by_key(&incarnation, |(actor, _)| *actor).ok()?;
         self.entries.get(place).map(|(_, counter)| *counter)
     }
 

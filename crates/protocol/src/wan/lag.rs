@@ -40,7 +40,7 @@ impl ReplicaSets {
         dc: DcIndex,
         of_node: impl Fn(NodeIndex) -> Option<WallTime>,
     ) -> Option<WallTime> {
-        let sets = self.sets.iter().filter(|((of, _), _)| *of == dc);
+        let sets = self.sets.iter().filter(|((set_dc, _), _)| *set_dc == dc);
         let missing = sets.filter_map(|((_, nodes), until)| {
             let newest = nodes
                 .iter()

@@ -83,7 +83,8 @@ impl History {
     /// Completes the pending moves, except that some are rolled back.
     fn move_partitions(&mut self) {
         self.propose(Edit::Join(self.topology.moves().map(|(place, _)| place).collect()));
-        let joint = self.topology.moves().filter_map(|(place, of)| Some((place, of.joint()?)));
+        let joint =
+            self.topology.moves().filter_map(|(place, change)| Some((place, change.joint()?)));
         let mut joint = Vec::from_iter(joint);
         if self.pick([true, false, false, false]) {
             self.propose(Edit::TakeBack(joint.split_off(joint.len() / 2)));
@@ -245,7 +246,8 @@ impl History {
     fn line(&self, seed: u64, phase: &str) -> String {
         let Self { topology, digest, applied, refused, .. } = self;
         let format = topology.to_document().unwrap()[0];
-        let count = |dc| topology.nodes_in(dc).filter(|of| topology.voters().contains(of)).count();
+        let count =
+            |dc| topology.nodes_in(dc).filter(|node| topology.voters().contains(node)).count();
         let voters = Vec::from_iter(topology.dc_indices().map(count));
         format!(
             "{seed} {phase:9} {digest:016x} format={format} voters={voters:?} applied={applied} refused={refused}\n"

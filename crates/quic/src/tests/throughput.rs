@@ -164,7 +164,8 @@ fn a_backlog_fills_a_link_with_jitter() {
 #[test]
 fn random_loss_slows_only_plain_cubic() {
     let link = Link { loss_percent: 1, ..STEADY };
-    let [wan, cubic] = [Profile::Wan, Profile::Lan].map(|of| measure(link, of, 1, [FULL, 0]));
+    let [wan, cubic] =
+        [Profile::Wan, Profile::Lan].map(|profile| measure(link, profile, 1, [FULL, 0]));
     assert!(wan.percent[0] >= 80 && cubic.percent[0] < 40, "{wan:?}, {cubic:?}");
 }
 
@@ -186,7 +187,8 @@ fn shallow_buffers_policers_and_reordering_cost_no_more_than_with_plain_cubic() 
         Link { is_policer: true, ..STEADY },
         Link { reordered_percent: 1, ..STEADY },
     ] {
-        let [wan, cubic] = [Profile::Wan, Profile::Lan].map(|of| measure(link, of, 1, [FULL, 0]));
+        let [wan, cubic] =
+            [Profile::Wan, Profile::Lan].map(|profile| measure(link, profile, 1, [FULL, 0]));
         assert!(wan.percent[0] * 10 >= cubic.percent[0] * 9, "{link:?}: {wan:?}, {cubic:?}");
         assert!(wan.lost_per_mille < cubic.lost_per_mille + 50, "{link:?}: {wan:?}, {cubic:?}");
     }

@@ -149,13 +149,13 @@ impl Rest {
         let value = value_base64.map_or(Ok(value), |text| bytes(&text))?;
         let (value_type, value) = typed::parse(type_name.as_deref(), flags, value)?;
         let first = ExpiringValue { value, value_type, expires_at: moment(expires_at)? };
-        let sibling = |of: Sibling| {
-            let value = match of.value_base64 {
+        let sibling = |sibling: Sibling| {
+            let value = match sibling.value_base64 {
                 Some(text) => bytes(&text)?,
-                None => of.value.unwrap_or_default().into(),
+                None => sibling.value.unwrap_or_default().into(),
             };
-            let (value_type, value) = typed::parse(None, of.flags, value)?;
-            Ok(ExpiringValue { value, value_type, expires_at: moment(of.expires_at)? })
+            let (value_type, value) = typed::parse(None, sibling.flags, value)?;
+            Ok(ExpiringValue { value, value_type, expires_at: moment(sibling.expires_at)? })
         };
         Ok(Row::new(
             row.line,
@@ -211,7 +211,7 @@ mod tests {
         let (key, first, siblings) = (&row.key, row.values().next().unwrap(), row.siblings());
         assert_eq!((&key[..], &first.value[..]), (&[0xFF][..], &b"a"[..]));
         assert_eq!(first.expires_at.map(timestamp).as_deref(), Some("2030-01-02T03:04:05.000006Z"));
-        let siblings: Vec<&[u8]> = siblings.iter().map(|of| &of.value[..]).collect();
+        let siblings: Vec<&[u8]> = siblings.iter().map(|sibling| &sibling.value[..]).collect();
         assert_eq!(siblings, [&b"b"[..], &[0xFE]]);
     }
 

@@ -63,8 +63,9 @@ pub(super) fn has_consul_fields(members: &Members<'_>) -> bool {
     let field = |wanted: &str| {
         members.names().position(|name| name.eq_ignore_ascii_case(wanted)).map(|at| members.at(at))
     };
-    let is_known =
-        |name: &str| ["key", "value"].iter().chain(&CONSUL).any(|it| name.eq_ignore_ascii_case(it));
+    let is_known = |name: &str| {
+        ["key", "value"].iter().chain(&CONSUL).any(|known| name.eq_ignore_ascii_case(known))
+    };
     field("flags").is_some_and(|flags| flags.get().parse::<u64>().is_ok())
         && members.names().all(is_known)
         && field("value").is_some_and(|text| value(Origin::Consul, text).is_ok())

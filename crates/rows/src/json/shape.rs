@@ -109,7 +109,7 @@ fn find_array(text: &[u8], levels: usize) -> Option<String> {
     loop {
         let (name, rest) = split_value::<String>(fields)?;
         let value: &[u8] = rest.strip_prefix(b":")?.trim_ascii_start();
-        if value.strip_prefix(b"[").is_some_and(|it| it.trim_ascii_start().starts_with(b"{")) {
+        if value.strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{")) {
             return Some(name);
         }
         if let Some(inner) = find_array(value, levels) {

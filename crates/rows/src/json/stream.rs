@@ -180,7 +180,7 @@ impl Walk<'_, '_> {
         self.has_next_page = false;
         while let Some(name) = fields.next_key::<String>()? {
             let inner: Option<&str> =
-                path.strip_prefix(name.as_str()).and_then(|it| it.strip_prefix('.'));
+                path.strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('.'));
             is_found |= name == path || inner.is_some();
             if name == path {
                 fields.next_value_seed(Array(self))?;

@@ -20,7 +20,8 @@ pub(crate) fn open_directory(directory: &Path) -> Result<Vec<File>, Stop> {
     let mut manifests = Vec::new();
     for entry in fs::read_dir(directory)? {
         manifests.extend(
-            Some(entry?.path()).filter(|path| path.extension().is_some_and(|it| it == "manifest")),
+            Some(entry?.path())
+                .filter(|path| path.extension().is_some_and(|extension| extension == "manifest")),
         );
     }
     let [manifest] = manifests.as_slice() else {

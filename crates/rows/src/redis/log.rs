@@ -138,7 +138,7 @@ fn rejections<'a>(
     words: &[Bytes],
 ) -> Option<Vec<(&'a Bytes, Change)>> {
     let reject = |key, condition| (key, unsupported(name, inline(words), condition));
-    let is_in = |names: &str| names.split(' ').any(|it| it == name);
+    let is_in = |names: &str| names.split(' ').any(|known| known == name);
     let key = match (name, arguments) {
         ("LMOVE" | "RPOPLPUSH" | "SMOVE", [from, to, ..]) => {
             return Some(vec![reject(from, Condition::IfPresent), reject(to, Condition::Always)]);
@@ -160,7 +160,9 @@ fn rejections<'a>(
             };
             return Some(triples.iter().map(change).collect());
         }
-        (_, [key, ..]) if is_in(WRITE_FIRST) || MODULES.iter().any(|it| name.starts_with(it)) => {
+        (_, [key, ..])
+            if is_in(WRITE_FIRST) || MODULES.iter().any(|prefix| name.starts_with(prefix)) =>
+        {
             key
         }
         (_, [_, key, ..]) if is_in(WRITE_SECOND) => key,

@@ -70,8 +70,9 @@ impl Load {
         );
         let entries = serde_json::Deserializer::from_reader(std::io::BufReader::new(file))
             .into_iter::<serde_json::Value>();
-        let mut rejected =
-            Vec::from_iter(entries.map(|it| it.unwrap()["text"].as_str().unwrap().to_owned()));
+        let mut rejected = Vec::from_iter(
+            entries.map(|entry| entry.unwrap()["text"].as_str().unwrap().to_owned()),
+        );
         rows.sort();
         rejected.sort();
         Ok(Loaded { rows, rejected, remarks: source.remarks().concat() })

@@ -21,7 +21,7 @@ fn value(bytes: impl Into<Bytes>, micros: Option<u64>) -> ExpiringValue {
     ExpiringValue {
         value_type: Default::default(),
         value: bytes.into(),
-        expires_at: micros.map(|it| UNIX_EPOCH + Duration::from_micros(it)),
+        expires_at: micros.map(|micros| UNIX_EPOCH + Duration::from_micros(micros)),
     }
 }
 

@@ -32,7 +32,11 @@ fn options(words: &[&str]) -> LoadOptions {
         Cassandra, Consul, Csv, DynamoDb, Json, Jsonl, Map, MongoDb, Postgres, Redis, Tsv,
     };
     fn named<T: Copy + std::fmt::Debug>(all: &[T], name: &str) -> Option<T> {
-        Some(*all.iter().find(|it| format!("{it:?}").eq_ignore_ascii_case(name)).unwrap())
+        Some(
+            *all.iter()
+                .find(|candidate| format!("{candidate:?}").eq_ignore_ascii_case(name))
+                .unwrap(),
+        )
     }
     let formats =
         [Cassandra, Consul, Csv, DynamoDb, Json, Jsonl, Map, MongoDb, Postgres, Redis, Tsv];

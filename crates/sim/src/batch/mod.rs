@@ -79,7 +79,9 @@ impl Stop {
         match self {
             Self::AtTheEnd => false,
             Self::AtFirstFailure => true,
-            Self::AtViolationOf(name) => invariants_of_failure(failure).iter().any(|it| it == name),
+            Self::AtViolationOf(name) => {
+                invariants_of_failure(failure).iter().any(|invariant| invariant == name)
+            }
         }
     }
 }

@@ -149,7 +149,8 @@ fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, 
     };
     let is_met = |counts: &Vec<u8>| {
         let left = |(dc, count): (usize, &u8)| {
-            let missing = missing.iter().filter(|(_, of)| usize::from(of.0) == dc).count();
+            let missing =
+                missing.iter().filter(|(_, replica_dc)| usize::from(replica_dc.0) == dc).count();
             count.saturating_sub(u8::try_from(missing).unwrap_or(u8::MAX))
         };
         satisfies(
@@ -164,10 +165,14 @@ fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, 
 /// Whether `node` had no process from shortly before `start` until `end`.
 fn is_dead(history: &History, node: NodeIndex, start: MonoTime, end: MonoTime) -> bool {
     let outages = || history.outages.iter();
-    let Some(death) = outages().find(|of| {
-        of.of == Affected::Dead(node) && of.from.after(JUST_HEARD) <= start && of.to >= end
+    let Some(death) = outages().find(|outage| {
+        outage.of == Affected::Dead(node)
+            && outage.from.after(JUST_HEARD) <= start
+            && outage.to >= end
     }) else {
         return false;
     };
-    !outages().any(|of| of.of == Affected::Node(node) && (death.from..=end).contains(&of.from))
+    !outages().any(|outage| {
+        outage.of == Affected::Node(node) && (death.from..=end).contains(&outage.from)
+    })
 }

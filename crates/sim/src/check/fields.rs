@@ -112,35 +112,41 @@ pub(super) fn judge_answer(
     disks: Disks,
 ) -> Option<(Verdict, String)> {
     let found = reader.found.as_ref()?;
-    let begun = || history.iter().filter(|it| it.begin <= reader.end);
-    let visible = || history.iter().filter(|it| it.is_visible_to(reader, disks));
+    let begun = || history.iter().filter(|operation| operation.begin <= reader.end);
+    let visible = || history.iter().filter(|operation| operation.is_visible_to(reader, disks));
     let is_renewed = |field, expiry: &Operation| {
-        let has_field =
-            |it: &Operation| it.found.as_ref().is_some_and(|found| found.contains(&field));
+        let has_field = |operation: &Operation| {
+            operation.found.as_ref().is_some_and(|found| found.contains(&field))
+        };
         expiry.found.is_some()
-            && visible()
-                .any(|it| it.effect == Effect::Renew && it.begin > expiry.end && has_field(it))
+            && visible().any(|operation| {
+                operation.effect == Effect::Renew
+                    && operation.begin > expiry.end
+                    && has_field(operation)
+            })
     };
     let may_be_gone = |field| {
-        begun().any(|it| {
-            it.may_remove(field)
-                || (matches!(it.effect, Effect::Expire(_)) && !is_renewed(field, it))
+        begun().any(|operation| {
+            operation.may_remove(field)
+                || (matches!(operation.effect, Effect::Expire(_)) && !is_renewed(field, operation))
         })
     };
-    let lost = visible().filter_map(|it| match it.effect {
+    let lost = visible().filter_map(|operation| match operation.effect {
         Effect::Add(field) if !found.contains(&field) && !may_be_gone(field) => {
             Some((field, Verdict::Lost))
         }
         _ => None,
     });
     let surplus = found.iter().filter_map(|&field| {
-        if !begun().any(|it| [Effect::Add(field), Effect::Set(field)].contains(&it.effect)) {
+        if !begun()
+            .any(|operation| [Effect::Add(field), Effect::Set(field)].contains(&operation.effect))
+        {
             return Some((field, Verdict::Unwritten));
         }
-        visible().any(|it| it.may_remove(field)).then_some((field, Verdict::Returned))
+        visible().any(|operation| operation.may_remove(field)).then_some((field, Verdict::Returned))
     });
     let (field, verdict) = lost.chain(surplus).next()?;
-    let lines: String = begun().map(|it| format!("\n  {it:?}")).collect();
+    let lines: String = begun().map(|operation| format!("\n  {operation:?}")).collect();
     let words: &str = match verdict {
         Verdict::Lost => "is lost",
         Verdict::Unwritten => "was refused or never written",

@@ -35,7 +35,7 @@ struct Shown<'a> {
 }
 
 pub(super) fn stale_reads(view: &KeyView<'_>) -> Vec<Violation> {
-    let mut quorums: Vec<_> = view.key.all_counts().map(|of| Quorums::new(of)).collect();
+    let mut quorums: Vec<_> = view.key.all_counts().map(|counts| Quorums::new(counts)).collect();
     let shown = everything_shown(view);
     let mut first_missed = |read: &Read<'_>| {
         shown.iter().filter(|shown| shown.end < read.op.start).find_map(|shown| {

@@ -67,7 +67,7 @@ impl Quorums {
     /// data.
     fn catches_up(&self, remembering: &Count, forgot: &Count) -> bool {
         let others = less(&self.replicas, forgot);
-        let is_met = |some: u16, of: u16| of > 0 && some + of / 2 + 1 > of;
+        let is_met = |some: u16, total: u16| total > 0 && some + total / 2 + 1 > total;
         let home = forgot.iter().position(|here| *here > 0);
         let at_home =
             |counts: &Count| home.and_then(|dc| counts.get(dc)).copied().map_or(0, u16::from);
@@ -95,7 +95,7 @@ pub(crate) fn fewest(replicas: &[u8], asked: Asked) -> Option<u16> {
 
 /// Whether `count` of `replicas` satisfies `level`.
 pub(crate) fn satisfies(replicas: &[u8], (level, local): Asked, count: &[u8]) -> bool {
-    let is_majority = |some: u16, of: u16| 2 * some > of;
+    let is_majority = |some: u16, total: u16| 2 * some > total;
     let in_dc = |counts: &[u8], dc: usize| u16::from(counts.get(dc).copied().unwrap_or(0));
     let (total, all) = (sum(count), sum(replicas));
     let home = usize::from(local.0);

@@ -222,7 +222,7 @@ mod tests {
             owed_to: Vec::new(),
         };
         log.messages = (0..3).map(message).collect();
-        let outage = |of| Outage { of, from: at, to: at };
+        let outage = |affected| Outage { of: affected, from: at, to: at };
         log.breaks.push(outage(Affected::Dead(NodeIndex(2))));
         log.breaks.push(outage(Affected::Link(NodeIndex(2), NodeIndex(0))));
         assert_reported("I56 a reachable subscriber misses no message", &log);

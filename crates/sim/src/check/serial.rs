@@ -86,9 +86,9 @@ impl State {
             | Action::Redis(_) => None,
         };
         match (operation.told, holds) {
-            (Told::Read(found), _) => {
-                self.read(found.map(|it| it.0)).filter(|_| found.map(|it| it.1) == self.value)
-            }
+            (Told::Read(found), _) => self
+                .read(found.map(|found| found.0))
+                .filter(|_| found.map(|found| found.1) == self.value),
             (Told::Outcome(Outcome::ConditionFailed(version)), false) => self.read(version),
             (Told::Outcome(Outcome::Applied(version)), true) => written?.seen(Some(version)),
             (Told::Outcome(Outcome::Sum(version, sum)), true) => {
@@ -110,19 +110,25 @@ pub fn judge(history: &[Operation]) -> Option<String> {
         (BTreeSet::new(), vec![(0_u128, State::default())], 0);
     while let Some((placed, state)) = stack.pop() {
         let open = || history.iter().enumerate().filter(|(index, _)| placed >> index & 1 == 0);
-        let due = open().filter(|(_, it)| it.told != Told::Unknown).map(|(_, it)| it.end).min()?;
+        let due = open()
+            .filter(|(_, operation)| operation.told != Told::Unknown)
+            .map(|(_, operation)| operation.end)
+            .min()?;
         farthest = due.max(farthest);
         let expired =
             state.may_expire.then_some((placed, State { value: None, may_expire: false, ..state }));
-        let mut ready: Vec<_> = open().filter(|(_, it)| it.begin <= due).collect();
+        let mut ready: Vec<_> = open().filter(|(_, operation)| operation.begin <= due).collect();
         // Sort operations with a known outcome last, so that they are popped from the stack first.
-        ready.sort_by_key(|(_, it)| it.told != Told::Unknown);
+        ready.sort_by_key(|(_, operation)| operation.told != Told::Unknown);
         let next = ready
             .into_iter()
-            .filter_map(|(index, it)| Some((placed | 1 << index, state.after(it)?)));
+            .filter_map(|(index, operation)| Some((placed | 1 << index, state.after(operation)?)));
         stack.extend(expired.into_iter().chain(next).filter(|step| visited.insert(*step)));
     }
-    let lines = history.iter().filter(|it| it.begin <= farthest).map(|it| format!("\n  {it:?}"));
+    let lines = history
+        .iter()
+        .filter(|operation| operation.begin <= farthest)
+        .map(|operation| format!("\n  {operation:?}"));
     Some(format!(
         "no order explains the operation that ends at {farthest}:{}",
         lines.collect::<String>()

@@ -67,30 +67,36 @@ impl Snapshot {
         found: Option<i64>,
         history: &[serial::Operation],
     ) -> Option<String> {
-        let is_past =
-            |it: &serial::Operation| it.end < self.during.start && it.told != Told::Unknown;
-        let floor = history.iter().filter(|it| is_past(it)).filter_map(version_of).max();
+        let is_past = |operation: &serial::Operation| {
+            operation.end < self.during.start && operation.told != Told::Unknown
+        };
+        let floor =
+            history.iter().filter(|operation| is_past(operation)).filter_map(version_of).max();
         // An addition keeps the TTL of the last put.
-        let puts = history.iter().filter(|it| matches!(it.change.action, Action::Put(_)));
-        let last_put = puts.filter(|it| is_past(it)).filter_map(version_of).max();
-        let explains = |it: &serial::Operation| {
-            let is_current = !is_past(it) || version_of(it).is_some_and(|own| Some(own) >= floor);
-            match (it.change.action, found) {
+        let puts =
+            history.iter().filter(|operation| matches!(operation.change.action, Action::Put(_)));
+        let last_put = puts.filter(|operation| is_past(operation)).filter_map(version_of).max();
+        let explains = |operation: &serial::Operation| {
+            let is_current =
+                !is_past(operation) || version_of(operation).is_some_and(|own| Some(own) >= floor);
+            match (operation.change.action, found) {
                 (Action::Put(Some(_)), None) => {
-                    !is_past(it) || version_of(it).is_some_and(|own| Some(own) >= last_put)
+                    !is_past(operation)
+                        || version_of(operation).is_some_and(|own| Some(own) >= last_put)
                 }
                 (Action::Delete, None) => is_current,
-                (Action::Put(_), Some(value)) => is_current && value == it.value,
+                (Action::Put(_), Some(value)) => is_current && value == operation.value,
                 (Action::Add(_), Some(value)) => {
-                    let has_sum =
-                        matches!(it.told, Told::Outcome(Outcome::Sum(_, sum)) if sum == value);
-                    !is_past(it) || (is_current && has_sum)
+                    let has_sum = matches!(operation.told, Told::Outcome(Outcome::Sum(_, sum)) if sum == value);
+                    !is_past(operation) || (is_current && has_sum)
                 }
                 _ => false,
             }
         };
         let is_possible = (found, floor) == (None, None)
-            || history.iter().any(|it| it.begin <= self.during.end && explains(it));
+            || history
+                .iter()
+                .any(|operation| operation.begin <= self.during.end && explains(operation));
         (!is_possible).then(|| {
             format!("{} shows {found:?} during {:?}: {history:#?}", self.source, self.during)
         })

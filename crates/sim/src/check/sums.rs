@@ -48,10 +48,12 @@ pub(crate) fn judge(history: &[Operation], disks: Disks) -> Option<(&'static str
 
 /// Whether a final read must have seen a write that gave the existing counter a TTL.
 pub(crate) fn was_given_ttl(history: &[Operation], disks: Disks) -> bool {
-    let Some(last) = history.iter().rfind(|it| it.reach == Reach::All) else { return false };
-    history.iter().any(|it| {
-        let has_existed: bool = it.found.as_ref().is_some_and(|found| !found.is_empty());
-        it.effect == Effect::Renew && has_existed && it.is_visible_to(last, disks)
+    let Some(last) = history.iter().rfind(|operation| operation.reach == Reach::All) else {
+        return false;
+    };
+    history.iter().any(|operation| {
+        let has_existed: bool = operation.found.as_ref().is_some_and(|found| !found.is_empty());
+        operation.effect == Effect::Renew && has_existed && operation.is_visible_to(last, disks)
     })
 }
 

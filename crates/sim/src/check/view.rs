@@ -175,7 +175,7 @@ impl<'a> KeyView<'a> {
         let mut holders = since.into_iter().flatten().filter(|(_, at)| **at <= before).peekable();
         let last = self.history.holders.get(&(self.id, dot));
         let forgot = |(node, first): (&NodeIndex, &MonoTime)| {
-            let last = last.and_then(|of| of.get(node)).filter(|last| **last <= before);
+            let last = last.and_then(|by_node| by_node.get(node)).filter(|last| **last <= before);
             let held = *last.unwrap_or(first);
             let mut forgettings = self.history.forgettings.iter();
             forgettings.any(|f| f.node == *node && f.takes(held) && f.at <= before)

@@ -63,7 +63,7 @@ impl Client {
     fn send_other_gets(&mut self, link: &dyn Link, get: &GetRequest) {
         for _ in 0..self.prng.between(1, self.pipelined_gets.into()) {
             let other =
-                self.prng.pick(&self.recorder.state().history.keys).map(|of| of.key.clone());
+                self.prng.pick(&self.recorder.state().history.keys).map(|known| known.key.clone());
             let Some(key) = other else { return };
             self.requests += 1;
             let envelope =

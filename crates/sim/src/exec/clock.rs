@@ -72,7 +72,9 @@ impl Clock {
 
     /// The simulated time at which the clocks were frozen; `None` if they are running.
     pub(super) fn frozen_at(&self) -> Option<u64> {
-        self.suspension.filter(|(of, _)| *of == Suspension::TimersAndClocks).map(|(_, since)| since)
+        self.suspension
+            .filter(|(kind, _)| *kind == Suspension::TimersAndClocks)
+            .map(|(_, since)| since)
     }
 
     pub(super) fn jump(&mut self, by_ms: i64) {

@@ -235,7 +235,9 @@ impl Exec {
     pub fn tasks_of(&self, process: ProcessId) -> BTreeMap<&'static str, usize> {
         let state = self.shared.state.lock();
         let mut names = BTreeMap::new();
-        for task in state.processes.get(process.0).into_iter().flat_map(|of| of.tasks.values()) {
+        for task in
+            state.processes.get(process.0).into_iter().flat_map(|process| process.tasks.values())
+        {
             *names.entry(task.name).or_default() += 1;
         }
         names

@@ -3,7 +3,7 @@ use super::*;
 /// A purge covers only its own writes and, in an `lww` keyspace, older ones. It applies only after its time.
 #[test]
 fn purged_versions_are_distinguished_from_lost_ones() {
-    let dot = |of, counter| Dot { incarnation: Incarnation(of), counter };
+    let dot = |actor, counter| Dot { incarnation: Incarnation(actor), counter };
     let at = MonoTime::from_nanos;
     for conflict in [Conflict::Siblings, Conflict::Lww] {
         let key = Key {

@@ -253,7 +253,8 @@ impl Recorder {
         first: WallTime,
     ) -> (WallTime, WallTime) {
         let (last, state) = (self.wall(node), self.state.lock());
-        let readings = state.readings.iter().filter(|(of, at, _)| *of == node && *at >= start);
+        let readings =
+            state.readings.iter().filter(|(reader, at, _)| *reader == node && *at >= start);
         let widen = |(min, max): (WallTime, WallTime), wall| (min.min(wall), max.max(wall));
         readings.map(|(_, _, wall)| *wall).chain([last]).fold((first, first), widen)
     }

@@ -111,7 +111,8 @@ impl State {
         note_counts(topology, *keyspace, key);
         let now = owners(topology, tables, *keyspace, key, Partition(*partition));
         let before = std::mem::replace(&mut key.owners, now);
-        let is_in = |all: &[(NodeIndex, DcIndex)], node| all.iter().any(|(of, _)| *of == node);
+        let is_in =
+            |all: &[(NodeIndex, DcIndex)], node| all.iter().any(|(owner, _)| *owner == node);
         let gone: Vec<_> =
             before.iter().filter(|(node, _)| !is_in(&key.owners, *node)).copied().collect();
         let came = key.owners.iter().map(|(node, _)| *node).filter(|node| !is_in(&before, *node));
@@ -119,7 +120,7 @@ impl State {
         // A returning owner gets no credit for the writes that it held before it left. A loss that it had stays on record.
         let losses = &self.history.forgettings;
         let has_lost = |node, held| losses.iter().any(|loss| loss.node == node && loss.takes(held));
-        let held = self.history.holders.iter_mut().filter(|((of, _), _)| *of == id);
+        let held = self.history.holders.iter_mut().filter(|((keyspace, _), _)| *keyspace == id);
         held.for_each(|(_, nodes)| {
             nodes.retain(|node, held| !came.contains(node) || has_lost(*node, *held))
         });

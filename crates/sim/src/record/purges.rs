@@ -155,14 +155,14 @@ impl Recorder {
     fn not_purged_before(&self, key: KeyId, purge: &Purge) -> Purge {
         let state = self.state();
         let earlier = state.history.purges.get(&key).map(Vec::as_slice).unwrap_or_default();
-        let was_purged = |of: Incarnation, counter: u64| {
+        let was_purged = |actor: Incarnation, counter: u64| {
             earlier.iter().any(|earlier| {
-                let is_within = earlier.counters.get(&of).is_some_and(|last| *last >= counter);
-                is_within || earlier.dots.contains(&Dot { incarnation: of, counter })
+                let is_within = earlier.counters.get(&actor).is_some_and(|last| *last >= counter);
+                is_within || earlier.dots.contains(&Dot { incarnation: actor, counter })
             })
         };
         let mut left = purge.clone();
-        left.counters.retain(|of, counter| !was_purged(*of, *counter));
+        left.counters.retain(|actor, counter| !was_purged(*actor, *counter));
         left
     }
 
@@ -190,7 +190,7 @@ impl Recorder {
         // Ignore the hints of nodes that were declared lost. Even if such a node comes back, it delivers none once it is removed.
         let is_abandoned = |node: &NodeIndex| {
             let forgettings = &self.state().history.forgettings;
-            forgettings.iter().any(|of| of.node == *node && of.how == LossKind::Abandoned)
+            forgettings.iter().any(|loss| loss.node == *node && loss.how == LossKind::Abandoned)
         };
         stores.retain(|holder, _| !is_abandoned(holder));
         let mut waiting = BTreeSet::new();
@@ -227,7 +227,7 @@ fn forgotten_of(record: &Record, frontier: &PurgeFrontier, at: MonoTime) -> Opti
 fn has_seen(record: &Record, purge: &Purge) -> bool {
     match record.conflict() {
         Conflict::Siblings => {
-            purge.counters.iter().all(|(of, counter)| record.counter_max(*of) >= *counter)
+            purge.counters.iter().all(|(actor, counter)| record.counter_max(*actor) >= *counter)
         }
         Conflict::Lww => {
             record.cells().map(|(dot, cell)| (cell.timestamp, dot)).max() >= purge.last
@@ -256,7 +256,7 @@ mod tests {
         write(&mut world, DELETE);
         let (owner, record) = stored(&world);
         let mut frontier = PurgeFrontier::at(world.recorder.wall(owner));
-        record.counters().for_each(|(of, counter)| frontier.raise(of, counter));
+        record.counters().for_each(|(actor, counter)| frontier.raise(actor, counter));
         world.recorder.on_sweep(KEY, owner, &frontier);
         assert_clean(&world);
         claim_all_as_owners(&world);

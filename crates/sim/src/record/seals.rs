@@ -152,19 +152,27 @@ impl State {
                 topology
                     .move_of((dc, partition))
                     .and_then(Move::joint)
-                    .filter(|of| *of == since)?;
+                    .filter(|epoch| *epoch == since)?;
                 let handovers = topology.handovers((dc, partition), factor).into_iter();
-                handovers.filter(|of| of.to == node).map(|of| of.from).collect()
+                handovers
+                    .filter(|handover| handover.to == node)
+                    .map(|handover| handover.from)
+                    .collect()
             }
             Change::Keyspace(keyspace) => {
-                let next = topology.next_factors(keyspace).filter(|of| of.joint == Some(since))?;
+                let next =
+                    topology.next_factors(keyspace).filter(|next| next.joint == Some(since))?;
                 let factors = next.factors.iter().map(|(dc, factor)| (*dc, *factor));
                 let tables = &mut Placement::default();
                 replicas(topology, tables, factors, partition)
                     .iter()
-                    .find(|(of, _)| *of == node)?;
+                    .find(|(replica, _)| *replica == node)?;
                 let present = replicas(topology, tables, present_factors(topology, key), partition);
-                present.into_iter().map(|(of, _)| of).filter(|of| *of != node).collect()
+                present
+                    .into_iter()
+                    .map(|(replica, _)| replica)
+                    .filter(|replica| *replica != node)
+                    .collect()
             }
         };
         sources.retain(|source| !topology.is_lost(*source));
@@ -174,5 +182,5 @@ impl State {
 
 /// Converts the partitions or keyspaces in a message to `Change`s, each with its joint epoch.
 fn joint<T: Copy>(named: &[(T, Epoch)], change: fn(T) -> Change) -> Vec<(Change, Epoch)> {
-    named.iter().map(|(of, since)| (change(*of), *since)).collect()
+    named.iter().map(|(subject, since)| (change(*subject), *since)).collect()
 }

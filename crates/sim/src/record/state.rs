@@ -200,7 +200,8 @@ impl State {
 
     pub(super) fn known(&self, key: KeyId) -> impl Iterator<Item = (Dot, &Sighting)> {
         let range = (key, Dot { incarnation: Incarnation(0), counter: 0 })..;
-        let known = self.history.cells.range(range).take_while(move |((of, _), _)| *of == key);
+        let known =
+            self.history.cells.range(range).take_while(move |((cell_key, _), _)| *cell_key == key);
         known.map(|((_, dot), cell)| (*dot, cell))
     }
 

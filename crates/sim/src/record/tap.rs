@@ -115,7 +115,7 @@ impl TapLink {
                     let known = request.and_then(|request| request.extensions.known_topology);
                     self.known_topologies
                         .lock()
-                        .extend(known.map(|of| (frame.request, of.checksum)));
+                        .extend(known.map(|known| (frame.request, known.checksum)));
                     None
                 }
                 Ok(PeerRequest::Moves(request)) => {

@@ -26,7 +26,7 @@ impl Recorder {
             let state = self.state();
             let mut lives = state.history.incarnations.get(&node).into_iter().flatten();
             if lives.any(|life| is_of_life(dot.incarnation, *life)) {
-                let local = members.iter().find(|(of, _)| *of == node).map(|(_, dc)| dc);
+                let local = members.iter().find(|(member, _)| *member == node).map(|(_, dc)| dc);
                 let remote = members.iter().filter(|(_, dc)| Some(dc) != local);
                 open.extend(remote.map(|(_, dc)| (key, dot, node, since, *dc)));
             }

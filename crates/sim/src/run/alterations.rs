@@ -300,7 +300,8 @@ impl Alterer {
     /// Whether the node that acknowledged the put of `key` may have lost its disk. Puts use `ONE`, so it may have had the only
     /// copy.
     fn may_be_lost(&self, key: &Bytes) -> bool {
-        let lacked = |node| self.holdings.get(key).and_then(|of| of.get(node)) == Some(&false);
+        let lacked =
+            |node| self.holdings.get(key).and_then(|holders| holders.get(node)) == Some(&false);
         self.recorder.state().history.forgettings.iter().any(|forgot| !lacked(&forgot.node))
     }
 

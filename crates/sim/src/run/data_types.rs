@@ -72,7 +72,9 @@ impl Query {
                 let all: Vec<redis::Reply> = codec::decode_payload(payload).ok()?;
                 let [redis::Reply::Array(replies)] = all.as_slice() else { return None };
                 match replies.first()? {
-                    _ if replies.iter().any(|it| matches!(it, redis::Reply::Error(_))) => None,
+                    _ if replies.iter().any(|reply| matches!(reply, redis::Reply::Error(_))) => {
+                        None
+                    }
                     redis::Reply::Null => Some(0),
                     redis::Reply::Integer(number) => Some(*number),
                     redis::Reply::Bulk(text) | redis::Reply::Double(text) => parse(text),
@@ -113,13 +115,16 @@ pub(super) fn create(world: &mut World) -> Option<KeyspaceId> {
     let doing = Operator::start(world, 1, async move |mut operator: Operator| {
         operator.create_keyspace(&creation()).await;
         let Some(view) = operator.admin.view(0).await else { return };
-        let Some(id) = view.keyspaces.by_name(&keyspace()).map(|of| of.id) else { return };
+        let Some(id) = view.keyspaces.by_name(&keyspace()).map(|keyspace| keyspace.id) else {
+            return;
+        };
         let database = Database { number: DATABASE, keyspace: id, modes: DatabaseModes::default() };
         operator.insist(&Change::Database(DatabaseEdit::Set(database))).await;
     });
     wait_for(world, &doing).then_some(())?;
-    let is_known =
-        |world: &World| world.topologies().iter().all(|of| of.database(DATABASE).is_some());
+    let is_known = |world: &World| {
+        world.topologies().iter().all(|topology| topology.database(DATABASE).is_some())
+    };
     if !world.run_until(world.exec.now().after(PATIENCE), is_known) {
         world.recorder.find("I13 liveness", "a node lacks the database of counters".to_owned());
         return None;

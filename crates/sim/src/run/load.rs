@@ -178,7 +178,7 @@ impl Display for Tally {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { sent, acked, unknown, .. } = self;
         let refused = sent - acked - unknown;
-        let [mean, max] = [self.latency(), self.latency_max].map(|of| of.as_millis());
+        let [mean, max] = [self.latency(), self.latency_max].map(|latency| latency.as_millis());
         write!(f, "{acked} acked (mean {mean} ms, max {max}), {refused} refused, {unknown} unknown")
     }
 }

@@ -31,7 +31,11 @@ impl Operator {
     pub(super) async fn give_up(&mut self, lost: &[Name], change: impl Fn(Removal) -> Change) {
         let mut removal = Removal::Lost;
         let actions = loop {
-            match self.command(&change(removal)).await.map_err(|of| of.map(|of| of.reason)) {
+            match self
+                .command(&change(removal))
+                .await
+                .map_err(|error| error.map(|refusal| refusal.reason))
+            {
                 Ok(report) => break report.actions,
                 Err(Some(Reason::LastReplicas)) => removal = Removal::LostWithData,
                 Err(Some(Reason::Undecided)) => _ = self.force_if_needed(lost).await,
@@ -39,7 +43,10 @@ impl Operator {
             }
             self.admin.env.sleep(RETRY_DELAY).await;
         };
-        if actions.iter().any(|of| matches!(of.code.as_str(), "data-lost" | "majority-lost")) {
+        if actions
+            .iter()
+            .any(|action| matches!(action.code.as_str(), "data-lost" | "majority-lost"))
+        {
             self.recorder.reach(LOSS_REPORTED);
         }
         if removal == Removal::LostWithData {
@@ -64,7 +71,7 @@ impl Operator {
                 .report
                 .nodes
                 .iter()
-                .any(|of| of.liveness != Liveness::Up && is_missing(&of.name))
+                .any(|node| node.liveness != Liveness::Up && is_missing(&node.name))
         {
             return false;
         }
@@ -104,13 +111,15 @@ impl Operator {
 
 /// The nodes that report a condition with one of these `codes`.
 pub(super) fn reporting(status: &Status, codes: &[&str]) -> Vec<Name> {
-    nodes_with(status, |of| codes.contains(&of.code.as_str()))
+    nodes_with(status, |condition| codes.contains(&condition.code.as_str()))
 }
 
 /// The nodes whose repair keeps failing because a peer cannot read the same keys.
 fn waiting_for_damaged_peer(status: &Status) -> Vec<Name> {
-    nodes_with(status, |of| {
-        of.code == "files-damaged" && of.since >= DAMAGE_WAIT && of.detail.contains("is corrupt")
+    nodes_with(status, |condition| {
+        condition.code == "files-damaged"
+            && condition.since >= DAMAGE_WAIT
+            && condition.detail.contains("is corrupt")
     })
 }
 

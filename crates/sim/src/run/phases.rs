@@ -160,8 +160,9 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     // later cannot be told from a new one.
     if (ClusterVersion::V2..ClusterVersion::LATEST).contains(&world.plan().knobs.founding_version())
     {
-        let is_founded =
-            |world: &World| world.topologies().iter().all(|of| of.cluster_id().is_some());
+        let is_founded = |world: &World| {
+            world.topologies().iter().all(|topology| topology.cluster_id().is_some())
+        };
         world.run_until(settled.after(WARM_UP), is_founded).then_some(())?;
     }
     let view = view.lock().take()?;

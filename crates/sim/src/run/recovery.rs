@@ -122,8 +122,8 @@ impl Operator {
         };
         let conditions = reports.into_iter().filter_map(|report| report.told.ok()).flatten();
         conditions
-            .filter(|of| UNHEALTHY.contains(&of.code.as_str()))
-            .map(|of| format!("{}: {}", of.code, of.detail))
+            .filter(|condition| UNHEALTHY.contains(&condition.code.as_str()))
+            .map(|condition| format!("{}: {}", condition.code, condition.detail))
             .collect()
     }
 }
@@ -153,7 +153,7 @@ where
 pub(super) fn await_version(world: &mut World, version: ClusterVersion) {
     world.run_until(world.exec.now().after(PATIENCE), |world| {
         world.has_one_topology()
-            && world.topologies().iter().all(|of| of.cluster_version() >= version)
+            && world.topologies().iter().all(|topology| topology.cluster_version() >= version)
     });
 }
 

@@ -93,7 +93,8 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     if !world.run_until(end, have_left) {
         let newest = world.newest_topology();
         let decided = world.scaling_decisions();
-        let detail = format!("{decided:?}, {:?}", newest.as_deref().map(|it| it.scaling()));
+        let detail =
+            format!("{decided:?}, {:?}", newest.as_deref().map(|topology| topology.scaling()));
         world.recorder.find("I13 servers that came leave again", detail);
     }
     world.forget_ended();

@@ -67,7 +67,8 @@ pub(super) fn check_status(world: &mut World, probes: &[Probe]) -> Option<()> {
     let mut pending = Vec::new();
     for dc in BTreeSet::from_iter(running.iter().map(|node| &node.dc)) {
         for probes in probes.chunk_by(|one, other| one.keyspace() == other.keyspace()) {
-            pending.extend(LEVELS.map(|of| (dc.clone(), Service::Level(of, probes.to_vec()))));
+            pending
+                .extend(LEVELS.map(|level| (dc.clone(), Service::Level(level, probes.to_vec()))));
         }
     }
     pending.extend(running.first().map(|node| (node.dc.clone(), Service::Administration)));
@@ -119,11 +120,11 @@ impl Service {
     fn is_available(&self, status: &Status, dc: &Name) -> Option<bool> {
         let Self::Level(level, probes) = self else { return Some(!stops_administration(status)) };
         let (report, name) = (&status.report, probes.first()?.keyspace());
-        if report.failing_keyspaces(*level, dc).iter().any(|of| of.name == *name) {
+        if report.failing_keyspaces(*level, dc).iter().any(|keyspace| keyspace.name == *name) {
             return Some(false);
         }
         let working = report.working_keyspaces(*level, dc);
-        let is_serial = working.iter().find(|of| of.name == *name)?.id.is_serial();
+        let is_serial = working.iter().find(|keyspace| keyspace.name == *name)?.id.is_serial();
         Some(!is_serial || *report.serial_availability.get(dc)? >= 1.0)
     }
 }
@@ -155,9 +156,9 @@ impl Operator {
             statuses,
             conditions: reports
                 .into_iter()
-                .filter_map(|of| Some((of.node, of.told.ok()?)))
+                .filter_map(|report| Some((report.node, report.told.ok()?)))
                 .collect(),
-            replication: links.filter_map(|of| Some((of.node, of.result.ok()?))).collect(),
+            replication: links.filter_map(|reply| Some((reply.node, reply.result.ok()?))).collect(),
             ..Answers::default()
         };
         Some(Status::new(&view, &topology, answers))

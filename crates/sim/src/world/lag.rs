@@ -17,7 +17,9 @@ impl World {
         let newest = self.newest_topology();
         self.nodes
             .iter()
-            .filter(move |member| newest.as_ref().is_some_and(|of| of.has(member.own.0)))
+            .filter(move |member| {
+                newest.as_ref().is_some_and(|topology| topology.has(member.own.0))
+            })
             .filter_map(|member| Some(&member.life.as_ref()?.1))
     }
 

@@ -27,7 +27,7 @@ impl World {
     pub(crate) fn running(&self) -> Vec<Running> {
         let Some(topology) = self.newest_topology() else { return Vec::new() };
         let members = self.nodes.iter().enumerate();
-        let members = members.filter(|(_, of)| of.is_up() && topology.has(of.own.0));
+        let members = members.filter(|(_, member)| member.is_up() && topology.has(member.own.0));
         Vec::from_iter(members.filter_map(|(number, member)| {
             let (node, dc) = (topology.node(member.own.0)?, topology.dc(member.own.1)?);
             let (name, dc) = (node.name.clone(), dc.name.clone());

@@ -372,7 +372,7 @@ impl World {
     /// The number of writes that the running nodes have refused as overloaded, since each started.
     pub(crate) fn shed(&self) -> u64 {
         [Counter::WritesShed, Counter::RemoteRequestsShed, Counter::DiskRequestsShed]
-            .map(|of| self.total(of))
+            .map(|counter| self.total(counter))
             .iter()
             .sum()
     }
@@ -385,7 +385,10 @@ impl World {
     /// The latest decision of each running autoscaler.
     pub fn scaling_decisions(&self) -> Vec<String> {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
-        lives.filter_map(|(_, node)| node.scaling().status()).map(|of| of.decision).collect()
+        lives
+            .filter_map(|(_, node)| node.scaling().status())
+            .map(|status| status.decision)
+            .collect()
     }
 
     /// The nodes and partitions whose Merkle trees do not match the stored data.
@@ -401,8 +404,14 @@ impl World {
 
     /// The running nodes that have a record which they coordinated but could not store.
     pub fn nodes_with_unwritten(&self) -> Vec<usize> {
-        let has_any = |of: &Member| of.life.iter().any(|(_, node)| node.replica().has_unwritten());
-        self.nodes.iter().enumerate().filter(|(_, of)| has_any(of)).map(|(node, _)| node).collect()
+        let has_any =
+            |member: &Member| member.life.iter().any(|(_, node)| node.replica().has_unwritten());
+        self.nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, member)| has_any(member))
+            .map(|(node, _)| node)
+            .collect()
     }
 
     fn carry_out_due(&mut self) {

@@ -48,9 +48,9 @@ impl World {
                 Duration::ZERO,
             ),
         };
-        affected
-            .into_iter()
-            .for_each(|of| self.note_outage(of, Duration::from_millis(*for_ms) + afterwards));
+        affected.into_iter().for_each(|affected| {
+            self.note_outage(affected, Duration::from_millis(*for_ms) + afterwards)
+        });
     }
 
     /// Records an outage for each node that is not serving now. It is assumed to last for `next`, the time until the next sample.

@@ -110,17 +110,17 @@ impl World {
     pub(crate) fn acknowledged_subscribers(&self, channel: &str) -> Option<Vec<usize>> {
         let owners = Vec::from_iter(self.channel_clients().map(|client| client.owner));
         let state = self.recorder.state();
-        let has_channel = |index: usize| {
-            state
-                .pubsub
-                .subscribers
-                .get(index)
-                .is_some_and(|of| of.channels.iter().any(|name| name == channel))
-        };
+        let has_channel =
+            |index: usize| {
+                state.pubsub.subscribers.get(index).is_some_and(|subscriber| {
+                    subscriber.channels.iter().any(|name| name == channel)
+                })
+            };
         let open = self.channels.open.lock();
-        let live =
-            open.iter().filter(|(index, of)| owners.contains(&of.owner) && has_channel(**index));
-        live.map(|(index, of)| of.is_acknowledged.then_some(*index)).collect()
+        let live = open.iter().filter(|(index, subscriber)| {
+            owners.contains(&subscriber.owner) && has_channel(**index)
+        });
+        live.map(|(index, subscriber)| subscriber.is_acknowledged.then_some(*index)).collect()
     }
 
     /// Publishes a burst at every node, which the subscribers `owed_to` must get.

@@ -83,7 +83,7 @@ impl World {
             self.strikes.transfers = transfers;
             self.strike(transfers, keeps_disks, "fault during a bulk transfer");
         }
-        let joint = newest.moves().filter_map(|(_, of)| of.joint()).max();
+        let joint = newest.moves().filter_map(|(_, change)| change.joint()).max();
         if let Some(Epoch(since)) = joint.filter(|_| joint > self.strikes.joint) {
             self.strikes.joint = joint;
             self.strike(since, keeps_disks, "fault while owners change");

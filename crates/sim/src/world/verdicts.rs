@@ -197,7 +197,8 @@ impl World {
     /// message tier does not retransmit a lost handshake.
     fn is_troubled(&self, one: &Member, other: &Member) -> bool {
         let lacks_a_link = |member: &Member| {
-            self.admitted_links(member.process) + 1 < self.present().filter(|of| of.is_up()).count()
+            self.admitted_links(member.process) + 1
+                < self.present().filter(|member| member.is_up()).count()
         };
         self.net.is_troubled(one.process, other.process)
             || (self.net.is_lossy(one.process, other.process)
@@ -223,8 +224,10 @@ impl World {
                 ),
             );
         }
-        let suspicions = seen.suspicions.iter().filter(|of| members.contains(&of.node));
-        let believed: BTreeMap<_, _> = suspicions.map(|of| (of.node, of.state)).collect();
+        let suspicions =
+            seen.suspicions.iter().filter(|suspicion| members.contains(&suspicion.node));
+        let believed: BTreeMap<_, _> =
+            suspicions.map(|suspicion| (suspicion.node, suspicion.state)).collect();
         let before = observed.believed.remove(&observer).unwrap_or_default();
         let cleared =
             before.keys().filter(|node| members.contains(node) && !believed.contains_key(node));

@@ -38,7 +38,7 @@ fn marked_down_within(runs: &Runs, node: u16, observers: &[u16], limit: Duration
     let mut longest = Duration::ZERO;
     for (seed, report) in &runs.reports {
         let history = &report.history;
-        let died = history.deaths.iter().find(|(of, _)| *of == NodeIndex(node));
+        let died = history.deaths.iter().find(|(dead, _)| *dead == NodeIndex(node));
         let (_, died) = *died.expect("it died");
         let marked_down = marked_down(history, node, died);
         for observer in observers {

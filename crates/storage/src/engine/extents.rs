@@ -56,7 +56,8 @@ pub(super) fn read_values(
     for ((pointer, value), at) in wanted.iter_mut().zip(positions) {
         let file = version.value_file(pointer);
         let stored = buffer.slice(at..at + pointer.stored_bytes() as usize);
-        if let Some(packed) = packer.as_mut().and_then(|it| it.pack(file, pointer, &stored)) {
+        if let Some(packed) = packer.as_mut().and_then(|packer| packer.pack(file, pointer, &stored))
+        {
             **value = packed;
             continue;
         }

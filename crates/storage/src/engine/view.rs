@@ -245,7 +245,8 @@ impl View<'_> {
         tail: &mut Vec<(Vec<u8>, Stack)>,
     ) -> Result<Bytes, Error> {
         let Range { start, end } = range;
-        let recent = self.tree.memtables().filter_map(|of| of.tail_start(start, end, count));
+        let recent =
+            self.tree.memtables().filter_map(|memtable| memtable.tail_start(start, end, count));
         let start: Bytes = recent.fold(Bytes::copy_from_slice(start), Ord::max);
         let start: Bytes = self.tree.version.tail_start(&start, end, count)?;
         assert!(&start[..] < end, "every step shortens the range");

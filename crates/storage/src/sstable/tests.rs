@@ -112,7 +112,7 @@ fn gather(table: &Table, key: &[u8]) -> Result<Stack, Error> {
 
 fn expected_stack(entries: &[(Vec<u8>, Entry)], key: &[u8]) -> Stack {
     let mut stack = Stack::default();
-    for (_, entry) in entries.iter().filter(|(of, _)| of == key) {
+    for (_, entry) in entries.iter().filter(|(entry_key, _)| entry_key == key) {
         if !stack.is_settled() {
             stack.push(entry.clone());
         }

@@ -20,7 +20,7 @@ pub(crate) fn sorted_values(bytes: &[u8], show: fn(&FlatDisk, &str)) {
         let length = Packer::unpacked_len(&packed);
         assert!(
             length > 1 << 20
-                || unpacker.unpack(&packed).is_none_or(|it| it.value().len() == length)
+                || unpacker.unpack(&packed).is_none_or(|unpacked| unpacked.value().len() == length)
         );
         assert!(Packer::new(&unpacker.request()).is_some());
     }

@@ -113,7 +113,10 @@ impl SortedWriter {
     /// Whether `value` can be appended without being compressed again.
     pub(crate) fn suits(&self, value: &Unpacked) -> bool {
         self.samples.is_some()
-            || value.compressed.as_ref().is_none_or(|it| it.dictionary.digest == self.footer.digest)
+            || value
+                .compressed
+                .as_ref()
+                .is_none_or(|compressed| compressed.dictionary.digest == self.footer.digest)
     }
 
     /// Appends a value from another store or file. It stays compressed as it is, unless the file has another dictionary.

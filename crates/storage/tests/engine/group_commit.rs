@@ -88,7 +88,7 @@ fn a_write_that_would_wait_is_given_back() {
     engine.write(given_back).unwrap();
     assert_eq!(engine.try_write(batch("zzz")).unwrap().err().map(|_| ()), None, "there is room");
     let written = content(&engine.snapshot(), 100);
-    assert_eq!(written.len(), keys.take_while(|of| *of <= key).count() + 1);
+    assert_eq!(written.len(), keys.take_while(|other| *other <= key).count() + 1);
     engine.close().unwrap();
     drop(engine);
     assert_eq!(content(&open_with(&disk, periodic).unwrap().snapshot(), 100), written);

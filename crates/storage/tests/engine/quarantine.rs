@@ -85,7 +85,7 @@ fn a_scan_fails_where_it_could_miss_a_wanted_key() {
     assert!(engine.scan(range(), ALL).is_err() && engine.snapshot().scan(range(), ALL).is_err());
     assert!(engine.scan(range(), ScanLimit { entries_max: 1, ..ALL }).is_ok());
     for (index, is_ok) in [(0, true), (1, false)] {
-        let wants = |of| of == tag(index);
+        let wants = |candidate| candidate == tag(index);
         let scans = engine.for_tags(&wants);
         assert_eq!(scans.check(range()).is_ok(), is_ok);
         assert_eq!(scans.scan(range(), ALL, &|_| true, None).is_ok(), is_ok);

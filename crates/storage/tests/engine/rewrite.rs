@@ -378,8 +378,9 @@ fn ingest_short_runs(receiver: &Engine, senders: u64) -> Rows {
         let mut packer = Packer::new(&unpacker.request()).unwrap();
         let page = engine.scan_packed(&rows[10].0..b"~", ALL, &|_| true, &mut packer).unwrap();
         unpacker.accept(&packer.into_header(), [].iter()).unwrap();
-        values
-            .extend(page.entries.into_iter().map(|(key, it)| (key, unpacker.unpack(&it).unwrap())));
+        values.extend(
+            page.entries.into_iter().map(|(key, packed)| (key, unpacker.unpack(&packed).unwrap())),
+        );
     }
     // Write keys below and above all others, so that compaction merges all ingested keys into one table.
     let bounds: Rows = vec![("0".into(), "first".into()), ("g".into(), "last".into())];
@@ -489,7 +490,9 @@ fn a_packed_value_is_right_or_rejected() {
     for at in 0..packed.len() {
         let mut damaged = packed.clone();
         damaged[at] ^= 2;
-        assert!(unpacker.unpack(&damaged.into()).is_none_or(|it| it.value() == "atoll"));
+        assert!(
+            unpacker.unpack(&damaged.into()).is_none_or(|unpacked| unpacked.value() == "atoll")
+        );
     }
 }
 

@@ -280,12 +280,12 @@ fn remains_show_what_a_salvage_uncovers() {
     merge(&engine, &key(9), "+").unwrap();
     let remains = |index| engine.remains(key(index).as_bytes()).unwrap();
     let before = [7, 9, 20].map(remains);
-    assert_eq!(before.each_ref().map(|of| of.is_damaged), [true, true, false]);
+    assert_eq!(before.each_ref().map(|read| read.is_damaged), [true, true, false]);
     assert!(matches!(engine.get(key(9).as_bytes()), Err(Error::Corrupt { .. })));
     salvage(&engine, &table, &lost);
     let after = [7, 9, 20].map(|index| engine.get(key(index).as_bytes()).unwrap());
     assert!(after.iter().all(Option::is_some));
-    assert_eq!(before.map(|of| of.value), after);
+    assert_eq!(before.map(|read| read.value), after);
 }
 
 #[test]

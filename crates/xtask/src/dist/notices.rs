@@ -125,7 +125,9 @@ pub(super) fn render(root: &Path, crates: &[Crate]) -> io::Result<String> {
         add(&root.join("LICENSE-APACHE"), Path::new("Apache-2.0"))?;
     }
     let rule = "=".repeat(80);
-    parts.extend(sources.iter().map(|(text, of)| format!("\n{rule}\n{}\n{text}\n", of.concat())));
+    parts.extend(
+        sources.iter().map(|(text, crates)| format!("\n{rule}\n{}\n{text}\n", crates.concat())),
+    );
     Ok(parts.concat())
 }
 

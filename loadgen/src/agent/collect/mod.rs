@@ -155,8 +155,9 @@ impl Collector {
     fn counters(&self) -> Counters {
         let all = || self.executor.drivers.iter().map(|driver| driver.counters());
         Counters {
-            retries: all().map(|of| of.retries).sum::<u64>() + self.executor.retries.count(),
-            connection_waits: all().map(|of| of.connection_waits).sum(),
+            retries: all().map(|collected| collected.retries).sum::<u64>()
+                + self.executor.retries.count(),
+            connection_waits: all().map(|collected| collected.connection_waits).sum(),
         }
     }
 }

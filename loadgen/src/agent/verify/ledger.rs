@@ -169,8 +169,9 @@ impl Expectation {
 impl History {
     fn judge(&self, key: u64, floor: u64, values: &[Bytes], rules: Rules) -> Finding {
         let origins = || values.iter().filter_map(|value| value::check(value, key));
-        let may_be_last =
-            |sequence| sequence >= floor || self.unknown.iter().any(|of| of.contains(&sequence));
+        let may_be_last = |sequence| {
+            sequence >= floor || self.unknown.iter().any(|range| range.contains(&sequence))
+        };
         let may_be_deleted = self.deleted >= Some(floor);
         if origins().any(|origin| origin.writer == rules.writer && may_be_last(origin.sequence))
             || may_be_deleted && values.is_empty()

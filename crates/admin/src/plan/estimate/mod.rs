@@ -177,7 +177,7 @@ impl<'a> Known<'a> {
         mut sources: impl Iterator<Item = NodeIndex>,
     ) -> Duration {
         let calm = self.gained_while_calm(node).unwrap_or(0).min(gained);
-        let at_first = match sources.any(|of| self.of(of).has_requests) {
+        let at_first = match sources.any(|source| self.of(source).has_requests) {
             true => Resting::Sources,
             false => Resting::Neither,
         };
@@ -192,9 +192,9 @@ impl<'a> Known<'a> {
     fn gained_while_calm(&self, node: NodeIndex) -> Option<usize> {
         let own = Some(self.of(node)).filter(|own| !own.has_requests)?;
         // In thousandths. An older release only says whether it has many.
-        let timed = |of: Measured| {
-            let many = if of.has_requests { SAMPLES_MIN.into() } else { 0 };
-            Some(of.timed_requests.unwrap_or(many) * 1_000)
+        let timed = |measured: Measured| {
+            let many = if measured.has_requests { SAMPLES_MIN.into() } else { 0 };
+            Some(measured.timed_requests.unwrap_or(many) * 1_000)
         };
         let room = (u64::from(SAMPLES_MIN) * 1_000).saturating_sub(timed(own)?);
         let each = self.average(self.next.node(node)?.dc, timed).unwrap_or(0);
@@ -268,7 +268,7 @@ impl Plan {
             known.copy_time((*node, *partitions), sources) + SWITCH
         });
         let unsorted = links.iter().map(|((from, _), count)| known.unsorted_time(*from, *count));
-        let least = nodes.iter().map(|of| of.partitions_after.saturating_sub(of.partitions));
+        let least = nodes.iter().map(|node| node.partitions_after.saturating_sub(node.partitions));
         Self {
             moves: gained.values().sum(),
             moves_least: least.sum(),
@@ -285,9 +285,9 @@ impl Plan {
 
     /// Refuses the changes if a node has no room for what it would get. Compactions need a quarter more than that.
     pub(super) fn refuse_full_disks(&self) -> Result<(), ClientError> {
-        let is_short = |of: &&PlannedNode| {
-            let gained = of.bytes_most - of.bytes;
-            gained > 0 && of.disk_free.is_some_and(|free| gained + gained / 4 > free)
+        let is_short = |node: &&PlannedNode| {
+            let gained = node.bytes_most - node.bytes;
+            gained > 0 && node.disk_free.is_some_and(|free| gained + gained / 4 > free)
         };
         let Some(short) = self.nodes.iter().find(is_short) else { return Ok(()) };
         let detail = format!(

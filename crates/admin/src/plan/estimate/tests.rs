@@ -51,7 +51,7 @@ fn a_plan_says_what_moves_and_where_it_is_afterwards() {
     let plan = plan(&single(), &[add("eu/a/eu-4=10.0.0.4:7400"), leave]);
     assert_eq!((plan.moves, plan.moves_least, plan.replicas), (256, 256, 768), "its place");
     assert_eq!((plan.bytes, plan.bytes_between_dcs), (256_000, 0));
-    let after: Vec<_> = plan.nodes.iter().map(|of| (of.partitions, of.bytes_after)).collect();
+    let after: Vec<_> = plan.nodes.iter().map(|node| (node.partitions, node.bytes_after)).collect();
     assert_eq!(after, [(256, 0), (256, 256_000), (256, 256_000), (0, 256_000)]);
     let link =
         PlannedTransfer { from: name("eu-1"), to: name("eu-4"), partitions: 256, bytes: 256_000 };
@@ -83,7 +83,7 @@ fn nodes_that_get_data_get_requests_too() {
     let of_node = |load| Measured { data: 1 << 20, load, ..Measured::default() };
     let busy = |load| -> Vec<_> {
         let plan = plan_with(&single(), &edits, of_node(load));
-        plan.nodes.iter().map(|of| (of.busy_percent, of.busy_percent_most)).collect()
+        plan.nodes.iter().map(|node| (node.busy_percent, node.busy_percent_most)).collect()
     };
     // The new node gets half of what the one in its rack has.
     let as_now = (Some(60), Some(60));

@@ -58,7 +58,10 @@ impl ClusterReport {
     }
 
     pub(super) fn pending_finalization(&self) -> Option<ClusterProblem> {
-        let upgrade = self.upgrade.as_ref().filter(|of| !of.is_finalized() && !of.is_founding)?;
+        let upgrade = self
+            .upgrade
+            .as_ref()
+            .filter(|upgrade| !upgrade.is_finalized() && !upgrade.is_founding)?;
         let detail = format!(
             "The upgrade from cluster version {} to {} is not finalized.",
             upgrade.version, upgrade.latest
@@ -104,7 +107,7 @@ impl ClusterReport {
         } else if self
             .upgrade
             .as_ref()
-            .is_some_and(|of| of.version >= ClusterVersion::V2 || of.is_founding)
+            .is_some_and(|upgrade| upgrade.version >= ClusterVersion::V2 || upgrade.is_founding)
         {
             "To avoid that, spread the nodes over three or more racks and datacenters."
         } else {

@@ -54,7 +54,8 @@ impl ClusterReport {
     /// Keyspaces with fewer replicas than `default`, once the running changes of replication factors are complete.
     pub(super) fn fewer_replicas(&self) -> Vec<ClusterProblem> {
         let keyspaces = self.keyspaces_where(|_| true);
-        let Some(default) = keyspaces.iter().find(|of| of.name.as_str() == DEFAULT_KEYSPACE_NAME)
+        let Some(default) =
+            keyspaces.iter().find(|keyspace| keyspace.name.as_str() == DEFAULT_KEYSPACE_NAME)
         else {
             return Vec::new();
         };

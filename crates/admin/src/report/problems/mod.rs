@@ -89,7 +89,9 @@ impl ClusterReport {
         for (index, one) in running.iter().enumerate() {
             problems.extend(running.iter().skip(index).filter_map(|other| of_link(one, other)));
         }
-        for local in self.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
+        for local in
+            self.availability.iter().filter(|availability| availability.level == Level::LocalQuorum)
+        {
             if !problems.iter().any(|problem| problem.cuts_off(&local.dc))
                 && !self.is_only_cut_off(&local.dc)
             {
@@ -98,7 +100,9 @@ impl ClusterReport {
         }
         problems.extend(running.iter().filter_map(|dc| self.lost_serial_quorum(dc.name)));
         let mut cut_off = Vec::from_iter(dcs.iter().map(|dc| dc.name));
-        cut_off.retain(|dc| self.is_only_cut_off(dc) || problems.iter().any(|of| of.cuts_off(dc)));
+        cut_off.retain(|dc| {
+            self.is_only_cut_off(dc) || problems.iter().any(|problem| problem.cuts_off(dc))
+        });
         problems.extend(self.unavailable_keyspaces(&running, &cut_off));
         problems.extend(self.refused_peers());
         for node in running.iter().flat_map(|dc| &dc.nodes) {

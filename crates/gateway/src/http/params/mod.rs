@@ -427,9 +427,9 @@ fn find<'a>(
 }
 
 fn parse_segment(text: &str) -> Result<Segment, Problem> {
-    let segment: Option<Segment> = text
-        .split_once('/')
-        .and_then(|(index, of)| Some(Segment { index: index.parse().ok()?, of: of.parse().ok()? }));
+    let segment: Option<Segment> = text.split_once('/').and_then(|(index, count)| {
+        Some(Segment { index: index.parse().ok()?, of: count.parse().ok()? })
+    });
     segment.filter(|segment| segment.tokens().is_some()).ok_or_else(|| {
         Problem::invalid(format!(
             "`segment` must be I/N with 0 <= I < N <= {SEGMENTS_MAX}, such as 3/16, not `{text:.64}`"

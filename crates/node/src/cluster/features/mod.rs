@@ -127,11 +127,13 @@ impl FeatureTable {
         let mut nodes = BTreeSet::from_iter(topology.node_indices());
         for edit in edits {
             if let Edit::Lose { node } | Edit::Remove { node } = edit {
-                nodes.retain(|index| topology.node(*index).is_none_or(|of| of.name != *node));
+                nodes.retain(|index| {
+                    topology.node(*index).is_none_or(|member| member.name != *node)
+                });
             }
         }
         let lacks = |node: &NodeIndex| {
-            state.counted(topology, *node).is_some_and(|of| !of.certain.has(feature))
+            state.counted(topology, *node).is_some_and(|features| !features.certain.has(feature))
         };
         nodes.into_iter().filter(|node| !topology.is_lost(*node)).filter(lacks).collect()
     }

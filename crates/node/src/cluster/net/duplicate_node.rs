@@ -61,7 +61,7 @@ impl SlotState {
             (open.id < link || is_silent)
                 && open.id != link
                 && !open.link.is_closed()
-                && open.boot.is_some_and(|of| of != boot)
+                && open.boot.is_some_and(|open_boot| open_boot != boot)
         })
     }
 }
@@ -201,8 +201,8 @@ impl Peers {
 }
 
 fn are_on_different_hosts(older: &PeerLink, newer: &PeerLink) -> bool {
-    let host = |of: &PeerLink| {
-        of.link.remote().parse().ok().map(|address: SocketAddr| address.ip().to_canonical())
+    let host = |peer: &PeerLink| {
+        peer.link.remote().parse().ok().map(|address: SocketAddr| address.ip().to_canonical())
     };
     host(older) != host(newer) && !seeded_bug(Mutant::SlowOriginalReplaced)
 }

@@ -172,7 +172,9 @@ impl EmulatedLinks {
             if fault.loss_per_mille > 0 {
                 parts.push(format!("loss {}‰", fault.loss_per_mille));
             }
-            if let Some(limit) = self.bottlenecks.lock().iter().find(|of| of.nodes.contains(name)) {
+            if let Some(limit) =
+                self.bottlenecks.lock().iter().find(|bottleneck| bottleneck.nodes.contains(name))
+            {
                 parts.push(format!("rate {}", bit_rate(limit.bytes_per_second)));
             }
             if !parts.is_empty() {

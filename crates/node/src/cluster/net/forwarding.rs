@@ -133,7 +133,9 @@ impl Peers {
     ) -> Result<ForwardCall, CallError> {
         let to = request.link().ok_or(CallError::NotSent)?;
         self.slots[to.peer].forwarding.begin()?;
-        let then = move |frame| then(Answered::decode(frame, 0).map(|of| (of.reply, of.payload)));
+        let then = move |frame| {
+            then(Answered::decode(frame, 0).map(|answered| (answered.reply, answered.payload)))
+        };
         let id = self.calls.register(to.id, Box::new(then));
         let call = ForwardCall { peers: self.clone(), to: to.peer, id };
         request.send(&to, id, self.env.mono()).map_err(|_| CallError::NotSent)?;

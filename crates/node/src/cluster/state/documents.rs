@@ -162,7 +162,7 @@ impl<K> Default for Cache<K> {
 
 impl<K: PartialEq> Cache<K> {
     fn get(&self, key: &K) -> Option<Bytes> {
-        self.0.lock().iter().rfind(|(of, _)| of == key).map(|(_, bytes)| bytes.clone())
+        self.0.lock().iter().rfind(|(known, _)| known == key).map(|(_, bytes)| bytes.clone())
     }
 
     fn with_checksum(&self, checksum: u64) -> Option<Bytes> {
@@ -170,7 +170,7 @@ impl<K: PartialEq> Cache<K> {
         entries
             .iter()
             .map(|(_, bytes)| bytes)
-            .rfind(|of| difference::checksum(of) == checksum)
+            .rfind(|document| difference::checksum(document) == checksum)
             .cloned()
     }
 
@@ -181,7 +181,8 @@ impl<K: PartialEq> Cache<K> {
         entries.push_back((key, bytes));
         while entries.len() > CACHE_ENTRIES_MAX
             || (entries.len() > 2
-                && entries.iter().map(|(_, of)| of.len()).sum::<usize>() > CACHE_BYTES_MAX)
+                && entries.iter().map(|(_, document)| document.len()).sum::<usize>()
+                    > CACHE_BYTES_MAX)
         {
             entries.pop_front();
         }

@@ -29,7 +29,7 @@ impl ReplicaAccess {
     /// The access to a running node that reports `conditions`.
     pub fn of(conditions: &[Condition]) -> Self {
         let has = |kind: ConditionKind| {
-            conditions.iter().any(|of| of.code == kind.code())
+            conditions.iter().any(|condition| condition.code == kind.code())
                 && !seeded_bug(Mutant::RunningCountsAsWorking)
         };
         // The condition does not say which keys are damaged, so any read may fail.
@@ -62,9 +62,13 @@ impl ReplicaAccess {
 impl View {
     /// Returns how many partitions of `dc` lack a live majority in some keyspace, and how many have any replica down.
     pub fn lacking(&self, dc: DcIndex, is_up: impl Fn(NodeIndex) -> bool) -> (u32, u32) {
-        let pairs = self.keyspaces.pairs(&self.topology).into_iter().filter(|(of, _)| *of == dc);
+        let pairs = self
+            .keyspaces
+            .pairs(&self.topology)
+            .into_iter()
+            .filter(|(table_dc, _)| *table_dc == dc);
         let tables: Vec<_> =
-            pairs.filter_map(|(of, factor)| self.placement.table(of, factor)).collect();
+            pairs.filter_map(|(table_dc, factor)| self.placement.table(table_dc, factor)).collect();
         count_lacking(tables.into_iter(), self.topology.partitions(), is_up)
     }
 
@@ -92,7 +96,8 @@ impl View {
         let table = self.placement.table(dc, factor)?;
         let partitions = self.topology.partitions();
         let all = u8::try_from(table.row(partitions.iter().next()?).len()).ok()?;
-        let up = |of| table.row(of).iter().map(|node| u8::from(is_up(*node))).sum::<u8>();
+        let up =
+            |partition| table.row(partition).iter().map(|node| u8::from(is_up(*node))).sum::<u8>();
         (all > 0).then(|| (all, partitions.iter().map(up).collect()))
     }
 }

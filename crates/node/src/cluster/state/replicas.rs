@@ -60,7 +60,7 @@ impl Replicas {
 
     /// Whether `node` is a replica with all records. An incoming owner may lack some.
     pub fn is_complete(&self, node: NodeIndex) -> bool {
-        self.nodes.iter().any(|(of, _)| *of == node)
+        self.nodes.iter().any(|(replica, _)| *replica == node)
             && self.handovers.iter().all(|handover| handover.to != node)
             && self.membership(node) != Membership::Joining
     }

@@ -28,11 +28,11 @@ pub(super) struct Sealed<K>(RwLock<BTreeMap<K, Epoch>>);
 impl Seals {
     /// Derives the minimum request epochs of a node in `dc` from the ownership changes in `topology`, with which it starts.
     pub(super) fn of(topology: &Topology, dc: DcIndex) -> Self {
-        let here = topology.moves().filter(|((of, _), _)| *of == dc);
+        let here = topology.moves().filter(|((move_dc, _), _)| *move_dc == dc);
         let partitions = here.filter_map(|((_, partition), next)| Some((partition, next.joint()?)));
         let keyspaces = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
         let floors = Sealed(RwLock::default());
-        for (place, next) in topology.moves().filter(|((of, _), _)| *of != dc) {
+        for (place, next) in topology.moves().filter(|((move_dc, _), _)| *move_dc != dc) {
             if let Some(since) = next.joint().filter(|_| topology.replaces_lost(place)) {
                 floors.raise(place.1, since);
             }

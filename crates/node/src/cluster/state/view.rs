@@ -119,9 +119,9 @@ impl View {
         view.loads = same.map_or_else(|| view.count_loads(), |before| before.loads.clone());
         if view.awaits_tables() {
             let topology = &view.topology;
-            view.in_use = view
-                .in_use
-                .only(|of| of.pairs(topology).all(|table| view.tables_served.contains(&table)));
+            view.in_use = view.in_use.only(|keyspace| {
+                keyspace.pairs(topology).all(|table| view.tables_served.contains(&table))
+            });
         }
         view
     }
@@ -181,7 +181,8 @@ impl View {
     /// The keyspace that was dropped last under that name, and can be restored.
     pub fn dropped_keyspace(&self, name: &Name) -> Option<KeyspaceId> {
         let dropped = self.topology.dropped_keyspaces();
-        let dropped = dropped.filter_map(|(id, of)| Some((self.keyspaces.by_id(id)?, of)));
+        let dropped =
+            dropped.filter_map(|(id, dropped)| Some((self.keyspaces.by_id(id)?, dropped)));
         let called = dropped.filter(|(keyspace, _)| {
             self.topology.name_of(keyspace.id).unwrap_or(&keyspace.name) == name
         });
@@ -284,8 +285,10 @@ fn tables_by_id(
     keyspaces: &KeyspaceMap,
     topology: &Topology,
 ) -> BTreeMap<KeyspaceId, Vec<TableId>> {
-    let mut tables: BTreeMap<_, Vec<_>> =
-        keyspaces.iter().map(|of| (of.id, of.pairs(topology).collect())).collect();
+    let mut tables: BTreeMap<_, Vec<_>> = keyspaces
+        .iter()
+        .map(|keyspace| (keyspace.id, keyspace.pairs(topology).collect()))
+        .collect();
     for keyspace in keyspaces.iter() {
         if keyspaces
             .by_id(keyspace.id)

@@ -22,7 +22,7 @@ impl EventTimes {
         let is_watching = self.known.is_some();
         let known = self.known.take().unwrap_or_default();
         let moment = |event: &ScaleEvent| {
-            if let Some((_, moment)) = known.iter().find(|(of, _)| of == event) {
+            if let Some((_, moment)) = known.iter().find(|(known, _)| known == event) {
                 return *moment;
             }
             let ago = wall.as_micros().saturating_sub(event.at.as_micros());

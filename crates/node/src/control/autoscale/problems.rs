@@ -81,9 +81,9 @@ impl Problems {
                 .events
                 .iter()
                 .rev()
-                .take_while(|of| !matches!(of.change, ScaleChange::Out(_)));
+                .take_while(|event| !matches!(event.change, ScaleChange::Out(_)));
             let is_open: bool = group.servers().any(is_awaited)
-                || latest.any(|of| of.change == ScaleChange::Failed);
+                || latest.any(|event| event.change == ScaleChange::Failed);
             (lacks_servers && is_open && agreed.failed_orders() > 0)
                 .then_some("ordered servers did not join")
         }

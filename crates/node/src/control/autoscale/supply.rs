@@ -46,8 +46,9 @@ impl Supplier {
     /// Calls the provider if a call is due.
     async fn call(&mut self, provider: Arc<dyn Provider>, topology: &Topology, dc: &Name) {
         let Some(agreed) = topology.scaling().of(dc) else { return };
-        let is_settled = |of: &DcScaling| {
-            of.servers
+        let is_settled = |scaling: &DcScaling| {
+            scaling
+                .servers
                 .iter()
                 .all(|server| matches!(server.stage, Stage::Joined(_) | Stage::Leaving(_)))
         };
@@ -96,7 +97,8 @@ impl Worker for Supplier {
             return Next::Wait(POLL_INTERVAL);
         };
         report
-            .pending(agreed.servers.iter().filter(|of| of.stage == Stage::Ordered).count() as u64);
+            .pending(agreed.servers.iter().filter(|server| server.stage == Stage::Ordered).count()
+                as u64);
         match self.scaling.inner.provider.clone() {
             Some(provider) => self.call(provider, &topology, &dc).await,
             None => {
@@ -143,15 +145,16 @@ fn orders(topology: &Topology, dc: &Name, agreed: &DcScaling, reported: &[Provid
         wanted: is_wanted(server.stage).into(),
         node: server.stage.node().and_then(|node| Some(topology.node(node)?.name.clone())),
     });
-    let is_forgotten = |of: &&Provided| {
+    let is_forgotten = |provided: &&Provided| {
         let mut servers = agreed.servers.iter();
-        of.request <= agreed.ordered && servers.all(|server| server.request != of.request)
+        provided.request <= agreed.ordered
+            && servers.all(|server| server.request != provided.request)
     };
-    let forgotten = reported.iter().filter(is_forgotten).map(|of| Order {
-        request: of.request,
+    let forgotten = reported.iter().filter(is_forgotten).map(|provided| Order {
+        request: provided.request,
         rack: None,
         wanted: WantedMachine::Ends,
-        node: Some(of.node.clone()),
+        node: Some(provided.node.clone()),
     });
     let servers = known.chain(forgotten).collect();
     Orders {

@@ -84,8 +84,11 @@ impl Watcher {
         let until = deps.env.mono().after(REPLY_TIMEOUT);
         let read = variant!(PeerReply::Conditions(conditions) => conditions);
         let ask = |node| deps.peers.invoke(node, &PeerRequest::Conditions, until).read(read);
-        let refusing: Vec<NodeIndex> =
-            reported.iter().filter(|(_, of)| of.refused > 0).map(|(node, _)| *node).collect();
+        let refusing: Vec<NodeIndex> = reported
+            .iter()
+            .filter(|(_, signals)| signals.refused > 0)
+            .map(|(node, _)| *node)
+            .collect();
         let asked = refusing.into_iter().map(async |node| {
             let conditions = match node == deps.cluster.own() {
                 true => deps.conditions.list(),
@@ -132,7 +135,8 @@ impl Watcher {
     ) -> Group {
         let deps = &self.scaling.inner.deps;
         let (topology, dc) = (&view.topology, deps.cluster.own_dc());
-        let factors = view.keyspaces.iter().map(|of| usize::from(of.replicas_in(topology, dc)));
+        let factors =
+            view.keyspaces.iter().map(|keyspace| usize::from(keyspace.replicas_in(topology, dc)));
         let replicas = factors.max().unwrap_or(0);
         let (planned, agreed, reported) = (topology.clone(), agreed.clone(), reported.clone());
         let build = move || planned.scaling_group(dc, &agreed, &reported, replicas);
@@ -152,7 +156,7 @@ impl Watcher {
         let deps = &self.scaling.inner.deps;
         let (now, wall) = (deps.env.mono().after(CLOCK_OFFSET), deps.env.wall());
         let haste = agreed.rules.haste;
-        let history = self.history.take().filter(|(of, _)| *of == haste);
+        let history = self.history.take().filter(|(earlier, _)| *earlier == haste);
         let (_, history) =
             self.history.insert(history.unwrap_or_else(|| (haste, History::new(&agreed.rules))));
         if let Some(demand) = group.demand() {
@@ -295,8 +299,8 @@ fn plan(
             let racks = group
                 .racks
                 .iter()
-                .flat_map(|(rack, of)| {
-                    vec![rack.clone(); wanted.min(most.saturating_sub(of.len()))]
+                .flat_map(|(rack, servers)| {
+                    vec![rack.clone(); wanted.min(most.saturating_sub(servers.len()))]
                 })
                 .collect();
             let seen = agreed.ordered;

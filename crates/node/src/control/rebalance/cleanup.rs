@@ -55,9 +55,9 @@ impl Moves {
             let alone = self.inner.exclusive.lock().await;
             let view = self.view_for_cleanup()?;
             let others: BTreeSet<KeyspaceId> = (view.keyspaces.iter())
-                .filter(|of| strays == Strays::All || view.topology.is_erased(of.id))
-                .filter(|of| !self.owns(&view, of, partition))
-                .map(|of| of.id)
+                .filter(|keyspace| strays == Strays::All || view.topology.is_erased(keyspace.id))
+                .filter(|keyspace| !self.owns(&view, keyspace, partition))
+                .map(|keyspace| keyspace.id)
                 .collect();
             if others.is_empty() {
                 return Ok(());
@@ -68,7 +68,7 @@ impl Moves {
             after = self
                 .drop_page(others, strays, partition, after)
                 .await
-                .map_err(|of| of.to_string())?;
+                .map_err(|error| error.to_string())?;
             drop((guard, alone));
             replica.pace(WorkClass::Cleanup, began).await;
             if after.is_none() {

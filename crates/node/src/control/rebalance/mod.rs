@@ -160,12 +160,14 @@ impl Moves {
         }
         let (dc, keyspaces) = (cluster.own_dc(), cluster.view().sets_digest());
         let progress = self
-            .with_transfers(move |moves, of| {
-                let mut progress: MoveProgress = moves.inner.taken_over.progress(dc, &of.incoming);
+            .with_transfers(move |moves, transfers| {
+                let mut progress: MoveProgress =
+                    moves.inner.taken_over.progress(dc, &transfers.incoming);
                 if moves.inner.deps.replica.is_refusing() {
                     // With a full disk this node would fail writes as a new owner, so report only the moves that carry no data.
-                    let unused = of.incoming.iter().filter(|of| of.trees.is_empty());
-                    progress.copied = unused.map(|of| of.partition).collect();
+                    let unused =
+                        transfers.incoming.iter().filter(|incoming| incoming.trees.is_empty());
+                    progress.copied = unused.map(|incoming| incoming.partition).collect();
                 }
                 progress
             })

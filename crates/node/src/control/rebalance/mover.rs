@@ -76,8 +76,8 @@ impl StepPlanner {
         let (mut join, mut settle, mut take_back) = (Vec::new(), Vec::new(), Vec::new());
         let (mut copied, mut complete) = (BTreeSet::new(), BTreeSet::new());
         for (&node, progress) in reported {
-            copied.extend(progress.copied.iter().map(|of| (node, *of)));
-            complete.extend(progress.complete.iter().map(|of| (node, *of)));
+            copied.extend(progress.copied.iter().map(|partition| (node, *partition)));
+            complete.extend(progress.complete.iter().map(|partition| (node, *partition)));
         }
         let mut joint_now = BTreeSet::new();
         for (place, next) in topology.moves() {
@@ -102,7 +102,7 @@ impl StepPlanner {
                 }
             }
         }
-        self.seen.retain(|of, _| joint_now.contains(of));
+        self.seen.retain(|place, _| joint_now.contains(place));
         if topology.is_paused() {
             join.clear();
         }
@@ -161,7 +161,8 @@ impl Observations {
         let is_missing = |node, place| readiness.is_missing(view, node, place);
         let edits = planner.next_steps(topology, &reported, is_missing, now);
         // Poll faster once everything is copied, because from then on each pause delays the end of the change.
-        let is_copied = reported.values().map(|of| of.copied.len()).sum::<usize>() >= copies;
+        let is_copied =
+            reported.values().map(|progress| progress.copied.len()).sum::<usize>() >= copies;
         (edits, epoch_interval(topology).max(POLL_INTERVAL / if is_copied { 10 } else { 4 }))
     }
 }

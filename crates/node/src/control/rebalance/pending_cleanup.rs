@@ -43,7 +43,8 @@ impl PendingCleanup {
             self.queue_erasure(received.iter().copied(), now);
         }
         let sets = distinct(&owned);
-        let is_lost = |of: &Partition| sets.iter().any(|partitions| !partitions.contains(of));
+        let is_lost =
+            |partition: &Partition| sets.iter().any(|partitions| !partitions.contains(partition));
         let mut lost: BTreeSet<Partition> = received.iter().copied().filter(is_lost).collect();
         let mut compared = BTreeSet::new();
         for (keyspace, before) in &self.owned {
@@ -101,7 +102,8 @@ impl PendingCleanup {
 
     /// Each queued partition, with the start of its delay.
     fn queued(&self) -> impl Iterator<Item = (MonoTime, Partition)> {
-        let erasures = self.erasures.iter().filter(|(of, _)| !self.since.contains_key(of));
+        let erasures =
+            self.erasures.iter().filter(|(partition, _)| !self.since.contains_key(partition));
         let moves = self.since.iter().map(|(partition, since)| (*since, *partition));
         moves.chain(erasures.map(|(partition, (first, _))| (*first, *partition)))
     }
@@ -112,7 +114,8 @@ impl PendingCleanup {
             Vec::from_iter(self.queued().filter(|(since, _)| now.since(*since) >= KEPT_FOR));
         due.sort_unstable();
         let sets = distinct(&self.owned);
-        let is_foreign = |of: &Partition| sets.iter().all(|owned| !owned.contains(of));
+        let is_foreign =
+            |partition: &Partition| sets.iter().all(|owned| !owned.contains(partition));
         let (mut foreign, shared): (Vec<Partition>, Vec<Partition>) =
             due.into_iter().map(|(_, partition)| partition).partition(is_foreign);
         foreign.sort_unstable();

@@ -77,7 +77,7 @@ pub(super) fn incoming(cluster: &Cluster, view: &View) -> Vec<Incoming> {
     let (own, dc) = (cluster.own(), cluster.own_dc());
     let representatives: Vec<_> = view.representatives().collect();
     let mut incoming = Vec::new();
-    for (place, next) in view.topology.moves().filter(|((of, _), _)| *of == dc) {
+    for (place, next) in view.topology.moves().filter(|((move_dc, _), _)| *move_dc == dc) {
         if !view.topology.newcomers(place).contains(&own) {
             continue;
         }
@@ -112,16 +112,19 @@ pub(super) fn is_handing_over(cluster: &Cluster, view: &View) -> bool {
     let (own, dc) = (cluster.own(), cluster.own_dc());
     let hands_over = |keyspace: &Keyspace| {
         let factor = factor_in(view, keyspace, dc);
-        let here = view.topology.moves().filter(|((of, _), _)| *of == dc);
+        let here = view.topology.moves().filter(|((move_dc, _), _)| *move_dc == dc);
         here.flat_map(|(place, _)| view.topology.handovers(place, factor))
             .any(|handover| handover.from == own)
     };
-    !view.topology.is_paused() && view.representatives().any(|(_, of)| hands_over(of))
+    !view.topology.is_paused() && view.representatives().any(|(_, keyspace)| hands_over(keyspace))
 }
 
 /// The replication factor of `keyspace` in `dc`.
 pub(super) fn factor_in(view: &View, keyspace: &Keyspace, dc: DcIndex) -> u8 {
-    keyspace.pairs(&view.topology).find(|(of, _)| *of == dc).map_or(0, |(_, factor)| factor)
+    keyspace
+        .pairs(&view.topology)
+        .find(|(table_dc, _)| *table_dc == dc)
+        .map_or(0, |(_, factor)| factor)
 }
 
 /// Groups the trees not yet `copied` by source node. Each group is sorted.

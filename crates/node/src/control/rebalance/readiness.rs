@@ -91,7 +91,9 @@ impl Readiness {
             for newcomer in newcomers.filter(|node| self.is_bypassed(topology, *node, place)) {
                 let source = |factor| {
                     let mut handovers = topology.handovers(place, factor).into_iter();
-                    handovers.find(|of| of.to == newcomer).map(|of| (of.from, factor))
+                    handovers
+                        .find(|handover| handover.to == newcomer)
+                        .map(|handover| (handover.from, factor))
                 };
                 let sources = (1..=REPLICATION_FACTOR_MAX).filter_map(source).collect();
                 moves.push(EmptyMove { newcomer, place, joint: next.joint(), sources });
@@ -107,14 +109,18 @@ impl Readiness {
         let mut handovers = factors.flat_map(|(_, factor)| topology.handovers(place, *factor));
         self.down_since.get(&node).is_some_and(|since| self.now.since(*since) >= RESTART_MAX)
             && !topology.member(node).never_came()
-            && handovers.all(|of| of.from != node && of.to != node)
+            && handovers.all(|handover| handover.from != node && handover.to != node)
     }
 }
 
 /// Whether the move of `place` needs `node`, as a new owner or as a replica of some keyspace. The topology also lists owners for
 /// unused replication factors, and these may include a node that has never started.
 pub(super) fn is_needed(view: &View, node: NodeIndex, place: DcPartition) -> bool {
-    let replicas = view.keyspaces.iter().flat_map(|of| view.replicas(of, place.1).nodes);
-    replicas.map(|(replica, _)| replica).chain(view.topology.newcomers(place)).any(|of| of == node)
+    let replicas =
+        view.keyspaces.iter().flat_map(|keyspace| view.replicas(keyspace, place.1).nodes);
+    replicas
+        .map(|(replica, _)| replica)
+        .chain(view.topology.newcomers(place))
+        .any(|owner| owner == node)
         || seeded_bug(Mutant::UnusedOwnerAwaited)
 }

@@ -58,7 +58,8 @@ impl Releaser {
         let current = view.placement_version();
         if self.seen.is_none() {
             let replica = replica.clone();
-            received = env.blocking(move || found(&replica)).await.map_err(|of| of.to_string())?;
+            received =
+                env.blocking(move || found(&replica)).await.map_err(|error| error.to_string())?;
         } else if self.seen == Some(current) && received.is_empty() && replaced.is_empty() {
             return Ok(());
         }
@@ -175,7 +176,7 @@ impl Moves {
     fn find_owned(&self, view: &View) -> Owned {
         let mut by_sets = BTreeMap::new();
         for (group, keyspace) in view.representatives() {
-            let is_owned = |of: &Partition| self.owns(view, keyspace, *of);
+            let is_owned = |partition: &Partition| self.owns(view, keyspace, *partition);
             let owned: BTreeSet<_> = view.topology.partitions().iter().filter(is_owned).collect();
             by_sets.insert(group, Arc::new(owned));
         }
@@ -208,7 +209,7 @@ impl Moves {
         let view = self.view_for_cleanup()?;
         let mut partitions = partitions.to_vec();
         for (_, keyspace) in view.representatives() {
-            partitions.retain(|of| !self.owns(&view, keyspace, *of));
+            partitions.retain(|partition| !self.owns(&view, keyspace, *partition));
         }
         if seeded_bug(Mutant::LeaverKeepsData) {
             return Ok(());

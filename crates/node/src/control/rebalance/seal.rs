@@ -52,7 +52,8 @@ async fn seal_batch(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Par
         let is_joint_here = is_joint((cluster.own_dc(), partition));
         let elsewhere = view.topology.dc_indices().filter(|dc| *dc != cluster.own_dc());
         let mut elsewhere = elsewhere.map(|dc| (dc, partition));
-        let is_source = elsewhere.any(|of| is_joint(of) && view.topology.replaces_lost(of));
+        let is_source =
+            elsewhere.any(|place| is_joint(place) && view.topology.replaces_lost(place));
         if !is_joint_here && !is_source {
             return None;
         }

@@ -53,22 +53,25 @@ impl TakenOver {
     /// The progress of a node in `dc` on `incoming`.
     pub(super) fn progress(&self, dc: DcIndex, incoming: &[Incoming]) -> MoveProgress {
         let (copied, complete) = (self.copied.lock(), self.complete.lock());
-        let is_copied = |of: &&Incoming| of.trees.iter().all(|tree| tree.is_copied(dc, &copied));
-        let complete = incoming.iter().filter(|of| is_complete(of, &complete));
+        let is_copied =
+            |incoming: &&Incoming| incoming.trees.iter().all(|tree| tree.is_copied(dc, &copied));
+        let complete = incoming.iter().filter(|incoming| is_complete(incoming, &complete));
         MoveProgress {
-            copied: incoming.iter().filter(is_copied).map(|of| of.partition).collect(),
-            complete: complete.filter_map(|of| Some((of.partition, of.joint?))).collect(),
+            copied: incoming.iter().filter(is_copied).map(|incoming| incoming.partition).collect(),
+            complete: complete
+                .filter_map(|incoming| Some((incoming.partition, incoming.joint?)))
+                .collect(),
         }
     }
 
     /// Discards the progress of moves that are no longer in `incoming`.
     fn retain(&self, incoming: &[Incoming]) {
-        let trees = incoming.iter().flat_map(|of| &of.trees);
-        let sources = trees.flat_map(|of| of.nodes().into_iter().map(|node| (of.tree, node)));
+        let trees = incoming.iter().flat_map(|incoming| &incoming.trees);
+        let sources = trees.flat_map(|tree| tree.nodes().into_iter().map(|node| (tree.tree, node)));
         let sources: Copied = sources.collect();
         self.copied.lock().retain(|source| sources.contains(source));
         let joint: BTreeMap<Partition, Option<Epoch>> =
-            incoming.iter().map(|of| (of.partition, of.joint)).collect();
+            incoming.iter().map(|incoming| (incoming.partition, incoming.joint)).collect();
         let is_current = |partition: &Partition, (since, _): &mut (Epoch, Vec<MerkleTreeId>)| {
             joint.get(partition).copied().flatten() == Some(*since)
         };
@@ -82,7 +85,8 @@ fn is_complete(
     complete: &BTreeMap<Partition, (Epoch, Vec<MerkleTreeId>)>,
 ) -> bool {
     complete.get(&incoming.partition).is_some_and(|(since, trees)| {
-        incoming.joint == Some(*since) && incoming.trees.iter().all(|of| trees.contains(&of.tree))
+        incoming.joint == Some(*since)
+            && incoming.trees.iter().all(|share| trees.contains(&share.tree))
     })
 }
 
@@ -112,8 +116,10 @@ impl Worker for Copier {
         let Moves { inner } = &self.moves;
         self.epoch = inner.deps.cluster.view().topology.epoch();
         let at_once = self.size.partitions;
-        let (pending, next) =
-            self.moves.with_transfers(move |moves, of| moves.plan_copies(of, at_once)).await;
+        let (pending, next) = self
+            .moves
+            .with_transfers(move |moves, transfers| moves.plan_copies(transfers, at_once))
+            .await;
         report.pending(pending);
         if inner.deps.cluster.view().topology.is_paused() {
             return Next::Wait(POLL_INTERVAL);
@@ -168,8 +174,10 @@ impl Worker for Finisher {
         let topology = cluster.view().topology.clone();
         self.epoch = topology.epoch();
         let mut joint = self.moves.transfers().await.joint.clone();
-        let names: BTreeSet<_> =
-            joint.iter().filter_map(|of| Some((of.partition, of.joint?))).collect();
+        let names: BTreeSet<_> = joint
+            .iter()
+            .filter_map(|incoming| Some((incoming.partition, incoming.joint?)))
+            .collect();
         self.heard.retain(|name, _| names.contains(name));
         if joint.is_empty() {
             return Next::Wait(POLL_INTERVAL);
@@ -178,14 +186,14 @@ impl Worker for Finisher {
             (env.mono(), seal_delay(topology.node_indices().filter_map(|node| peers.rtt(node))));
         let mut wait = POLL_INTERVAL / 10;
         let complete = self.moves.inner.taken_over.complete.lock().clone();
-        joint.retain(|of| {
-            let Some(since) = of.joint else { return false };
-            let heard = *self.heard.entry((of.partition, since)).or_insert(now);
+        joint.retain(|incoming| {
+            let Some(since) = incoming.joint else { return false };
+            let heard = *self.heard.entry((incoming.partition, since)).or_insert(now);
             let left = delay.saturating_sub(now.since(heard));
             if !left.is_zero() {
                 wait = wait.min(left);
             }
-            left.is_zero() && !is_complete(of, &complete)
+            left.is_zero() && !is_complete(incoming, &complete)
         });
         if !joint.is_empty() {
             self.moves.finish(joint).await;
@@ -204,7 +212,7 @@ impl Moves {
         let deps = &self.inner.deps;
         self.inner.taken_over.retain(incoming);
         let copied = self.inner.taken_over.copied.lock().clone();
-        let mut left = by_source(incoming.iter().flat_map(|of| &of.trees), &copied);
+        let mut left = by_source(incoming.iter().flat_map(|incoming| &incoming.trees), &copied);
         let pending = left.values().map(|trees| trees.len() as u64).sum();
         let is_here =
             |node| view.topology.node(node).is_some_and(|node| node.dc == deps.cluster.own_dc());
@@ -215,12 +223,16 @@ impl Moves {
     /// Makes the old owners of the `joint` partitions reject outdated requests, and then copies the remaining differences.
     async fn finish(&self, joint: Vec<Incoming>) {
         let _alone = self.inner.exclusive.lock().await;
-        let since: BTreeMap<Partition, Epoch> =
-            joint.iter().filter_map(|of| Some((of.partition, of.joint?))).collect();
-        let sources = by_source(joint.iter().flat_map(|of| &of.trees), &Copied::new());
+        let since: BTreeMap<Partition, Epoch> = joint
+            .iter()
+            .filter_map(|incoming| Some((incoming.partition, incoming.joint?)))
+            .collect();
+        let sources = by_source(joint.iter().flat_map(|incoming| &incoming.trees), &Copied::new());
         let copies = sources.into_iter().map(async |(from, mut trees)| {
             let partitions: BTreeSet<Partition> = trees.iter().map(|tree| tree.partition).collect();
-            let wanted = partitions.into_iter().filter_map(|of| Some((of, *since.get(&of)?)));
+            let wanted = partitions
+                .into_iter()
+                .filter_map(|partition| Some((partition, *since.get(&partition)?)));
             let sealed = match seeded_bug(Mutant::CopiedBeforeSeal) {
                 true => since.keys().copied().collect(),
                 false => self.have_sealed(from, wanted.collect()).await,
@@ -235,17 +247,18 @@ impl Moves {
         let mut complete = joint;
         if !seeded_bug(Mutant::IncompleteCounts) {
             let dc = self.inner.deps.cluster.own_dc();
-            complete.retain(|of| of.trees.iter().all(|tree| tree.is_copied(dc, &done)));
+            complete.retain(|incoming| incoming.trees.iter().all(|tree| tree.is_copied(dc, &done)));
         }
-        if let Err(error) =
-            self.forget_counters(&complete.iter().map(|of| of.partition).collect()).await
+        if let Err(error) = self
+            .forget_counters(&complete.iter().map(|incoming| incoming.partition).collect())
+            .await
         {
             tracing::warn!(%error, "partitions are not taken over yet");
             return;
         }
-        let complete = complete.into_iter().filter_map(|of| {
-            let trees = of.trees.iter().map(|of| of.tree).collect();
-            Some((of.partition, (of.joint?, trees)))
+        let complete = complete.into_iter().filter_map(|incoming| {
+            let trees = incoming.trees.iter().map(|share| share.tree).collect();
+            Some((incoming.partition, (incoming.joint?, trees)))
         });
         self.inner.taken_over.complete.lock().extend(complete);
     }

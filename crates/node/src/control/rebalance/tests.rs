@@ -161,7 +161,7 @@ async fn a_full_node_takes_over_no_data() {
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
     let without_data: Vec<Partition> = moves.progress().await.copied;
     let transfers = moves.transfers().await;
-    for of in transfers.incoming.iter().flat_map(|of| &of.trees) {
+    for of in transfers.incoming.iter().flat_map(|incoming| &incoming.trees) {
         moves.inner.taken_over.copied.lock().extend([1, 2].map(|node| (of.tree, NodeIndex(node))));
     }
     assert!(moves.progress().await.copied.len() > without_data.len());
@@ -172,7 +172,8 @@ async fn a_full_node_takes_over_no_data() {
 #[test]
 fn the_largest_progress_report_fits_a_message() {
     let copied: Vec<_> = (0..65_536).map(Partition).collect();
-    let complete = copied.iter().rev().take(4_096).map(|of| (*of, Epoch(u64::MAX))).collect();
+    let complete =
+        copied.iter().rev().take(4_096).map(|partition| (*partition, Epoch(u64::MAX))).collect();
     let encoded = atoll_protocol::codec::encode(&MoveProgress { copied, complete }).unwrap();
     assert!(encoded.len() < 1 << 19, "{}", encoded.len());
 }
@@ -180,7 +181,8 @@ fn the_largest_progress_report_fits_a_message() {
 #[test]
 fn two_sources_copy_different_partitions() {
     let trees = |partitions: &[u32]| -> Vec<_> {
-        let tree = |of: &u32| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(*of) };
+        let tree =
+            |index: &u32| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(*index) };
         partitions.iter().map(tree).collect()
     };
     let of = |first, second| {
@@ -196,7 +198,7 @@ fn two_sources_copy_different_partitions() {
 
 #[test]
 fn a_partition_is_copied_from_a_near_source_first() {
-    let tree = |of| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(of) };
+    let tree = |index| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(index) };
     let (near, far) = (NodeIndex(1), NodeIndex(2));
     let mut left = BTreeMap::from([(near, vec![tree(1)]), (far, vec![tree(0), tree(1)])]);
     near_first(&mut left, |node| node == near);
@@ -256,7 +258,9 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
     let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
     let view = deps.cluster.view();
-    let is_owned = |of: &Partition| moves.owns(&view, view.keyspaces.by_id(keyspace).unwrap(), *of);
+    let is_owned = |partition: &Partition| {
+        moves.owns(&view, view.keyspaces.by_id(keyspace).unwrap(), *partition)
+    };
     let (owned, lost): (Vec<_>, Vec<_>) = view.topology.partitions().iter().partition(is_owned);
     for (partition, stays) in [(owned[0], true), (lost[0], false)] {
         deps.replica.frontiers().adopt([((keyspace, partition), PurgeFrontier::default())]);

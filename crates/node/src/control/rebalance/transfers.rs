@@ -25,7 +25,7 @@ pub(super) struct Transfers {
 impl Transfers {
     fn new(cluster: &Cluster, view: Arc<View>) -> Self {
         let incoming = incoming(cluster, &view);
-        let joint = incoming.iter().filter(|of| of.joint.is_some()).cloned().collect();
+        let joint = incoming.iter().filter(|incoming| incoming.joint.is_some()).cloned().collect();
         let mut computed = BTreeMap::<_, Option<Arc<[Share]>>>::new();
         let shares = view
             .topology
@@ -48,7 +48,9 @@ impl Moves {
         let mut cached = self.inner.transfers.lock().await;
         let cluster = self.inner.deps.cluster.clone();
         let view = cluster.view();
-        if let Some(current) = cached.as_ref().filter(|of| Arc::ptr_eq(&of.view, &view)) {
+        if let Some(current) =
+            cached.as_ref().filter(|transfers| Arc::ptr_eq(&transfers.view, &view))
+        {
             return current.clone();
         }
         let changing =
@@ -65,8 +67,8 @@ impl Moves {
         job: impl FnOnce(&Self, &Transfers) -> T + Send + 'static,
     ) -> T {
         let transfers = self.transfers().await;
-        let size =
-            transfers.incoming.len() + transfers.shares.values().map(|of| of.len()).sum::<usize>();
+        let size = transfers.incoming.len()
+            + transfers.shares.values().map(|shares| shares.len()).sum::<usize>();
         let moves = self.clone();
         self.inner.deps.env.walk(size, move || job(&moves, &transfers)).await
     }

@@ -89,7 +89,8 @@ impl Epochs {
                 match self.ask(voter, request, deadline).await.1 {
                     Some(BallotReply::Outbid { promised }) => ballot.round = promised.round + 1,
                     Some(BallotReply::Promised { accepted }) => {
-                        last = last.into_iter().chain(accepted).max_by_key(|it| it.ballot);
+                        last =
+                            last.into_iter().chain(accepted).max_by_key(|proposal| proposal.ballot);
                         break;
                     }
                     _ => break,

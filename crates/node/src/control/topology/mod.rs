@@ -180,7 +180,7 @@ impl Epochs {
 /// Whether `own` is from a topology file whose node indices mean other nodes in `later`.
 fn renumbers(own: &Topology, later: &Topology) -> bool {
     let [before, after] =
-        [own, later].map(|of| of.nodes().iter().map(|node| (&node.name, node.dc)));
+        [own, later].map(|topology| topology.nodes().iter().map(|node| (&node.name, node.dc)));
     own.epoch() == Epoch(1)
         && later.epoch() > own.epoch()
         && !before.eq(after.take(own.nodes().len()))

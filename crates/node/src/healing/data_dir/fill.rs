@@ -186,7 +186,8 @@ impl Directory {
             };
             let sources: Vec<Source> = others.into_iter().map(source).collect();
             // Wait for a node that has just started: it may turn out to have complete data.
-            let is_undecided = sources.iter().any(|of| of.standing == ServingState::Undecided);
+            let is_undecided =
+                sources.iter().any(|source| source.standing == ServingState::Undecided);
             match CaughtUp::of(own_dc, &sources) {
                 CaughtUp::AsFarAsPossible if is_undecided => CaughtUp::No,
                 reached => reached,

@@ -67,7 +67,7 @@ impl Handoff {
         mut orphans: Orphans,
     ) -> Option<Orphans> {
         let epoch = view.topology.epoch();
-        orphans.tickets.retain(|(of, _), _| *of == epoch);
+        orphans.tickets.retain(|(ticket_epoch, _), _| *ticket_epoch == epoch);
         let owners = trees(view, &orphans.partitions).flat_map(|(_, owners)| owners);
         let owners = BTreeSet::from_iter(owners.filter(|node| !self.is_remote(*node)));
         let calls = owners.iter().map(|&owner| {
@@ -79,7 +79,7 @@ impl Handoff {
         let tickets = owners.iter().zip(&replies);
         orphans
             .tickets
-            .extend(tickets.filter_map(|(of, reply)| Some(((epoch, *of), reply.ticket?))));
+            .extend(tickets.filter_map(|(node, reply)| Some(((epoch, *node), reply.ticket?))));
         replies.iter().any(|reply| !reply.is_done).then_some(orphans)
     }
 
@@ -129,7 +129,8 @@ fn trees<'a>(
     partitions: &'a BTreeSet<Partition>,
 ) -> impl Iterator<Item = (MerkleTreeId, Vec<NodeIndex>)> + 'a {
     view.representatives().flat_map(move |(sets, keyspace)| {
-        let existing = view.topology.partitions().iter().filter(|of| partitions.contains(of));
+        let existing =
+            view.topology.partitions().iter().filter(|partition| partitions.contains(partition));
         existing.map(move |partition| {
             let owners = view.replicas(keyspace, partition).nodes.into_iter().map(|(node, _)| node);
             let owners = owners.filter(|node| !view.topology.is_lost(*node)).collect();

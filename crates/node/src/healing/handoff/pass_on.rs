@@ -24,9 +24,9 @@ impl Worker for RemovedTargets {
         let topology = handoff.inner.cluster.view().topology.clone();
         let removed = handoff.inner.backlogs.all().filter(|(target, _)| !topology.has(*target));
         let removed: Vec<_> = removed.collect();
-        let waiting = || removed.iter().map(|(_, of)| of.waiting().hints).sum::<u64>();
+        let waiting = || removed.iter().map(|(_, backlog)| backlog.waiting().hints).sum::<u64>();
         let before = waiting();
-        for (target, backlog) in removed.iter().filter(|(_, of)| of.waiting().hints > 0) {
+        for (target, backlog) in removed.iter().filter(|(_, backlog)| backlog.waiting().hints > 0) {
             handoff.pass_on_oldest(*target).await;
             handoff.expire(*target, backlog).await;
         }

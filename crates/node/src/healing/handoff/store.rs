@@ -129,8 +129,9 @@ impl HintStore {
         let engine = Engine::open(disk.clone(), options, Arc::new(NeverMerged))?;
         let mut found = count(&engine)?;
         found.checkpoint = engine.get(&CHECKPOINT_KEY)?.and_then(parse_checkpoint);
-        found.newest =
-            found.newest.max(found.checkpoint.map(|of| of.replicated).unwrap_or_default());
+        found.newest = found
+            .newest
+            .max(found.checkpoint.map(|checkpoint| checkpoint.replicated).unwrap_or_default());
         found.is_complete = engine.get(&COMPLETE_KEY)?.is_some();
         if found.is_complete {
             let mut batch = Batch::new();

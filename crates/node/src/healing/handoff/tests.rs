@@ -164,7 +164,8 @@ async fn hints_survive_a_restart() {
     let lab = Lab::open(lab.close().await, limits);
     let after = lab.handoff.status().waiting;
     let sizes = |waiting: &[HintsWaiting]| {
-        let sizes = waiting.iter().map(|of| (of.target.clone(), of.hints, of.bytes));
+        let sizes =
+            waiting.iter().map(|waiting| (waiting.target.clone(), waiting.hints, waiting.bytes));
         sizes.collect::<Vec<_>>()
     };
     assert_eq!(sizes(&after), sizes(&before));
@@ -360,7 +361,8 @@ async fn what_is_kept_for_an_earlier_owner_goes_to_the_present_ones() {
     topology = topology.after(&[Edit::SettleKeyspace(keyspace, since)]).unwrap();
     cluster.change_topology(topology).unwrap();
 
-    let left: Vec<_> = numbers.filter(|of| !lab.handoff.replicates(TARGET, &key(*of))).collect();
+    let left: Vec<_> =
+        numbers.filter(|number| !lab.handoff.replicates(TARGET, &key(*number))).collect();
     assert!(!left.is_empty(), "it has left the owners of some");
     while backlogs.of(TARGET).waiting().hints > 20 - left.len() as u64 {
         lab.handoff.pass_on_oldest(TARGET).await;
@@ -433,7 +435,9 @@ async fn a_node_without_data_resurrects_no_purged_lww_value() {
     cluster.change_topology(founded.after(&[add]).unwrap()).unwrap();
     let frontier = PurgeFrontier::at(WallTime::from_micros(10));
     let partitions = replica.partitions();
-    replica.frontiers().adopt(partitions.iter().map(|of| ((KeyspaceId(1), of), frontier.clone())));
+    replica
+        .frontiers()
+        .adopt(partitions.iter().map(|partition| ((KeyspaceId(1), partition), frontier.clone())));
     let is_taken = async |from: u16, number: usize, written: u64, expiry: u64| {
         let mut record = Record::empty(Conflict::Lww);
         let expires_at = Some(WallTime::from_micros(expiry));
@@ -493,7 +497,10 @@ async fn a_full_target_is_sent_deletions_and_one_value_until_it_has_space() {
         };
         let results = with_peer(peers, &link, answer, lab.handoff.ship(&route, &records)).await;
         assert_eq!(messages, expected);
-        assert_eq!(Vec::from_iter(results.iter().map(|of| of.is_stored_by(TARGET))), stored);
+        assert_eq!(
+            Vec::from_iter(results.iter().map(|result| result.is_stored_by(TARGET))),
+            stored
+        );
     }
     lab.close().await;
 }

@@ -179,7 +179,7 @@ impl Purge {
         let last = last.filter(|(last, _)| {
             let is_same = |id| last.topology.keep_deletions(id) == view.topology.keep_deletions(id);
             last.placement_version() == view.placement_version()
-                && view.keyspaces.iter().all(|of| is_same(of.id))
+                && view.keyspaces.iter().all(|keyspace| is_same(keyspace.id))
         });
         let families = match last {
             Some((_, families)) => families,

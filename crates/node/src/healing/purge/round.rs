@@ -157,8 +157,11 @@ impl Purge {
     ) -> (BTreeMap<Partition, PurgeFrontier>, MonoTime) {
         let mut round = Round::new(Goal::Settle, view, family, partitions);
         self.cut_and_repair(&mut round, PASSES_FOR_ALL).await;
-        let mut frontiers: BTreeMap<Partition, PurgeFrontier> =
-            round.left.iter().map(|of| (*of, PurgeFrontier::at(round.time_of(*of)))).collect();
+        let mut frontiers: BTreeMap<Partition, PurgeFrontier> = round
+            .left
+            .iter()
+            .map(|partition| (*partition, PurgeFrontier::at(round.time_of(*partition))))
+            .collect();
         self.adopt_all(&mut round, keyspaces, &frontiers).await;
         frontiers.retain(|partition, _| round.left.contains(partition));
         let wait: Duration = self.longest_get(round.cuts.keys()).saturating_add(round.skip_delay());
@@ -275,14 +278,17 @@ impl Purge {
         ask: impl Fn(NodeIndex, Vec<Partition>) -> Answer,
     ) -> BTreeMap<NodeIndex, (Vec<Partition>, T)> {
         let owned = round.by_owner();
-        let answers = join_all(owned.iter().map(|(owner, of)| ask(*owner, of.clone()))).await;
+        let answers =
+            join_all(owned.iter().map(|(owner, partitions)| ask(*owner, partitions.clone()))).await;
         let mut agreed = BTreeMap::new();
         for ((owner, partitions), answer) in owned.into_iter().zip(answers) {
             match answer {
                 Ok(answer) => drop(agreed.insert(owner, (partitions, answer))),
                 // The seeded bug continues without this owner.
                 Err(_) if seeded_bug(Mutant::PurgeWhileAway) => {}
-                Err(reason) => self.block(round, owner, |of| partitions.contains(&of), &reason),
+                Err(reason) => {
+                    self.block(round, owner, |partition| partitions.contains(&partition), &reason)
+                }
             }
         }
         agreed
@@ -340,7 +346,7 @@ impl Purge {
                     continue;
                 }
                 let reason = format!("it cannot be compared: {reason}");
-                self.block(round, owner, |of| of == partition, &reason);
+                self.block(round, owner, |candidate| candidate == partition, &reason);
             }
         }
     }
@@ -366,8 +372,9 @@ impl Purge {
         let cuts = &ids.collect::<BTreeMap<_, _>>();
         let ask = |owner, partitions: Vec<Partition>| async move {
             let cut = *cuts.get(&owner).ok_or("it is away")?;
-            let frontiers =
-                partitions.iter().filter_map(|of| Some((*of, frontiers.get(of)?.clone())));
+            let frontiers = partitions
+                .iter()
+                .filter_map(|partition| Some((*partition, frontiers.get(partition)?.clone())));
             let request = PurgeRequest::Adopt {
                 cut,
                 keyspaces: keyspaces.iter().copied().collect(),
@@ -385,7 +392,7 @@ impl Purge {
     /// Computes the frontier of `partition` from the last minted counters and the clocks that its owners reported.
     fn frontier(&self, round: &Round<'_>, partition: Partition) -> PurgeFrontier {
         let cuts = round.cuts.values().filter_map(|(partitions, cut)| {
-            let at = partitions.iter().position(|of| *of == partition)?;
+            let at = partitions.iter().position(|candidate| *candidate == partition)?;
             Some((cut, *cut.minted.get(at)?))
         });
         let cuts: Vec<(&Cut, u64)> = cuts.collect();
@@ -394,7 +401,7 @@ impl Purge {
             frontier.raise(cut.incarnation, *minted);
         }
         let tree = MerkleTreeId { sets: round.family.group, partition };
-        let minted_under = |of| cuts.iter().find(|(cut, _)| is_of_life(of, cut.incarnation));
+        let minted_under = |actor| cuts.iter().find(|(cut, _)| is_of_life(actor, cut.incarnation));
         for (incarnation, named) in self.ledger(round.family).dead(&tree).actors {
             let minted = minted_under(incarnation).map(|(_, minted)| *minted);
             frontier.raise(incarnation, minted.unwrap_or(named));

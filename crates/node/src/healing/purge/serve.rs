@@ -69,7 +69,9 @@ impl Purge {
         }
         let of = |keyspace: &KeyspaceId| {
             let keyspace = *keyspace;
-            frontiers.iter().map(move |(of, frontier)| ((keyspace, *of), frontier.clone()))
+            frontiers
+                .iter()
+                .map(move |(partition, frontier)| ((keyspace, *partition), frontier.clone()))
         };
         let adopted = keyspaces.iter().flat_map(of).collect();
         self.deps().frontiers.adopt(adopted, || self.check_cut(cut, frontiers)).await

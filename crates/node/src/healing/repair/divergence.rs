@@ -76,7 +76,9 @@ impl Divergences {
     pub(super) fn restore_all(&self) -> Vec<(NodeIndex, MerkleTreeId)> {
         let mut marked = Vec::new();
         for (peer, trees) in self.trees.lock().iter_mut() {
-            for (tree, divergence) in trees.iter_mut().filter(|(_, of)| of.repairs >= REPAIRS) {
+            for (tree, divergence) in
+                trees.iter_mut().filter(|(_, divergence)| divergence.repairs >= REPAIRS)
+            {
                 divergence.is_to_restore = true;
                 marked.push((*peer, *tree));
             }
@@ -101,7 +103,9 @@ impl Divergences {
 
     fn is_to_restore(&self, peer: NodeIndex, tree: MerkleTreeId) -> bool {
         let all = self.trees.lock();
-        all.get(&peer).and_then(|trees| trees.get(&tree)).is_some_and(|of| of.is_to_restore)
+        all.get(&peer)
+            .and_then(|trees| trees.get(&tree))
+            .is_some_and(|divergence| divergence.is_to_restore)
     }
 
     /// Notes the writes that a repair of `tree` has refused.
@@ -118,7 +122,8 @@ impl Divergences {
             let view = self.cluster.view();
             for (stored, _) in &divergence.refused {
                 let id = StoredKey::keyspace_in(stored);
-                let keyspace = id.and_then(|id| view.in_use.by_id(id)).map(|of| of.name.as_str());
+                let keyspace =
+                    id.and_then(|id| view.in_use.by_id(id)).map(|keyspace| keyspace.name.as_str());
                 let key = StoredKey::key_in(stored).unwrap_or_default().escape_ascii();
                 let peer = view.node_name(peer).map(Name::as_str);
                 tracing::warn!(peer, keyspace, %key, "a replica refuses a live value as purged");
@@ -182,7 +187,9 @@ impl Initiator {
     ) -> Result<(), RepairError> {
         while !ours.is_empty() {
             let page = self.live_page(peer, &mut ours).await?;
-            self.local.restore(page.into_iter().map(|of| (of.key, of.record)).collect()).await?;
+            self.local
+                .restore(page.into_iter().map(|entry| (entry.key, entry.record)).collect())
+                .await?;
         }
         while !theirs.is_empty() {
             let mut batch = RecordBatch::default();
@@ -204,7 +211,7 @@ impl Initiator {
         refused: &mut &[Purged],
     ) -> Result<Vec<RefusedRecord>, RepairError> {
         let mut keys: Vec<Bytes> =
-            refused.iter().take(RECORDS_MAX).map(|of| of.key.clone()).collect();
+            refused.iter().take(RECORDS_MAX).map(|entry| entry.key.clone()).collect();
         let (lengths, payload) = if holder == self.cluster.own() {
             let read = self.local.records(keys.clone()).await;
             read.map_err(|failure| RepairError::Failed(failure.to_string()))?

@@ -70,7 +70,7 @@ impl Initiator {
         let frontiers_differ = self.local.frontiers_digest(group, &partitions) != frontiers;
         let pairs = partitions.into_iter().zip(ours.into_iter().zip(theirs));
         let (roots, equal): (Vec<_>, Vec<_>) = pairs.partition(|(_, (our, their))| our != their);
-        let names = |pairs: &[(Partition, Roots)]| pairs.iter().map(|(of, _)| *of).collect();
+        let names = |pairs: &[(Partition, Roots)]| pairs.iter().map(|(tree, _)| *tree).collect();
         let (differing, equal) = (names(&roots), names(&equal));
         let intake = Intake {
             ours: Accepts::of(&self.local.replica, &self.peers, peer),
@@ -352,7 +352,7 @@ impl Initiator {
     }
 
     pub(super) fn is_remote(&self, peer: NodeIndex) -> bool {
-        self.cluster.view().topology.node(peer).is_some_and(|of| of.dc != self.cluster.own_dc())
+        self.cluster.view().topology.node(peer).is_some_and(|node| node.dc != self.cluster.own_dc())
     }
 
     pub(super) async fn ask(

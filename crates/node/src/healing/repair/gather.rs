@@ -190,7 +190,10 @@ impl Initiator {
 impl Selection {
     /// All keyspaces, without any accepted loss.
     pub(crate) fn all(view: &View) -> Self {
-        Self { keyspaces: view.keyspaces.iter().map(|of| of.id).collect(), ..Self::default() }
+        Self {
+            keyspaces: view.keyspaces.iter().map(|keyspace| keyspace.id).collect(),
+            ..Self::default()
+        }
     }
 
     /// One selection for each placement group.

@@ -340,7 +340,9 @@ impl Repair {
         let partitions = self.initiator.local.replica.partitions();
         let touched: BTreeSet<Partition> =
             lost.iter().flat_map(|range| ranges::partitions_of(partitions, range)).collect();
-        for owned in self.owned_trees().iter().filter(|of| touched.contains(&of.tree.partition)) {
+        for owned in
+            self.owned_trees().iter().filter(|owned| touched.contains(&owned.tree.partition))
+        {
             for (peer, _) in &owned.others {
                 self.schedule().pending.add(*peer, owned.tree);
             }

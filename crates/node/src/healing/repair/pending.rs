@@ -157,7 +157,7 @@ impl Repair {
 
     pub(crate) fn orphans(&self) -> Vec<(NodeIndex, Orphans)> {
         let peers = self.schedule().pending.peers.used();
-        peers.filter_map(|(peer, of)| Some((peer, of.orphans.lock().clone()?))).collect()
+        peers.filter_map(|(peer, pending)| Some((peer, pending.orphans.lock().clone()?))).collect()
     }
 
     /// Replaces the orphans of `peer`, unless more were added since `before`.

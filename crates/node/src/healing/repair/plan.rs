@@ -39,13 +39,14 @@ pub(super) fn still_shared(
     trees: &[MerkleTreeId],
 ) -> Vec<Partition> {
     let group = trees.first().map(|tree| tree.sets);
-    let Some(keyspace) = view.keyspaces.iter().find(|of| Some(view.replica_sets(of)) == group)
+    let Some(keyspace) =
+        view.keyspaces.iter().find(|keyspace| Some(view.replica_sets(keyspace)) == group)
     else {
         return Vec::new();
     };
     let is_shared = |partition: &Partition| {
         let replicas = view.replicas(keyspace, *partition).nodes;
-        nodes.iter().all(|node| replicas.iter().any(|(of, _)| of == node))
+        nodes.iter().all(|node| replicas.iter().any(|(replica, _)| replica == node))
     };
     trees.iter().map(|tree| tree.partition).filter(is_shared).collect()
 }
@@ -56,10 +57,10 @@ fn are_paired(
     peer: NodeIndex,
     is_alive: &impl Fn(NodeIndex) -> bool,
 ) -> bool {
-    let dc_of = |node| owners.iter().find(|(of, _)| *of == node).map(|(_, dc)| *dc);
+    let dc_of = |node| owners.iter().find(|(owner, _)| *owner == node).map(|(_, dc)| *dc);
     let (Some(own_dc), Some(peer_dc)) = (dc_of(own), dc_of(peer)) else { return false };
     let leads = |node, dc| {
-        let alive = owners.iter().find(|(of, in_dc)| *in_dc == dc && is_alive(*of));
+        let alive = owners.iter().find(|(owner, in_dc)| *in_dc == dc && is_alive(*owner));
         alive.is_some_and(|(first, _)| *first == node)
     };
     own_dc == peer_dc || (leads(own, own_dc) && leads(peer, peer_dc))

@@ -32,7 +32,10 @@ impl Initiator {
             Ok(compared) => compared.differing,
             Err(trouble) => {
                 let reason = describe(trouble);
-                return partitions.into_iter().map(|of| (of, reason.clone())).collect();
+                return partitions
+                    .into_iter()
+                    .map(|partition| (partition, reason.clone()))
+                    .collect();
             }
         };
         let mut failed = BTreeMap::new();

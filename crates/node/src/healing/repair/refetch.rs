@@ -166,7 +166,9 @@ impl Initiator {
             let step = self.step(peer);
             let (mut holdings, more) = self.holdings_of((peer, tree), leaves, after).await?;
             after = holdings.last().filter(|_| more).map(|last| last.key.clone());
-            holdings.retain(|of| is_within(wanted, &of.key) && !repaired.received.has(of));
+            holdings.retain(|holding| {
+                is_within(wanted, &holding.key) && !repaired.received.has(holding)
+            });
             let missing: Vec<Bytes> = self.join_intact(holdings, repaired).await?;
             self.fetch(peer, missing, repaired).await?;
             if after.is_none() {

@@ -181,7 +181,8 @@ impl Initiator {
                     self.swap_frontiers(peer, scope.group, (asked, Vec::new()), stamp).await?;
                 let place = |known: &KnownFrontier| (known.partition, known.keyspace);
                 let earlier = scope.theirs.frontiers.iter();
-                for gone in earlier.filter(|known| !now.iter().any(|of| place(of) == place(known)))
+                for gone in earlier
+                    .filter(|known| !now.iter().any(|current| place(current) == place(known)))
                 {
                     partitions.retain(|partition| *partition != gone.partition);
                 }
@@ -344,7 +345,7 @@ mod tests {
         let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
         let (local, partitions) = (&repair.initiator.local, [Partition(0)]);
         let mut large = PurgeFrontier::default();
-        (0..FRONTIERS_BYTES_MAX as u64 / 16).for_each(|of| large.raise(Incarnation(of), 1));
+        (0..FRONTIERS_BYTES_MAX as u64 / 16).for_each(|actor| large.raise(Incarnation(actor), 1));
         let ids = [KeyspaceId(77), DEFAULT_KEYSPACE_ID];
         deps.replica.frontiers().adopt(ids.map(|id| ((id, Partition(0)), large.clone())));
         assert_eq!(local.frontiers_in(&ids, &partitions).len(), 1);

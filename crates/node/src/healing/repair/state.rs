@@ -129,7 +129,7 @@ impl Schedule {
             for (sets, keyspace) in view.representatives() {
                 let owners = view.replicas(keyspace, tree.partition).nodes;
                 if owners.iter().any(|(node, _)| *node == own) {
-                    let successors = owners.iter().filter(|(_, of)| Some(*of) == dc);
+                    let successors = owners.iter().filter(|(_, owner_dc)| Some(*owner_dc) == dc);
                     successors.for_each(|(node, _)| {
                         self.pending.add_gap(*node, MerkleTreeId { sets, ..tree }, since)
                     });

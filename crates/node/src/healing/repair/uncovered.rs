@@ -66,8 +66,8 @@ struct Authority {
 impl Authority {
     /// Prefers complete replicas, and leaves out those whose frontier is behind another's.
     fn of(mut known: Vec<PeerFrontier>) -> Self {
-        if known.iter().any(|of| of.is_complete) {
-            known.retain(|of| of.is_complete);
+        if known.iter().any(|frontier| frontier.is_complete) {
+            known.retain(|frontier| frontier.is_complete);
         }
         let mut authority = Self::default();
         for PeerFrontier { peer, frontier, .. } in &known {
@@ -96,7 +96,9 @@ impl Initiator {
             lost.iter().flat_map(|range| partitions_of(partitions, range)).collect();
         let mut places = stored.in_partitions(|partition| touched.contains(&partition));
         places.retain(|(keyspace, _)| state.keyspaces.contains(keyspace));
-        state.forgotten.extend(places.iter().filter_map(|of| Some((*of, stored.get(of.0, of.1)?))));
+        state.forgotten.extend(
+            places.iter().filter_map(|place| Some((*place, stored.get(place.0, place.1)?))),
+        );
         self.local.frontiers.forget(places).await
     }
 
@@ -138,7 +140,8 @@ impl Initiator {
             by_tree.entry(MerkleTreeId { sets, partition }).or_default().push(key);
         }
         for (tree, keys) in by_tree {
-            let keyspace = view.keyspaces.iter().find(|of| view.replica_sets(of) == tree.sets);
+            let keyspace =
+                view.keyspaces.iter().find(|keyspace| view.replica_sets(keyspace) == tree.sets);
             let replicas = view.replicas(keyspace.ok_or(RepairError::Busy)?, tree.partition);
             if replicas.nodes.iter().any(|(node, _)| *node == self.cluster.own()) {
                 let peers: Vec<NodeIndex> = sources(&view, self.cluster.own(), &replicas);
@@ -177,7 +180,8 @@ impl Initiator {
         while !left.is_empty() {
             let mut records: Vec<PeerRecord> = Vec::new();
             for key in left.iter().take(RECORDS_MAX) {
-                let frontier = authorities.get(&keyspace_of(key)).map(|of| of.frontier.clone());
+                let frontier =
+                    authorities.get(&keyspace_of(key)).map(|authority| authority.frontier.clone());
                 records.push(PeerRecord { key: key.clone(), frontier, held: None });
             }
             let has_frontier = |record: &PeerRecord| {
@@ -212,7 +216,8 @@ impl Initiator {
         records: &[PeerRecord],
         state: &mut Uncovering,
     ) -> Result<(), RepairError> {
-        for PeerRecord { key, held, .. } in records.iter().filter(|of| of.frontier.is_none()) {
+        for PeerRecord { key, held, .. } in records.iter().filter(|entry| entry.frontier.is_none())
+        {
             let Some(own) = state.forgotten.get(&(keyspace_of(key), partition)) else { continue };
             let record =
                 PeerRecord { key: key.clone(), frontier: Some(own.clone()), held: held.clone() };
@@ -221,8 +226,10 @@ impl Initiator {
                 state.doubtful += 1;
                 if state.doubtful <= LOGGED_KEYS_MAX {
                     let view = self.cluster.view();
-                    let keyspace =
-                        view.keyspaces.by_id(keyspace_of(key)).map(|of| of.name.as_str());
+                    let keyspace = view
+                        .keyspaces
+                        .by_id(keyspace_of(key))
+                        .map(|keyspace| keyspace.name.as_str());
                     tracing::warn!(keyspace, key = %key.user_key().escape_ascii(), "kept a value that may have been deleted");
                 }
             }
@@ -250,7 +257,9 @@ impl Initiator {
             records.truncate(lengths.len());
             for (record, (_, bytes)) in records.iter_mut().zip(theirs.ok_or_else(malformed)?) {
                 let authority = authorities.get(&keyspace_of(&record.key));
-                if !bytes.is_empty() && authority.is_none_or(|of| of.peers.contains(peer)) {
+                if !bytes.is_empty()
+                    && authority.is_none_or(|authority| authority.peers.contains(peer))
+                {
                     self.add_held(*peer, record, bytes).await?;
                 }
             }
@@ -286,7 +295,9 @@ mod tests {
     fn counted(peers: &[(bool, [u64; 2])]) -> Vec<u16> {
         let known = (0..).zip(peers).map(|(number, &(is_complete, counters))| {
             let mut frontier = PurgeFrontier::default();
-            (1..).zip(counters).for_each(|(of, counter)| frontier.raise(Incarnation(of), counter));
+            (1..)
+                .zip(counters)
+                .for_each(|(actor, counter)| frontier.raise(Incarnation(actor), counter));
             PeerFrontier { peer: NodeIndex(number), is_complete, frontier }
         });
         Authority::of(known.collect()).peers.iter().map(|peer| peer.0).collect()

@@ -156,7 +156,9 @@ impl Scrub {
     pub(crate) fn accept_loss(&self) -> BTreeSet<Name> {
         let deps = &self.inner.deps;
         let mut state = self.state.lock();
-        for (file, damaged) in state.damaged.iter_mut().filter(|(_, of)| !of.alone.is_empty()) {
+        for (file, damaged) in
+            state.damaged.iter_mut().filter(|(_, damaged)| !damaged.alone.is_empty())
+        {
             tracing::warn!(file, "an operator has accepted the loss of damaged data");
             damaged.accepted.extend(&damaged.alone);
             (damaged.due, damaged.attempts) = (deps.env.mono(), 0);

@@ -112,7 +112,8 @@ impl Scrub {
             return self.salvage(file, lost).await;
         }
         let mut selection = Selection::all(&self.inner.deps.cluster.view());
-        selection.accepted = self.with_file(file, |of| of.accepted.clone()).unwrap_or_default();
+        selection.accepted =
+            self.with_file(file, |damaged| damaged.accepted.clone()).unwrap_or_default();
         let repaired = match Path::new(file).extension().is_some_and(|suffix| suffix == "sst") {
             true => self.repair_table(file, lost, selection).await,
             false => self.repair_values(file, &lost, selection).await,
@@ -149,10 +150,17 @@ impl Scrub {
         mut selection: Selection,
     ) -> Result<Outcome, Outcome> {
         let (repair, may_quarantine) = (&self.inner.repair, self.may_quarantine());
-        let known = self.inner.engine.quarantines().into_iter().find(|of| of.file() == file);
+        let known = self
+            .inner
+            .engine
+            .quarantines()
+            .into_iter()
+            .find(|quarantine| quarantine.file() == file);
         if let Some(known) = &known {
             selection.keyspaces.retain(|id| known.tags.values.contains(&id.0));
-        } else if may_quarantine && self.with_file(file, |of| of.is_blocking) == Some(true) {
+        } else if may_quarantine
+            && self.with_file(file, |damaged| damaged.is_blocking) == Some(true)
+        {
             self.quarantine(file, &lost, &selection.keyspaces).await?;
         }
         self.note_alone(file, &repair.assess(&lost, &selection));
@@ -178,7 +186,7 @@ impl Scrub {
         // Keep the table while a quarantine gains nothing: its filter lets most reads in the lost ranges succeed.
         // Also keep it while a keyspace waits for a replica, because that keyspace may need this node for its quorum.
         let is_useful = has_sources && unfinished == Outcome::Alone
-            || self.inner.engine.quarantines().iter().any(|of| of.file() == file)
+            || self.inner.engine.quarantines().iter().any(|quarantine| quarantine.file() == file)
             || !gathered.is_disjoint(&selection.accepted);
         if !waiting.is_empty() && (gathered.is_empty() || !is_useful) {
             return Ok(unfinished);
@@ -226,12 +234,13 @@ impl Scrub {
         recoveries: &[Recovery],
     ) -> Result<(), Outcome> {
         let Inner { deps, repair, directory, .. } = &*self.inner;
-        let records: usize = recoveries.iter().map(|of| of.records).sum();
-        let witnesses = recoveries.iter().map(|of| self.witnesses(of)).min();
+        let records: usize = recoveries.iter().map(|recovery| recovery.records).sum();
+        let witnesses = recoveries.iter().map(|recovery| self.witnesses(recovery)).min();
         tracing::info!(file, records, "gathered what a damaged file has lost");
         self.state.lock().status.gathered += records as u64;
-        let mut state =
-            self.with_file(file, |of| std::mem::take(&mut of.uncovering)).unwrap_or_default();
+        let mut state = self
+            .with_file(file, |damaged| std::mem::take(&mut damaged.uncovering))
+            .unwrap_or_default();
         state.keyspaces = keyspaces;
         state.filling = deps.cluster.view().topology.holders().collect();
         state
@@ -252,14 +261,15 @@ impl Scrub {
             );
             deps.conditions.raise(ConditionKind::RepairedWithoutQuorum, "purged keys", detail);
         }
-        self.with_file(file, |of| of.uncovering = state);
+        self.with_file(file, |damaged| damaged.uncovering = state);
         overwritten
     }
 
     /// Records the keyspaces of `file` that have no other replica.
     fn note_alone(&self, file: &str, recovery: &Recovery) {
-        let before =
-            self.with_file(file, |of| std::mem::replace(&mut of.alone, recovery.alone.clone()));
+        let before = self.with_file(file, |damaged| {
+            std::mem::replace(&mut damaged.alone, recovery.alone.clone())
+        });
         if before.is_some_and(|before| !recovery.alone.is_subset(&before)) {
             tracing::error!(
                 file,

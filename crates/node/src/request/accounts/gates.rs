@@ -110,8 +110,9 @@ impl Gates {
             let usage: &Usage = load.class.select(&account.held.0);
             let (own, held) =
                 (usage.offer(load.cost, at), u64::from(usage.in_flight.load(Relaxed)));
-            let most: u64 =
-                largest.upgrade().map_or(0, |of| load.class.select(&of.held.0).offer(0, at));
+            let most: u64 = largest
+                .upgrade()
+                .map_or(0, |account| load.class.select(&account.held.0).offer(0, at));
             if own > most {
                 *largest = Arc::downgrade(account);
             }
@@ -152,7 +153,7 @@ impl Gates {
     }
 
     pub(super) fn is_shedding(&self, now: MonoTime) -> bool {
-        self.0.iter().any(|of| of.lock().gate.is_shedding(now))
+        self.0.iter().any(|shard| shard.lock().gate.is_shedding(now))
     }
 
     fn of(&self, class: RequestClass) -> &Mutex<ClassGate> {

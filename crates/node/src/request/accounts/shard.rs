@@ -81,7 +81,7 @@ impl Shard {
 impl Period {
     pub(super) fn add_to(&self, traffic: &mut Traffic) {
         for (role, (_, counts)) in
-            self.clients.iter().filter(|(_, (_, of))| of.total() + of.failed > 0)
+            self.clients.iter().filter(|(_, (_, counts))| counts.total() + counts.failed > 0)
         {
             *traffic.clients.entry(name_of(role)).or_default() += *counts;
         }

@@ -286,7 +286,7 @@ impl Coordinator {
                 node != own && peers.is_impaired(node, now),
                 slow_replicas.contains(&node),
                 dc != here && peers.is_doubted(node),
-                waits.iter().find(|(of, _)| *of == node).map(|(_, wait)| *wait),
+                waits.iter().find(|(peer, _)| *peer == node).map(|(_, wait)| *wait),
             )
         });
         slow_replicas
@@ -322,8 +322,11 @@ impl Coordinator {
     }
 
     fn replica_slot(&self, target: &Target, (node, dc): (NodeIndex, DcIndex)) -> ReplicaSlot {
-        let rack =
-            target.view.topology.node(node).map_or(0, |of| xxh3_64(of.rack.as_str().as_bytes()));
+        let rack = target
+            .view
+            .topology
+            .node(node)
+            .map_or(0, |member| xxh3_64(member.rack.as_str().as_bytes()));
         let (partner, membership) =
             (target.replicas.partner(node), target.replicas.membership(node));
         ReplicaSlot { rack, partner, membership, ..self.slot(node, dc) }

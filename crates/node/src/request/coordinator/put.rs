@@ -136,7 +136,7 @@ impl Coordinator {
         let Target { view, replicas, partition, .. } = target;
         let mut fallbacks = Vec::new();
         for dc in view.topology.dc_indices() {
-            let count = replicas.nodes.iter().filter(|(_, of)| *of == dc).count();
+            let count = replicas.nodes.iter().filter(|(_, replica_dc)| *replica_dc == dc).count();
             if count == 0 {
                 continue;
             }

@@ -78,7 +78,7 @@ impl SlowReplicas {
             NEVER => None,
             at => Some(MonoTime::from_nanos(at)),
         };
-        let here = nodes.iter().filter(|(_, of, _)| *of == dc);
+        let here = nodes.iter().filter(|(_, node_dc, _)| *node_dc == dc);
         let (at, node) = here.filter_map(|(node, ..)| Some((found(*node)?, *node))).max()?;
         (now.since(at) < COOL_DOWN).then_some(node)
     }
@@ -88,7 +88,7 @@ fn slow_replica(
     nodes: &[(NodeIndex, DcIndex, Option<Duration>)],
     dc: DcIndex,
 ) -> Option<NodeIndex> {
-    let here = nodes.iter().filter(|(_, of, _)| *of == dc);
+    let here = nodes.iter().filter(|(_, node_dc, _)| *node_dc == dc);
     let mut rtts: PerReplica<(Duration, NodeIndex)> =
         here.filter_map(|(node, _, rtt)| Some(((*rtt)?, *node))).collect();
     rtts.sort_unstable();

@@ -142,7 +142,9 @@ async fn a_failed_request_is_traced_and_its_key_named_only_if_that_is_allowed() 
         coordinator(&folder, &deps).put(put, Box::new(drop));
         let [span] = &spans.take()[..] else { panic!("one span expected") };
         assert!(span.error.as_ref().is_some_and(|error| error.contains("ALL")), "{span:?}");
-        let value = |name| span.attributes.iter().find(|(of, _)| *of == name).map(|(_, it)| it);
+        let value = |name| {
+            span.attributes.iter().find(|(attribute, _)| *attribute == name).map(|(_, value)| value)
+        };
         assert_eq!(value("atoll.token"), Some(&token.into()));
         assert_eq!(value("atoll.key"), expected.as_ref());
         deps.tasks.stop().await;

@@ -41,7 +41,8 @@ impl PubSub {
         // The memory limit is reached. Still deliver the batch locally if it is next in order: the buffered batches may be
         // waiting for it.
         let mut missed = BTreeSet::from_iter(batch.nodes());
-        if let Some(own) = batch.recipients.iter().find(|it| it.node == self.deps.cluster.own())
+        if let Some(own) =
+            batch.recipients.iter().find(|recipient| recipient.node == self.deps.cluster.own())
             && self.is_due(batch, *own)
         {
             self.accept(batch, payload);

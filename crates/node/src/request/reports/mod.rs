@@ -107,7 +107,9 @@ impl Reports {
                 let read = variant!(PeerReply::Scale(ScaleReply::Status(status)) => status);
                 let request = PeerRequest::Scale(ScaleRequest::Status);
                 let all = self.everyone(&request, deadline, async { scaling.status() }, read).await;
-                Reply::Scaling(all.into_iter().filter_map(|of| of.told.ok().flatten()).collect())
+                Reply::Scaling(
+                    all.into_iter().filter_map(|report| report.told.ok().flatten()).collect(),
+                )
             }
             Report::Revocations { lists } => self.revocations(&lists, deadline).await,
             Report::Status => self.status(deadline).await,

@@ -67,7 +67,9 @@ impl Reports {
             if !fits_meta(&reply)
                 && let Reply::Status(reports) = &mut reply
             {
-                reports.iter_mut().for_each(|of| shortening.apply(&of.node, &mut of.state));
+                reports
+                    .iter_mut()
+                    .for_each(|report| shortening.apply(&report.node, &mut report.state));
             }
             reply
         })
@@ -85,7 +87,7 @@ impl Reports {
         let mut state = if index == self.parts.deps.cluster.own() {
             NodeState::Up(self.own_status())
         } else {
-            let short = short.map(|of| &of.request);
+            let short = short.map(|report| &report.request);
             match self.short_or_full(index, short, &PeerRequest::Status, deadline).await {
                 Ok(PeerReply::Status(status)) => NodeState::Up(status),
                 Ok(_) => self.down(index, "it answered something else"),

@@ -80,7 +80,7 @@ impl Reports {
         let deps = &self.parts.deps;
         let (view, lags) = (deps.cluster.view(), self.parts.coordinator.replication_lag());
         let links_to = |dc| {
-            let lag = lags.iter().find(|(of, _)| *of == dc).map(|(_, lag)| *lag);
+            let lag = lags.iter().find(|(lag_dc, _)| *lag_dc == dc).map(|(_, lag)| *lag);
             let mut links = DcLinks {
                 dc: view.dc_name(dc)?.clone(),
                 reachable: 0,

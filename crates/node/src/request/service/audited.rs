@@ -31,12 +31,12 @@ pub(super) fn outcome_of(reply: &Reply) -> Outcome {
             }
             _ => Outcome::Ok,
         },
-        Reply::Repair(nodes) => {
-            unconfirmed(nodes.iter().filter(|of| of.told.is_err()).map(|of| &of.node))
-        }
-        Reply::Hints(nodes) => {
-            unconfirmed(nodes.iter().filter(|of| of.told.is_err()).map(|of| &of.node))
-        }
+        Reply::Repair(nodes) => unconfirmed(
+            nodes.iter().filter(|report| report.told.is_err()).map(|report| &report.node),
+        ),
+        Reply::Hints(nodes) => unconfirmed(
+            nodes.iter().filter(|report| report.told.is_err()).map(|report| &report.node),
+        ),
         _ => Outcome::Ok,
     }
 }

@@ -199,7 +199,10 @@ impl ClusterAvailability {
 impl GroupAvailability {
     /// The fraction of partitions that clients in `dc` can use at `level`; `None` if the level needs more replicas than exist.
     pub fn share(&self, level: Level, dc: &Name) -> Option<f64> {
-        self.levels.iter().find(|of| of.level == level && of.dc == *dc)?.share
+        self.levels
+            .iter()
+            .find(|availability| availability.level == level && availability.dc == *dc)?
+            .share
     }
 }
 
@@ -226,8 +229,9 @@ fn availability(
     let tables = BTreeMap::from_iter(tables);
     let mut groups = Vec::new();
     for members in view.keyspaces_by_sets().into_values() {
-        let keyspaces =
-            Vec::from_iter(members.iter().filter_map(|of| view.in_use.by_id(of.id).cloned()));
+        let keyspaces = Vec::from_iter(
+            members.iter().filter_map(|keyspace| view.in_use.by_id(keyspace.id).cloned()),
+        );
         let Some(first) = members.first().filter(|_| !keyspaces.is_empty()) else { continue };
         let replicas: GroupReplicas<'_> =
             first.pairs(topology).filter_map(|pair| Some((pair.0, tables.get(&pair)?))).collect();
@@ -236,7 +240,7 @@ fn availability(
             tabulate(view, levels, |level, local, name| {
                 let mut cut = Vec::from_iter(replicas.keys().copied());
                 cut.retain(|dc| view.dc_name(*dc).is_some_and(|other| is_cut(name, other)));
-                let position = LEVELS.iter().position(|of| *of == level);
+                let position = LEVELS.iter().position(|candidate| *candidate == level);
                 let key = (position, level.is_local().then_some(local), cut);
                 *known
                     .entry(key)
@@ -244,7 +248,7 @@ fn availability(
             })
         };
         let levels = shares(&LEVELS);
-        let serial = match keyspaces.iter().any(|of| of.id.is_serial()) {
+        let serial = match keyspaces.iter().any(|keyspace| keyspace.id.is_serial()) {
             true => by_dc(shares(&[Level::Quorum])),
             false => BTreeMap::new(),
         };
@@ -260,7 +264,10 @@ fn availability(
 }
 
 fn by_dc(level: Vec<Availability>) -> BTreeMap<Name, f64> {
-    level.into_iter().filter_map(|of| Some((of.dc, of.share?))).collect()
+    level
+        .into_iter()
+        .filter_map(|availability| Some((availability.dc, availability.share?)))
+        .collect()
 }
 
 /// Evaluates `share` for each of `levels` and each datacenter that has nodes.
@@ -290,9 +297,10 @@ fn share(
     local: DcIndex,
 ) -> Option<f64> {
     // For a local level, list only the local datacenter, so that the cost per partition does not grow with the others.
-    let mut dcs = Vec::from_iter(replicas.iter().map(|(dc, of)| (*dc, *of, cut.contains(dc))));
+    let mut dcs =
+        Vec::from_iter(replicas.iter().map(|(dc, replicas)| (*dc, *replicas, cut.contains(dc))));
     dcs.retain(|(dc, ..)| !level.is_local() || *dc == local);
-    let counts = Vec::from_iter(dcs.iter().map(|(_, of, _)| of.all));
+    let counts = Vec::from_iter(dcs.iter().map(|(_, replicas, _)| replicas.all));
     let spec = QuorumSpec::new(level, &counts, DcIndex(0)).ok()?;
     let is_met = |partition: usize, counted: fn(&DcReplicas) -> &[u8]| {
         spec.is_met_by(|position| match dcs.get(usize::from(position.0)) {
@@ -302,8 +310,11 @@ fn share(
     };
     let partitions = dcs.first()?.1.both.len();
     let served = (0..partitions).filter(|&partition| match level {
-        Level::One => is_met(partition, |of| &of.readers) && is_met(partition, |of| &of.writers),
-        _ => is_met(partition, |of| &of.both),
+        Level::One => {
+            is_met(partition, |replicas| &replicas.readers)
+                && is_met(partition, |replicas| &replicas.writers)
+        }
+        _ => is_met(partition, |replicas| &replicas.both),
     });
     Some(served.count() as f64 / partitions as f64)
 }
@@ -349,7 +360,7 @@ mod tests {
             let access =
                 |node: NodeIndex| ReplicaAccess::of(&[condition(codes[usize::from(node.0)])]);
             let found = availability(&view, &access, &|_, _| false);
-            let levels = Vec::from_iter(found.levels.iter().map(|of| of.share));
+            let levels = Vec::from_iter(found.levels.iter().map(|availability| availability.share));
             assert_eq!(levels, [1.0, quorum, quorum, quorum, 0.0].map(Some), "{codes:?}");
             assert_eq!(found.serial.into_values().next(), Some(quorum), "{codes:?}");
         }
@@ -370,7 +381,8 @@ mod tests {
         let counts = || (0..=4_u8).flat_map(|all| (0..=all).map(move |up| (all, up)));
         for pattern in counts().flat_map(|one| counts().map(move |other| [one, other])) {
             let dcs = pattern.map(|(all, up)| working(all, vec![up]));
-            let replicas = (0..).map(DcIndex).zip(&dcs).filter(|(_, of)| of.all > 0).collect();
+            let replicas =
+                (0..).map(DcIndex).zip(&dcs).filter(|(_, replicas)| replicas.all > 0).collect();
             for level in Level::NAMED {
                 let spec = QuorumSpec::new(level, &pattern.map(|(all, _)| all), DcIndex(1));
                 let expected = spec.ok().map(|spec| {

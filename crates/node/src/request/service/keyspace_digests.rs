@@ -55,7 +55,8 @@ impl BucketDigests {
         if self == theirs {
             return KeyspaceMap::default();
         }
-        keyspaces.only(|of| self.0.get(bucket_of(of)) != theirs.0.get(bucket_of(of)))
+        keyspaces
+            .only(|keyspace| self.0.get(bucket_of(keyspace)) != theirs.0.get(bucket_of(keyspace)))
     }
 }
 
@@ -63,7 +64,8 @@ impl RecentExchanges {
     /// Whether to start an exchange with a peer that gossips `digest`.
     pub(super) fn admit(&mut self, digest: u64, now: MonoTime) -> bool {
         self.0.retain(|(began, _)| now.since(*began) < PERIOD);
-        let is_admitted = self.0.iter().filter(|(_, of)| *of == digest).count() < EXCHANGES_MAX;
+        let is_admitted =
+            self.0.iter().filter(|(_, known)| *known == digest).count() < EXCHANGES_MAX;
         self.0.extend(is_admitted.then_some((now, digest)));
         is_admitted
     }

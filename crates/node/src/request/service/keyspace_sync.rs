@@ -115,7 +115,9 @@ impl KeyspaceSync {
         let cluster = self.parts.deps.cluster.clone();
         let view = cluster.view();
         if !cluster.in_doubt()
-            && theirs.iter().all(|of| view.keyspaces.by_name(&of.name) == Some(of))
+            && theirs
+                .iter()
+                .all(|keyspace| view.keyspaces.by_name(&keyspace.name) == Some(keyspace))
         {
             return Some(view);
         }
@@ -218,7 +220,8 @@ impl KeyspaceSync {
         keyspace: KeyspaceId,
         deadline: MonoTime,
     ) -> Vec<NodeIndex> {
-        let new = self.parts.deps.cluster.view().keyspaces.only(|of| of.id == keyspace);
+        let new =
+            self.parts.deps.cluster.view().keyspaces.only(|definition| definition.id == keyspace);
         self.send_to_all(&new, deadline).await
     }
 

@@ -62,9 +62,9 @@ impl LocalSizes {
                 self.owned.entry(view.replica_sets(keyspace).0).or_insert_with(|| {
                     let owned: Vec<bool> = partitions
                         .iter()
-                        .map(|of| {
-                            !unmeasured.contains(&of)
-                                && view.replicas(keyspace, of).is_complete(own)
+                        .map(|partition| {
+                            !unmeasured.contains(&partition)
+                                && view.replicas(keyspace, partition).is_complete(own)
                         })
                         .collect();
                     let count: u64 = owned.iter().copied().map(u64::from).sum();

@@ -71,7 +71,7 @@ impl SyncMeter {
     }
 
     fn latencies_of(&self, kind: SyncKind) -> Option<&Mutex<Latencies>> {
-        self.kinds.iter().find(|(of, _)| *of == kind).map(|(_, latencies)| latencies)
+        self.kinds.iter().find(|(candidate, _)| *candidate == kind).map(|(_, latencies)| latencies)
     }
 }
 

@@ -325,7 +325,8 @@ impl Node {
         self.dial_tasks.stop().await;
         self.service.drain();
         let notice = self.service.stop_notice();
-        let round_trip = notice.map_or(Duration::ZERO, |it| self.links.send_stop_notice(it));
+        let round_trip =
+            notice.map_or(Duration::ZERO, |notice| self.links.send_stop_notice(notice));
         let heard = env.mono().after((round_trip * 2).min(NOTICE_MAX));
         let drained = async {
             self.until_idle(REFUSE_AFTER).await;

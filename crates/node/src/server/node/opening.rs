@@ -100,7 +100,7 @@ fn identify(
     }
     if matches!(opening, Opening::Torn { .. }) {
         let frontiers = meta.frontiers()?;
-        let of: Vec<_> = frontiers.into_iter().map(|(of, _)| of).collect();
+        let of: Vec<_> = frontiers.into_iter().map(|(place, _)| place).collect();
         meta.forget_frontiers(&of)?;
     }
     let directory = OwnDirectory {

@@ -24,7 +24,8 @@ const FILE_NEW: &str = "reset.key.new";
 /// Loads the secret from `data_dir`, creating it on first use. Returns `None` if it cannot be stored; restarts are then detected
 /// only by QUIC's idle timeout.
 pub(super) fn keep(data_dir: &Path, key_file: &Path, listen: SocketAddr) -> Option<[u8; 32]> {
-    if let Some(known) = fs::read(data_dir.join(FILE)).ok().and_then(|it| it.try_into().ok()) {
+    if let Some(known) = fs::read(data_dir.join(FILE)).ok().and_then(|bytes| bytes.try_into().ok())
+    {
         return Some(known);
     }
     match derive(key_file, listen).and_then(|secret| write(data_dir, &secret).map(|()| secret)) {

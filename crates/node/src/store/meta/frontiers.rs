@@ -88,7 +88,7 @@ impl Meta {
     /// [`MetaError`].
     pub fn forget_frontiers(&self, of: &[(KeyspaceId, Partition)]) -> Result<(), MetaError> {
         self.change(|table| {
-            of.iter().try_for_each(|of| table.remove(&*frontier_fact(*of)).map(|_| ()))
+            of.iter().try_for_each(|place| table.remove(&*frontier_fact(*place)).map(|_| ()))
         })
     }
 }

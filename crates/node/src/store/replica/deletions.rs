@@ -65,7 +65,8 @@ impl DeletionMarks {
     /// The partitions that may contain a tombstone or an expired value at `now`.
     pub(crate) fn due_partitions(&self, now: WallTime) -> impl Iterator<Item = Partition> {
         let all = self.partitions.iter().zip(&self.due);
-        all.filter(move |(_, marks)| marks.lock().earliest <= now.as_micros()).map(|(of, _)| of)
+        all.filter(move |(_, marks)| marks.lock().earliest <= now.as_micros())
+            .map(|(place, _)| place)
     }
 
     /// Returns and resets the leaves of `partition` that are due at `now`, in order. The caller must scan them and record their

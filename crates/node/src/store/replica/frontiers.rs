@@ -58,7 +58,8 @@ struct OpenCut {
 impl Frontiers {
     /// Starts from the persisted frontiers.
     pub fn new(stored: impl IntoIterator<Item = StoredFrontier>) -> Self {
-        let stored = stored.into_iter().map(|(of, frontier)| (of, Arc::new(frontier))).collect();
+        let stored =
+            stored.into_iter().map(|(place, frontier)| (place, Arc::new(frontier))).collect();
         Self { stored: RwLock::new(stored), ..Self::default() }
     }
 
@@ -90,8 +91,9 @@ impl Frontiers {
     /// The latest timestamp that may have been purged from `keyspace`.
     pub fn purged_until(&self, keyspace: KeyspaceId) -> Timestamp {
         let stored = self.stored.read();
-        let frontiers =
-            stored.range((keyspace, Partition(0))..).take_while(|((of, _), _)| *of == keyspace);
+        let frontiers = stored
+            .range((keyspace, Partition(0))..)
+            .take_while(|((stored_id, _), _)| *stored_id == keyspace);
         frontiers.map(|(_, frontier)| frontier.timestamp()).max().unwrap_or_default()
     }
 
@@ -99,7 +101,10 @@ impl Frontiers {
     pub(crate) fn purged_among(&self, keyspaces: &[KeyspaceId]) -> Vec<KeyspaceId> {
         let stored = self.stored.read();
         let has_any = |id: &KeyspaceId| {
-            stored.range((*id, Partition(0))..).next().is_some_and(|((of, _), _)| of == id)
+            stored
+                .range((*id, Partition(0))..)
+                .next()
+                .is_some_and(|((stored_id, _), _)| stored_id == id)
         };
         keyspaces.iter().copied().filter(has_any).collect()
     }
@@ -142,7 +147,7 @@ impl Frontiers {
 
     /// Puts `frontiers` into effect. They must already be persisted.
     pub fn adopt(&self, frontiers: impl IntoIterator<Item = StoredFrontier>) {
-        let adopted = frontiers.into_iter().map(|(of, frontier)| (of, Arc::new(frontier)));
+        let adopted = frontiers.into_iter().map(|(place, frontier)| (place, Arc::new(frontier)));
         self.stored.write().extend(adopted);
     }
 
@@ -184,8 +189,8 @@ impl Frontiers {
 
     /// Removes the `lost` frontiers after a loss of records, with all state of purge rounds (`cuts` and `settled`).
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
-        self.stored.write().retain(|of, _| !lost.contains(of));
-        self.raised.write().retain(|of, _| !lost.contains(of));
+        self.stored.write().retain(|place, _| !lost.contains(place));
+        self.raised.write().retain(|place, _| !lost.contains(place));
         self.cuts.each().for_each(|mut cuts| cuts.clear());
         self.settled.write().clear();
     }
@@ -357,7 +362,7 @@ mod tests {
         assert!(joined.includes(&frontier) && joined.includes(&later));
         frontiers.adopt([(of, joined.clone())]);
         assert_eq!(frontiers.of(&key, partitions).as_deref(), Some(&joined));
-        let digest = |of: &Frontiers| of.digest(&[KeyspaceId(3)], &[of_partition]);
+        let digest = |frontiers: &Frontiers| frontiers.digest(&[KeyspaceId(3)], &[of_partition]);
         assert_eq!(digest(&frontiers), digest(&Frontiers::new([(of, joined)])));
         assert_ne!(digest(&frontiers), digest(&Frontiers::new([(of, frontier)])));
         assert_eq!(digest(&Frontiers::default()), 0);

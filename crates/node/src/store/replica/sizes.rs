@@ -238,13 +238,15 @@ impl Replica {
         let has_data = |shard: &&Mutex<Shard>| shard.lock().by_keyspace.contains_key(&keyspace);
         let each: usize = lookups.div_ceil(sizes.shards.iter().filter(has_data).count().max(1));
         for shard in sizes.shards.iter().cycle().skip(round % count).take(count) {
-            let pending = shard.lock().by_keyspace.get(&keyspace).map(|of| of.unverified(each));
+            let pending =
+                shard.lock().by_keyspace.get(&keyspace).map(|census| census.unverified(each));
             for (revision, key, stored) in pending.unwrap_or_default() {
                 // A damaged record keeps its presumed size, and the scrub reports it.
                 let Ok(encoded) = self.inner.engine.get(&stored) else { continue };
                 let length: usize = encoded.as_ref().map_or(0, Bytes::len);
                 let found: Option<Measurement> = encoded.and_then(|bytes| {
-                    let end = Record::decode(bytes).map_or(WallTime::MAX, |of| of.live_until());
+                    let end =
+                        Record::decode(bytes).map_or(WallTime::MAX, |record| record.live_until());
                     Some(sizes.describe(&stored, length as u64, Some(end))?.record)
                 });
                 shard.lock().update(keyspace, |sample, _| {

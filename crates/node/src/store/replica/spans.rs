@@ -60,7 +60,9 @@ impl Replica {
     /// Whether `spans` ascend without overlap, and all their partitions exist.
     pub(crate) fn are_valid(&self, spans: &[Span]) -> bool {
         spans.is_sorted_by(|left, right| left.last < right.first)
-            && spans.iter().all(|of| of.first <= of.last && self.partitions().contains(of.last))
+            && spans
+                .iter()
+                .all(|span| span.first <= span.last && self.partitions().contains(span.last))
     }
 
     /// Like [`list`](Self::list), for the keys of the range that lie in `spans`.

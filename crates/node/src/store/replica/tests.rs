@@ -396,7 +396,7 @@ fn stored_keys_sort_by_token() {
 impl Bench {
     fn adopt(&self, key: &StoredKey, at: u64, counters: &[(u64, u64)]) -> Arc<PurgeFrontier> {
         let mut frontier = PurgeFrontier::at(WallTime::from_micros(at));
-        counters.iter().for_each(|(of, counter)| frontier.raise(Incarnation(*of), *counter));
+        counters.iter().for_each(|(actor, counter)| frontier.raise(Incarnation(*actor), *counter));
         let of = (KEYSPACE, key.partition(self.replica.partitions()));
         self.replica.frontiers().adopt([(of, frontier.clone())]);
         Arc::new(frontier)

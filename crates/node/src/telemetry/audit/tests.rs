@@ -44,7 +44,10 @@ async fn format_1_is_read_and_continued_despite_damage() {
     fs::write(folder.path().join("audit/admin-00000001.jsonl"), format!("junk\n{FIXTURE}{{\"ti"))
         .unwrap();
     let page: AuditPage = stored(&folder);
-    assert_eq!(Vec::from_iter(page.records.iter().map(|of| &of.outcome)), ["started", "ok"]);
+    assert_eq!(
+        Vec::from_iter(page.records.iter().map(|record| &record.outcome)),
+        ["started", "ok"]
+    );
     assert_eq!(page.problems, ["damaged lines in audit/admin-00000001.jsonl: 1"]);
 
     let log: AuditLog = open(&folder);

@@ -54,7 +54,8 @@ fn headers_are_decoded_and_never_shown() {
 #[test]
 fn the_file_precedes_the_variable_of_a_signal_and_that_the_general_one() {
     let url = |file: Option<&str>, set: &[(&str, &str)]| {
-        let variable = |name: &str| set.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let variable =
+            |name: &str| set.iter().find(|label| label.0 == name).map(|label| label.1.to_owned());
         endpoint("TRACES", file.map(|url| url.parse().unwrap()).as_ref(), &variable)
             .map(Result::unwrap)
     };

@@ -99,11 +99,12 @@ pub fn digest(record: &[u8]) -> u64 {
 pub fn replicas(plan: &GetPlan, own_dc: DcIndex) -> Option<Vec<NodeIndex>> {
     assert!(plan.at_least.is_none() && plan.extension.is_none(), "sessions and touches run alone");
     debug_assert!(
-        plan.replicas.iter().all(|of| of.partner.is_none()),
+        plan.replicas.iter().all(|replica| replica.partner.is_none()),
         "joint partitions run alone"
     );
     let nodes = enough(&plan.spec, &plan.replicas).ok()?;
-    let is_local = plan.replicas.iter().all(|of| of.dc == own_dc || !nodes.contains(&of.node));
+    let is_local =
+        plan.replicas.iter().all(|replica| replica.dc == own_dc || !nodes.contains(&replica.node));
     let peers = nodes.strip_prefix(&[plan.coordinator]).unwrap_or(&nodes);
     (is_local && !peers.is_empty() && !peers.contains(&plan.coordinator)).then_some(nodes)
 }

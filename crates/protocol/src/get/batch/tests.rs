@@ -34,8 +34,14 @@ fn only_an_equal_record_confirms() {
     let record = Held::Record("a".into());
     let all = [Held::Unknown, Held::Absent, Held::Digest(digest(b"a")), Held::Digest(digest(b"b"))];
     for record in [record, Held::Cached("a".into(), digest(b"a"))] {
-        assert_eq!(all.each_ref().map(|it| it.confirms(&record)), [false, false, true, false]);
+        assert_eq!(
+            all.each_ref().map(|reply| reply.confirms(&record)),
+            [false, false, true, false]
+        );
     }
-    assert_eq!(all.each_ref().map(|it| it.confirms(&Held::Absent)), [false, true, false, false]);
-    assert_eq!(all.each_ref().map(|it| it.confirms(&Held::Unknown)), [false; 4]);
+    assert_eq!(
+        all.each_ref().map(|reply| reply.confirms(&Held::Absent)),
+        [false, true, false, false]
+    );
+    assert_eq!(all.each_ref().map(|reply| reply.confirms(&Held::Unknown)), [false; 4]);
 }

@@ -221,7 +221,7 @@ impl Sender {
     }
 
     fn first(&self, stage: Stage) -> Option<u64> {
-        self.relayed.iter().find(|(_, of)| **of == stage).map(|(number, _)| *number)
+        self.relayed.iter().find(|(_, relayed)| **relayed == stage).map(|(number, _)| *number)
     }
 
     fn form_batch(&mut self, now: MonoTime, sequence: &mut u64) -> Option<u64> {
@@ -317,7 +317,10 @@ impl Sender {
 
 impl Lane {
     fn first(&self, stage: Stage) -> Option<u64> {
-        self.unconfirmed.iter().find(|(_, of)| of.direct == Some(stage)).map(|(number, _)| *number)
+        self.unconfirmed
+            .iter()
+            .find(|(_, unconfirmed)| unconfirmed.direct == Some(stage))
+            .map(|(number, _)| *number)
     }
 
     fn window_bytes(&self) -> usize {

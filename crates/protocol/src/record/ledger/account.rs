@@ -153,7 +153,7 @@ impl Account {
     /// one would have arrived by now.
     pub(super) fn fold(&mut self, line: Timestamp) {
         let end: Option<WallTime> = self.parts_before(line).map(|(end, _)| end).max();
-        let latest = self.parts_before(line).filter(|(of, _)| Some(*of) == end);
+        let latest = self.parts_before(line).filter(|(expiry, _)| Some(*expiry) == end);
         self.folded = latest.map(|(_, amount)| amount).reduce(i128::wrapping_add);
         self.folded_expiry = end.filter(|end| *end < WallTime::MAX);
         self.tallies.retain(|tally| tally.name.first >= line);

@@ -55,7 +55,8 @@ impl Accounts {
 
     /// The encoded size of the fields that have neither counted additions nor request IDs.
     pub(crate) fn removed_size(&self) -> usize {
-        let removed = self.iter().filter(|of| !of.is_counted() && !of.summary.has_requests);
+        let removed =
+            self.iter().filter(|account| !account.is_counted() && !account.summary.has_requests);
         removed.map(|entry| entry.bytes.len()).sum()
     }
 
@@ -143,7 +144,9 @@ impl Summary {
             has_expired: account.expiries().next().is_some(),
             has_tallies: !account.tallies.is_empty(),
             has_requests: tallies().any(|tally| tally.request().is_some()),
-            spent: tallies().filter_map(Tally::spent_by).fold(0, |bits, of| bits | bit_of(of)),
+            spent: tallies()
+                .filter_map(Tally::spent_by)
+                .fold(0, |bits, actor| bits | bit_of(actor)),
         }
     }
 }

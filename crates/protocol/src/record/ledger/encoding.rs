@@ -79,7 +79,8 @@ impl Ledger {
         let [opens_era, sets_expiry, has_deadline, is_v2, is_renewed, is_corrected] =
             take_flags(bytes)?;
         let deadline = if has_deadline { Some(bytes.try_get_u64_le().ok()?) } else { None };
-        let [line, previous, era] = take_words(bytes).filter(|of| of.is_sorted())?.map(Timestamp);
+        let [line, previous, era] =
+            take_words(bytes).filter(|words| words.is_sorted())?.map(Timestamp);
         let created: WallTime = take_time(bytes)?;
         let corrected = if is_corrected { Some(take_time(bytes)?) } else { None };
         let expiries = (0..take_number(bytes)?).map(|_| {
@@ -180,7 +181,7 @@ impl Tally {
     fn encode(&self, out: &mut Vec<u8>) {
         let Self { name, added, cancelled, expired, source, is_own } = *self;
         let all = || [added, cancelled].into_iter().chain(expired.map(|(progress, _)| progress));
-        let is_whole: bool = source > 0 && all().all(|of| of.total % WHOLE == 0);
+        let is_whole: bool = source > 0 && all().all(|part| part.total % WHOLE == 0);
         out.put_u64_le(name.first.0);
         put_flags(out, [self.request().is_some(), source > 0, is_own, is_whole, expired.is_some()]);
         match name.writer {

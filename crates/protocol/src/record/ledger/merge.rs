@@ -47,8 +47,9 @@ impl Ledger {
     /// Determines when the key was last created, and its expiries. A creation does not count if a concurrent renewal had kept the
     /// key alive.
     fn merge_lifetimes(&mut self, siblings: &[(&Cell, Self)], lineages: &[Lineage]) {
-        let values =
-            || siblings.iter().filter(|(cell, _)| !cell.body.is_deletion()).map(|(_, of)| of);
+        let values = || {
+            siblings.iter().filter(|(cell, _)| !cell.body.is_deletion()).map(|(_, ledger)| ledger)
+        };
         let created = |ledger: &Self| {
             let corrections = values().filter(|other| other.corrected == Some(ledger.created));
             corrections.map(|other| other.created).fold(ledger.created, Ord::min)
@@ -87,8 +88,8 @@ impl Ledger {
             }
             let views = siblings.iter().zip(lineages).enumerate();
             let views = views.map(|(sibling, ((cell, ledger), lineage))| {
-                let copy = copies.iter().find(|(of, _)| *of == sibling);
-                let mut account: Account = copy.map(|(_, of)| of.account()).unwrap_or_default();
+                let copy = copies.iter().find(|(dot, _)| *dot == sibling);
+                let mut account: Account = copy.map(|(_, copy)| copy.account()).unwrap_or_default();
                 if self.is_renewed {
                     account.revive(self.created);
                 }
@@ -147,7 +148,7 @@ impl Account {
             align_requests(&mut views);
         }
         let living = || views.iter().filter(|view| view.is_living).map(|view| &view.account);
-        let ranges = living().filter(|of| of.sum().is_some()).map(|account| account.range);
+        let ranges = living().filter(|tally| tally.sum().is_some()).map(|account| account.range);
         let any_range = || views.iter().map(|view| view.account.range).max();
         let (folded, end) = Self::merge_folded(&views, line).unzip();
         let mut merged = Self {
@@ -198,14 +199,15 @@ impl Account {
 
     /// The total called `name`, if some of it counts.
     fn counting(&self, name: TallyName) -> Option<Tally> {
-        self.tallies.get(self.search(name).ok()?).copied().filter(|of| of.amount().is_some())
+        self.tallies.get(self.search(name).ok()?).copied().filter(|tally| tally.amount().is_some())
     }
 }
 
 impl Tally {
     fn join(&mut self, other: &Self) {
         self.cancelled = self.cancelled.max(other.cancelled);
-        self.expired = self.expired.max(other.expired).filter(|(of, _)| *of > self.cancelled);
+        self.expired =
+            self.expired.max(other.expired).filter(|(expired, _)| *expired > self.cancelled);
         let [ours, theirs] = [(self.added, self.source), (other.added, other.source)];
         (self.added, self.source) = if self.added.count > 0 && seeded_bug(Mutant::LargerTotalWins) {
             max_by_key(ours, theirs, |(added, _)| added.total)

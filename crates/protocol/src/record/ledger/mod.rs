@@ -193,7 +193,9 @@ impl Ledger {
 
     /// The fields of this type whose additions count.
     pub(crate) fn counted(&self, value_type: ValueType) -> impl Iterator<Item = &AccountEntry> {
-        self.accounts.iter().filter(move |of| of.value_type == value_type && of.is_counted())
+        self.accounts
+            .iter()
+            .filter(move |account| account.value_type == value_type && account.is_counted())
     }
 
     fn tally_count(&self) -> usize {
@@ -212,7 +214,7 @@ impl Cell {
         let is_open = |ledger: Ledger| {
             let adds_request: bool = ledger.is_v2() && ledger.own.deadline.is_some();
             (adds_request && self.timestamp > time)
-                || ledger.requests().any(|of| of.kept_until > time)
+                || ledger.requests().any(|request| request.kept_until > time)
         };
         self.body.ledger().is_some_and(is_open) && !seeded_bug(Mutant::PurgeForgetsRequest)
     }

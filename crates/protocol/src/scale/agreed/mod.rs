@@ -244,7 +244,7 @@ impl DcScaling {
     /// Returns `true` if so many servers wait to be terminated that a datacenter with `racks` racks must order no more.
     pub fn has_too_many_unwanted(&self, racks: usize) -> bool {
         let is_unwanted =
-            |of: &&ElasticServer| matches!(of.stage, Stage::Leaving(_) | Stage::Unwanted);
+            |server: &&ElasticServer| matches!(server.stage, Stage::Leaving(_) | Stage::Unwanted);
         self.servers.iter().filter(is_unwanted).count()
             >= racks.max(1) * usize::from(self.rules.per_rack_max)
     }
@@ -305,17 +305,21 @@ impl DcScaling {
                 self.advance(*request, *at, released);
             }
             ScaleEdit::Forget { request } => {
-                let is_it =
-                    |of: &ElasticServer| of.request == *request && of.stage == Stage::Unwanted;
+                let is_it = |server: &ElasticServer| {
+                    server.request == *request && server.stage == Stage::Unwanted
+                };
                 self.servers.retain(|server| !is_it(server));
             }
         }
         assert!(self.events.len() <= EVENTS_MAX, "old events are forgotten");
-        assert!(self.servers.iter().all(|of| of.request <= self.ordered), "requests are counted");
+        assert!(
+            self.servers.iter().all(|server| server.request <= self.ordered),
+            "requests are counted"
+        );
     }
 
     fn announce(&mut self, peak: Peak) {
-        self.peaks.retain(|of| of.from != peak.from);
+        self.peaks.retain(|known| known.from != peak.from);
         self.peaks.push(peak);
         self.peaks.sort_by_key(|peak| peak.from);
         let excess = self.peaks.len().saturating_sub(PEAKS_MAX);
@@ -344,7 +348,8 @@ impl DcScaling {
         next: impl Fn(Stage) -> Option<Stage>,
     ) -> bool {
         let server = self.servers.iter_mut().find(|server| server.request == request);
-        let Some((server, stage)) = server.and_then(|of| next(of.stage).map(|stage| (of, stage)))
+        let Some((server, stage)) =
+            server.and_then(|server| next(server.stage).map(|stage| (server, stage)))
         else {
             return false;
         };

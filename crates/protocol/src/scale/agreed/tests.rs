@@ -44,7 +44,7 @@ fn a_server_only_advances() {
     let release = ScaleEdit::Release { request: 1, at: at(4) };
     let forget = ScaleEdit::Forget { request: 1 };
     let all = [order(0, &["a"]), join("n4"), leave.clone(), release.clone(), forget.clone()];
-    let stage_after = |edits: &[ScaleEdit]| stages(&after(edits)).first().map(|of| of.1);
+    let stage_after = |edits: &[ScaleEdit]| stages(&after(edits)).first().map(|server| server.1);
     assert_eq!(stage_after(&all[..2]), Some(Stage::Joined(NodeIndex(4))));
     assert_eq!(stage_after(&all[..3]), Some(Stage::Leaving(NodeIndex(4))));
     assert_eq!(stage_after(&all[..4]), Some(Stage::Unwanted));

@@ -235,7 +235,8 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let Some(demand) = group.demand() else { return Decision::Stay(Why::Silent) };
     let (needed, cause) = moment.needed(rules, capacity);
     let share = needed * 1_000 / capacity.max(1);
-    let is_small = group.racks.values().any(|of| of.len() < usize::from(rules.per_rack_min));
+    let is_small =
+        group.racks.values().any(|servers| servers.len() < usize::from(rules.per_rack_min));
     let fewest = if is_small { group.racks.len() * usize::from(rules.per_rack_min) } else { 0 };
     let mean = demand * 1_000 / (group.serving().count() as u64 * SERVER).max(1);
     let is_hot = |server: &&Server| server.told.is_some_and(|(load, _)| load >= HOT_KEY_LOAD);
@@ -299,8 +300,11 @@ fn decide_scale_in(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decisio
         Some(*name) != kept && servers.len() > usize::from(rules.per_rack_min)
     });
     let racks: Vec<&[Server]> = racks.map(|(_, servers)| servers.as_slice()).collect();
-    let (most, size) =
-        racks.iter().map(|of| (elastic(of).count(), of.len())).max().unwrap_or((0, 0));
+    let (most, size) = racks
+        .iter()
+        .map(|servers| (elastic(servers).count(), servers.len()))
+        .max()
+        .unwrap_or((0, 0));
     if most == 0 {
         return stay("racks have as few as the rules allow");
     }

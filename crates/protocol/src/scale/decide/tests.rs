@@ -104,8 +104,9 @@ fn servers_leave_one_per_rack_after_two_quiet_hours() {
 /// How many servers leave each rack.
 fn leaving(scene: &Scene, group: &Group) -> [usize; 3] {
     let Decision::In { servers, .. } = scene.decide(group) else { return [0; 3] };
-    RACKS
-        .map(|rack| group.racks[&name(rack)].iter().filter(|of| servers.contains(&of.name)).count())
+    RACKS.map(|rack| {
+        group.racks[&name(rack)].iter().filter(|server| servers.contains(&server.name)).count()
+    })
 }
 
 #[test]
@@ -242,7 +243,8 @@ fn limits_hold_and_a_hot_key_is_named() {
 #[test]
 fn busy_servers_beside_starting_ones_have_no_hot_key() {
     let mut growing = group(2, 1_000);
-    for server in growing.racks.values_mut().flatten().filter(|of| of.kind == Kind::Elastic) {
+    for server in growing.racks.values_mut().flatten().filter(|server| server.kind == Kind::Elastic)
+    {
         (server.kind, server.told) = (Kind::Coming, None);
     }
     let decision = Scene::steady(Duration::from_mins(10), 3_000).decide(&growing);

@@ -82,7 +82,9 @@ impl Key {
     fn finish(&mut self, by: usize, mut proposal: Proposal, to: &[usize]) -> Vec<Outcome> {
         for _ in 0..6 {
             match self.offer(by, &mut proposal, to) {
-                Next::Decided(decisions) => return decisions.iter().map(|it| it.outcome).collect(),
+                Next::Decided(decisions) => {
+                    return decisions.iter().map(|decision| decision.outcome).collect();
+                }
                 Next::GiveUp => return Vec::new(),
                 Next::Offer | Next::Retry | Next::Yield => {}
             }

@@ -99,7 +99,9 @@ fn older_clients_read_the_nodes() {
         let nodes = read.candidates(dc).len();
         (1..=nodes).contains(&usize::from(read.dcs()[usize::from(dc.0)].replication_factor))
     }));
-    let names = |of: &Topology| of.nodes().iter().map(|node| node.name.clone()).collect::<Vec<_>>();
+    let names = |topology: &Topology| {
+        topology.nodes().iter().map(|node| node.name.clone()).collect::<Vec<_>>()
+    };
     assert_eq!(names(&read)[..grown.nodes().len()], names(&grown)[..]);
 }
 

@@ -141,7 +141,8 @@ fn the_first_release_can_read_what_clients_get() {
         let read: Topology = codec::decode(&codec::encode(&raw).unwrap()).unwrap();
         for node in topology.holders().filter_map(|index| topology.node(index)) {
             let (_, found) = read.node_by_name(&node.name).unwrap();
-            let dc_of = |of: &Topology, node: &Node| of.dc(node.dc).unwrap().name.clone();
+            let dc_of =
+                |topology: &Topology, node: &Node| topology.dc(node.dc).unwrap().name.clone();
             assert_eq!(dc_of(&read, found), dc_of(topology, node), "{}", node.name);
         }
     }

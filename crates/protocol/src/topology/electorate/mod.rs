@@ -21,7 +21,8 @@ impl Topology {
         let mut serving = serving.to_vec();
         serving.retain(|&node| self.member(node).directory.is_some() && !self.is_lost(node));
         let best = self.best_voters(&serving, current)?;
-        let leaving = |voters: &[NodeIndex]| voters.iter().filter(|of| !self.stays(**of)).count();
+        let leaving =
+            |voters: &[NodeIndex]| voters.iter().filter(|voter| !self.stays(**voter)).count();
         let is_more_tolerant = self.tolerance(&best) > self.tolerance(current)
             && (best.len() > current.len() || !seeded_bug(Mutant::VotersNeverSpread));
         let has_removed = current.iter().any(|voter| !self.has(*voter));

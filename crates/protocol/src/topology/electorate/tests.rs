@@ -15,7 +15,8 @@ fn cluster(dcs: &[u8], version: ClusterVersion) -> Topology {
         }
     }
     let first = TopologyFile::read(&text).unwrap();
-    let directories = Edit::Directories(first.node_indices().map(|of| (of, DIRECTORY)).collect());
+    let directories =
+        Edit::Directories(first.node_indices().map(|node| (node, DIRECTORY)).collect());
     first.after(&[directories, SectionEdit::Finalize { version }.to_edit()]).unwrap()
 }
 
@@ -47,7 +48,7 @@ fn a_replacement_keeps_a_serving_majority_whichever_nodes_are_down() {
         for down in 0..1_u32 << before.nodes().len() {
             let serves = |node: &NodeIndex| down >> node.0 & 1 == 0;
             let has_majority = |voters: &[NodeIndex]| {
-                voters.iter().filter(|of| serves(of)).count() > voters.len() / 2
+                voters.iter().filter(|voter| serves(voter)).count() > voters.len() / 2
             };
             let serving = Vec::from_iter(before.node_indices().filter(serves));
             for old in before.node_indices().filter(|_| has_majority(before.voters())) {
@@ -56,7 +57,9 @@ fn a_replacement_keeps_a_serving_majority_whichever_nodes_are_down() {
                 for voters in &steps {
                     assert!(has_majority(voters), "{case}");
                     assert!(voters.len() >= before.voters().len().min(3), "{case}");
-                    assert!(voters.iter().all(|of| serves(of) || before.voters().contains(of)));
+                    assert!(
+                        voters.iter().all(|voter| serves(voter) || before.voters().contains(voter))
+                    );
                 }
                 assert!(!steps[2].contains(&old), "{case}");
             }

@@ -57,10 +57,9 @@ impl FactorChanges {
 
     /// The placement tables of all current and next factors.
     pub(super) fn tables(&self) -> impl Iterator<Item = TableId> {
-        let all = self
-            .0
-            .values()
-            .flat_map(|of| of.now.iter().chain(of.next.as_ref().map(|next| &next.factors)));
+        let all = self.0.values().flat_map(|factors| {
+            factors.now.iter().chain(factors.next.as_ref().map(|next| &next.factors))
+        });
         all.flatten().map(|(dc, factor)| (*dc, *factor))
     }
 
@@ -212,8 +211,9 @@ impl Topology {
     /// Whether all factors are within bounds, in known datacenters.
     pub(super) fn has_legal_factors(&self) -> bool {
         let all = self.factors.0.values();
-        let mut factors =
-            all.flat_map(|of| of.now.iter().chain(of.next.as_ref().map(|next| &next.factors)));
+        let mut factors = all.flat_map(|factors| {
+            factors.now.iter().chain(factors.next.as_ref().map(|next| &next.factors))
+        });
         factors.all(|factors| {
             let is_legal = |(dc, factor): (&DcIndex, &u8)| {
                 self.dc(*dc).is_some() && (1..=REPLICATION_FACTOR_MAX).contains(factor)

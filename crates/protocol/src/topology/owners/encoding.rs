@@ -136,7 +136,7 @@ impl Topology {
         };
         let Owners { tables, moves, .. } = &*self.owners;
         let mut rows =
-            moves.iter().flat_map(|((dc, _), of)| of.rows.values().map(|row| (*dc, row)));
+            moves.iter().flat_map(|((dc, _), change)| change.rows.values().map(|row| (*dc, row)));
         tables.iter().all(|((dc, _), table)| table.nodes().all(|node| is_in(*dc, &node)))
             && rows.all(|(dc, row)| row.iter().all(|node| is_in(dc, node)))
     }

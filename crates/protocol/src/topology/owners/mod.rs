@@ -132,9 +132,9 @@ impl Owners {
         let (old, new) = (before.candidates(dc), after.candidates(dc));
         let most =
             |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(REPLICATION_FACTOR_MAX);
-        self.moves.retain(|(of, _), _| *of != dc);
+        self.moves.retain(|(move_dc, _), _| *move_dc != dc);
         let kept = if after.is_shrinking(dc) { REPLICATION_FACTOR_MAX } else { most(new.len()) };
-        self.tables.retain(|(of, factor), _| *of != dc || *factor <= kept);
+        self.tables.retain(|(table_dc, factor), _| *table_dc != dc || *factor <= kept);
         for factor in (1..=kept).filter(|factor| after.is_agreed((dc, *factor))) {
             if factor > most(old.len()) && !self.tables.contains_key(&(dc, factor)) {
                 continue;
@@ -230,7 +230,9 @@ impl Topology {
     pub(super) fn drop_oversized_tables(&mut self, dc: DcIndex) {
         let nodes = self.candidates(dc).len();
         let owners = Arc::make_mut(&mut self.owners);
-        owners.tables.retain(|(of, factor), _| *of != dc || usize::from(*factor) <= nodes);
+        owners
+            .tables
+            .retain(|(table_dc, factor), _| *table_dc != dc || usize::from(*factor) <= nodes);
         owners.update_holders();
     }
 
@@ -263,7 +265,7 @@ impl Topology {
     /// All current and future owners of `place`, at any replication factor.
     pub fn owners_of(&self, place: DcPartition) -> BTreeSet<NodeIndex> {
         let (dc, partition) = place;
-        let tables = self.owners.tables.iter().filter(|((of, _), _)| *of == dc);
+        let tables = self.owners.tables.iter().filter(|((table_dc, _), _)| *table_dc == dc);
         let present = tables.flat_map(|(_, table)| table.row(partition)).copied();
         present.chain(self.newcomers(place)).collect()
     }
@@ -272,7 +274,10 @@ impl Topology {
     pub fn newcomers(&self, place: DcPartition) -> BTreeSet<NodeIndex> {
         let Some(next) = self.owners.moves.get(&place) else { return BTreeSet::new() };
         let factors = next.rows.keys();
-        factors.flat_map(|&factor| self.handovers(place, factor)).map(|of| of.to).collect()
+        factors
+            .flat_map(|&factor| self.handovers(place, factor))
+            .map(|handover| handover.to)
+            .collect()
     }
 
     /// Whether `node` may execute a request for `place` that was planned in the epoch `planned`, for a keyspace with this
@@ -308,7 +313,7 @@ impl Topology {
         let joint = self.move_of(place).and_then(Move::joint);
         match joint {
             Some(since) if planned >= since => {
-                is_owner || self.handovers(place, factor).iter().any(|of| of.to == node)
+                is_owner || self.handovers(place, factor).iter().any(|handover| handover.to == node)
             }
             Some(since) => is_owner && sealed != Some(since),
             None => is_owner || sealed.is_some_and(|since| planned >= since),
@@ -325,10 +330,10 @@ impl Topology {
     ) -> bool {
         let Some(table) = self.owners(place.0, factor) else { return false };
         if !table.row(place.1).contains(&node) {
-            return !self.handovers(place, factor).iter().any(|of| of.to == node);
+            return !self.handovers(place, factor).iter().any(|handover| handover.to == node);
         }
         let joint = self.move_of(place).and_then(Move::joint);
-        let leaves = self.handovers(place, factor).iter().any(|of| of.from == node);
+        let leaves = self.handovers(place, factor).iter().any(|handover| handover.from == node);
         leaves && joint.is_some() && joint == sealed
     }
 

@@ -139,7 +139,7 @@ impl Topology {
 
     /// The IDs of the passwords of `name`, the oldest first.
     pub fn passwords_of(&self, name: &Name) -> Vec<PasswordId> {
-        let own = self.passwords.0.iter().filter(|(_, (of, _))| of == name);
+        let own = self.passwords.0.iter().filter(|(_, (client, _))| client == name);
         let mut own: Vec<_> = own.map(|(hash, (_, created))| (*created, hash.id())).collect();
         own.sort_unstable();
         own.into_iter().map(|(_, id)| id).collect()
@@ -158,8 +158,9 @@ impl Topology {
                 let id = id.filter(|_| !seeded_bug(Mutant::RevokeTakesBoth));
                 let passwords = &mut Arc::make_mut(&mut self.passwords).0;
                 let before = passwords.len();
-                passwords
-                    .retain(|hash, (of, _)| of != name || id.is_some_and(|id| id != hash.id()));
+                passwords.retain(|hash, (client, _)| {
+                    client != name || id.is_some_and(|id| id != hash.id())
+                });
                 assert!(before - passwords.len() <= PASSWORDS_PER_NAME, "other names keep theirs");
             }
         }

@@ -73,7 +73,9 @@ impl Topology {
     /// Encodes one byte per node index: the datacenter of a placeholder, or `FULL_ENTRY` for any other node.
     pub(super) fn placeholder_map(&self) -> Vec<u8> {
         let entries = self.nodes.iter().zip(&self.membership.members);
-        entries.map(|(node, of)| if of.is_placeholder() { node.dc.0 } else { FULL_ENTRY }).collect()
+        entries
+            .map(|(node, member)| if member.is_placeholder() { node.dc.0 } else { FULL_ENTRY })
+            .collect()
     }
 
     /// Inserts the placeholders of `map` between the full entries; `None` if the two do not match.

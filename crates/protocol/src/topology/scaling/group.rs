@@ -22,7 +22,9 @@ impl Topology {
         let mut racks: BTreeMap<Name, Vec<Server>> = BTreeMap::new();
         let moves = self.moves().filter(|(place, _)| place.0 == dc);
         let waiting: BTreeSet<_> = moves.flat_map(|(place, _)| self.newcomers(place)).collect();
-        for (index, node) in self.holders_in(dc).filter_map(|of| Some((of, self.node(of)?))) {
+        for (index, node) in
+            self.holders_in(dc).filter_map(|index| Some((index, self.node(index)?)))
+        {
             if !node.holds_data() {
                 continue;
             }
@@ -32,7 +34,7 @@ impl Topology {
                 Some(_) => Kind::Elastic,
             };
             let told = signals.get(&index);
-            let told = told.map(|of| (of.load(agreed.rules.objective), of.disk));
+            let told = told.map(|signals| (signals.load(agreed.rules.objective), signals.disk));
             let server = Server { name: node.name.clone(), kind, told };
             racks.entry(node.rack.clone()).or_default().push(server);
         }
@@ -52,7 +54,7 @@ impl Topology {
         }
         assert!(racks.values().all(|servers| !servers.is_empty()), "a rack has a server");
         let rates: Vec<u64> =
-            signals.values().map(|of| of.copy_rate).filter(|rate| *rate > 0).collect();
+            signals.values().map(|signals| signals.copy_rate).filter(|rate| *rate > 0).collect();
         let mean = rates.iter().sum::<u64>().checked_div(rates.len() as u64);
         let moves = !waiting.is_empty() || self.factor_changes().next().is_some();
         let is_drained = |index| self.node(index).is_some_and(|node| !node.holds_data());
@@ -60,11 +62,13 @@ impl Topology {
         let leaves = |index| self.holds_data(index) || agreed.server_of(index).is_some();
         let of_leaving = signals.iter().filter(|(index, _)| is_drained(**index) && leaves(**index));
         Group {
-            load_of_leaving: of_leaving.map(|(_, of)| of.load(agreed.rules.objective)).sum(),
+            load_of_leaving: of_leaving
+                .map(|(_, signals)| signals.load(agreed.rules.objective))
+                .sum(),
             racks,
             replicas,
             unrest: (moves || leaving).then(|| "data moves".to_owned()),
-            data: signals.values().map(|of| of.data).sum(),
+            data: signals.values().map(|signals| signals.data).sum(),
             copy_rate: mean.unwrap_or(COPY_RATE),
         }
     }

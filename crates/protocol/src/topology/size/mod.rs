@@ -127,7 +127,8 @@ impl Topology {
         let (mut settled, mut moving) = (0, 0);
         for dc in self.populated_dcs() {
             let open = self.optional_tables().filter(|table| table.0 == dc && counts(self, *table));
-            let mut factors: Vec<u8> = (1..=COMMON_FACTOR_MAX).chain(open.map(|of| of.1)).collect();
+            let mut factors: Vec<u8> =
+                (1..=COMMON_FACTOR_MAX).chain(open.map(|table| table.1)).collect();
             let default = self.dc(dc).map(|dc| dc.replication_factor);
             factors.extend(default.filter(|factor| *factor > 0 && !factors.contains(factor)));
             let rows: usize = factors.iter().map(|factor| usize::from(*factor) * INDEX_BYTES).sum();

@@ -30,8 +30,9 @@ fn a_change_that_older_releases_cannot_store_waits_for_finalization() {
 
 #[test]
 fn a_table_that_could_not_be_moved_is_not_opened() {
-    let open =
-        |factors: &[u8]| [tables(TableEdit::Open(factors.iter().map(|of| (EU, *of)).collect()))];
+    let open = |factors: &[u8]| {
+        [tables(TableEdit::Open(factors.iter().map(|factor| (EU, *factor)).collect()))]
+    };
     assert_eq!(check(&compact(15, 65_536), &open(&[14, 15])), Ok(()));
     let refusal = check(&compact(15, 65_536), &open(&[13, 14, 15])).unwrap_err();
     assert!(refusal.found.contains("65536 partitions"), "{refusal}");

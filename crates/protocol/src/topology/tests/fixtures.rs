@@ -52,7 +52,7 @@ pub(crate) fn settled(topology: &Topology) -> Topology {
     let places = Vec::from_iter(topology.moves().map(|(place, _)| place));
     let joint = topology.after(&[Edit::Join(places.clone())]).unwrap();
     joint
-        .after(&[Edit::Settle(places.into_iter().map(|of| (of, joint.epoch())).collect())])
+        .after(&[Edit::Settle(places.into_iter().map(|place| (place, joint.epoch())).collect())])
         .unwrap()
 }
 

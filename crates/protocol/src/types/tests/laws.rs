@@ -63,11 +63,15 @@ impl Model {
             if kind == ValueType::PLAIN {
                 return Some((kind, [(0, value)].into(), expiry));
             }
-            let live =
-                self.added.iter().filter(|(id, of, _)| *of == kind && !self.removed.contains(id));
+            let live = self
+                .added
+                .iter()
+                .filter(|(id, value_type, _)| *value_type == kind && !self.removed.contains(id));
             let fields = BTreeMap::from_iter(live.map(|&(id, _, field)| (field, id)));
-            let expiry =
-                latest().filter(|(_, of, ..)| *of == kind).map(|&(.., expiry)| expiry).max()?;
+            let expiry = latest()
+                .filter(|(_, value_type, ..)| *value_type == kind)
+                .map(|&(.., expiry)| expiry)
+                .max()?;
             (!fields.is_empty()).then_some((kind, fields, expiry))
         })
     }
@@ -98,14 +102,14 @@ impl Model {
         match (event, self.view()) {
             (Event::Add(kind, _) | Event::Remove(kind, _), Some((shown, ..))) if kind != shown => {}
             (Event::Add(kind, field), view) => {
-                self.overwrite(|of, other| of == kind && other != field);
+                self.overwrite(|value_type, other| value_type == kind && other != field);
                 self.added.insert((id, kind, field));
                 self.writes.insert((id, kind, id, view.map_or(NEVER, |(.., expiry)| expiry)));
             }
             (Event::Remove(kind, field), Some((_, fields, expiry)))
                 if fields.contains_key(&field) =>
             {
-                self.overwrite(|of, other| of == kind && other != field);
+                self.overwrite(|value_type, other| value_type == kind && other != field);
                 self.writes.extend((fields.len() > 1).then_some((id, kind, id, expiry)));
             }
             (Event::Set, _) => {
@@ -114,9 +118,12 @@ impl Model {
             }
             (Event::Delete | Event::NativeDelete, _) => self.overwrite(|_, _| false),
             (Event::Expire(new), Some((kind, _, old))) if new != old => {
-                let (_, _, value, _) =
-                    self.latest().into_iter().find(|(_, of, ..)| *of == kind).unwrap();
-                self.overwrite(|of, _| of == kind);
+                let (_, _, value, _) = self
+                    .latest()
+                    .into_iter()
+                    .find(|(_, value_type, ..)| *value_type == kind)
+                    .unwrap();
+                self.overwrite(|value_type, _| value_type == kind);
                 self.outdated.remove(&value);
                 self.writes.insert((id, kind, value, new));
             }

@@ -170,7 +170,10 @@ mod tests {
         for now in (90..10_000).step_by(10) {
             meter.on_receipt(at(now), at(sent.pop_front().unwrap()), 2_000, 0);
             let backlog = meter.backlog(at(now), at(sent[0]), 0);
-            assert!(backlog.is_none_or(|of| of.fits(Duration::from_secs(1))), "{now}: {backlog:?}");
+            assert!(
+                backlog.is_none_or(|backlog| backlog.fits(Duration::from_secs(1))),
+                "{now}: {backlog:?}"
+            );
             meter.on_sent(2_000);
             sent.push_back(now);
         }

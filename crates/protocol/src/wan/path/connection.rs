@@ -109,8 +109,10 @@ impl Connection {
         let queued = self.flows.iter().filter(|(key, _)| key.queue == Queue::Request);
         let sent: Option<&InFlight> =
             self.in_flight.get(&Channel::Request).and_then(|window| window.bundles.front());
-        let oldest: MonoTime =
-            queued.filter_map(|(_, flow)| flow.since()).chain(sent.map(|of| of.since)).min()?;
+        let oldest: MonoTime = queued
+            .filter_map(|(_, flow)| flow.since())
+            .chain(sent.map(|bundle| bundle.since))
+            .min()?;
         self.requests.backlog(now, oldest, self.queued_request_bytes())
     }
 
@@ -170,7 +172,8 @@ impl Connection {
     /// Corrects the size of a bundle that was counted before its compression.
     pub(super) fn resize(&mut self, channel: Channel, sequence: u64, bytes: usize) {
         if let Some(window) = self.in_flight.get_mut(&channel)
-            && let Some(bundle) = window.bundles.iter_mut().rfind(|of| of.sequence == sequence)
+            && let Some(bundle) =
+                window.bundles.iter_mut().rfind(|bundle| bundle.sequence == sequence)
         {
             window.bytes = window.bytes - bundle.bytes + bytes;
             bundle.bytes = bytes;

@@ -130,7 +130,10 @@ impl Path {
         traffic.class == Class::Control
             || FlowKey::of(frame, traffic).queue == Queue::Signal
                 && self.bucket.opens_at(REQUEST_DEBT_MAX) <= now
-                && self.connections.get(&connection).is_none_or(|of| !of.owes_receipts())
+                && self
+                    .connections
+                    .get(&connection)
+                    .is_none_or(|connection| !connection.owes_receipts())
     }
 
     /// Counts a message of `bytes` that was sent, with an estimate of its packet headers.
@@ -291,8 +294,10 @@ impl Path {
         if class == Class::Replication && self.bucket.rate().is_some() {
             // Under a bandwidth limit, bulk data also waits for the replication on other connections, so these bytes bring its
             // turn closer on the connections that have no replication of their own queued.
-            for (_, other) in
-                self.connections.iter_mut().filter(|(_, of)| of.queued_since(class).is_none())
+            for (_, other) in self
+                .connections
+                .iter_mut()
+                .filter(|(_, connection)| connection.queued_since(class).is_none())
             {
                 other.bulk_waits_for = other.bulk_waits_for.saturating_sub(bytes / PRIORITY_WEIGHT);
             }
@@ -418,7 +423,8 @@ impl Path {
     }
 
     fn is_delayed(&self, now: MonoTime, connection: u64, class: Class) -> bool {
-        let oldest = self.connections.get(&connection).and_then(|of| of.queued_since(class));
+        let oldest =
+            self.connections.get(&connection).and_then(|connection| connection.queued_since(class));
         oldest.is_some_and(|since| now.since(since) > QUEUE_DELAY_MAX)
     }
 

@@ -73,7 +73,7 @@ impl Pair {
 }
 
 fn percent(sent: &[(Class, Scope, Bundle)], class: Class) -> usize {
-    100 * sent.iter().filter(|(of, ..)| *of == class).count() / sent.len()
+    100 * sent.iter().filter(|(sent_class, ..)| *sent_class == class).count() / sent.len()
 }
 
 #[test]

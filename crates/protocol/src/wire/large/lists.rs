@@ -28,7 +28,9 @@ const UNREACHABLE_MAX: usize = 128;
 /// peers and suspicions that disagree with `down`, the set of nodes that the coordinator cannot reach.
 pub fn shorten_status(status: &mut NodeStatus, coordinator: &Name, down: &BTreeSet<Name>) {
     let peers = &mut status.peers;
-    peers.retain(|of| of.node == *coordinator || of.rtt.is_some() == down.contains(&of.node));
+    peers.retain(|peer| {
+        peer.node == *coordinator || peer.rtt.is_some() == down.contains(&peer.node)
+    });
     peers.sort_by_key(|peer| (peer.node != *coordinator, peer.rtt.is_some()));
     peers.truncate(1 + PEERS_MAX);
     peers.shrink_to_fit();
@@ -43,13 +45,14 @@ pub fn shorten_hints(status: &mut HintsStatus, targets_max: usize) {
     if waiting.len() <= targets_max {
         return;
     }
-    waiting.sort_by_key(|of| (of.target.as_str() == OTHER_TARGETS, Reverse(of.bytes)));
+    waiting
+        .sort_by_key(|waiting| (waiting.target.as_str() == OTHER_TARGETS, Reverse(waiting.bytes)));
     let rest = waiting.split_off(targets_max.saturating_sub(1));
     waiting.push(HintsWaiting {
         target: Name::new(OTHER_TARGETS).expect("it is a valid name"),
-        hints: rest.iter().map(|of| of.hints).fold(0, u64::saturating_add),
-        bytes: rest.iter().map(|of| of.bytes).fold(0, u64::saturating_add),
-        oldest: rest.iter().map(|of| of.oldest).max().unwrap_or_default(),
+        hints: rest.iter().map(|waiting| waiting.hints).fold(0, u64::saturating_add),
+        bytes: rest.iter().map(|waiting| waiting.bytes).fold(0, u64::saturating_add),
+        oldest: rest.iter().map(|waiting| waiting.oldest).max().unwrap_or_default(),
     });
 }
 

@@ -116,7 +116,7 @@ pub fn merge_replication(
 }
 
 fn add_link(sum: &mut ReplicationLink, link: &ReplicationLink) {
-    let is_stuck = |of: &ReplicationLink| of.backlog_hints > 0 && of.catch_up.is_none();
+    let is_stuck = |link: &ReplicationLink| link.backlog_hints > 0 && link.catch_up.is_none();
     let is_shrinking = !is_stuck(sum) && !is_stuck(link);
     sum.catch_up = sum.catch_up.max(link.catch_up).filter(|_| is_shrinking);
     sum.lag = sum.lag.max(link.lag);

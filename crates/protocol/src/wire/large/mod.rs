@@ -119,7 +119,9 @@ fn decode(payload: &[u8]) -> Result<Reply, CodecError> {
 /// Limits each node's lists to `items`. Returns false for a reply that must be complete.
 fn truncate(reply: &mut Reply, items: usize) -> bool {
     match reply {
-        Reply::Status(reports) => reports.iter_mut().for_each(|of| truncate_status(of, items)),
+        Reply::Status(reports) => {
+            reports.iter_mut().for_each(|report| truncate_status(report, items))
+        }
         Reply::Activity(reports) => omit_activity(reports),
         Reply::Hints(reports) => {
             for status in reports.iter_mut().flat_map(|report| &mut report.told) {
@@ -159,7 +161,9 @@ fn truncate_status(report: &mut NodeReport, items: usize) {
 fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
     conditions.sort_by_key(|condition| Reverse(condition.severity));
     for rest in conditions.split_off(items.min(conditions.len())) {
-        if rest.severity == Severity::Degraded && conditions.iter().all(|of| of.code != rest.code) {
+        if rest.severity == Severity::Degraded
+            && conditions.iter().all(|condition| condition.code != rest.code)
+        {
             conditions.push(Condition { detail: rest.code.clone(), ..rest });
         }
     }
@@ -170,7 +174,7 @@ fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
 fn omit_activity(reports: &mut [ActivityReport]) {
     let mut answered = Vec::from_iter(reports.iter_mut().filter(|report| report.told.is_ok()));
     answered.sort_by_cached_key(|report| {
-        report.told.iter().flat_map(|of| &of.workers).all(|worker| worker.errors == 0)
+        report.told.iter().flat_map(|activity| &activity.workers).all(|worker| worker.errors == 0)
     });
     let kept = answered.len() / 2;
     for report in answered.into_iter().skip(kept) {

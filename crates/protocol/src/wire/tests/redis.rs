@@ -100,7 +100,7 @@ fn results() -> Vec<redis::Reply> {
         R::Null,
         R::NullArray,
     ];
-    all.extend([R::Array, R::Set, R::Map, R::Pairs].map(|of| of(vec![R::Null; 2])));
+    all.extend([R::Array, R::Set, R::Map, R::Pairs].map(|variant| variant(vec![R::Null; 2])));
     all.push(R::Item(Box::new(item())));
     all
 }

@@ -111,7 +111,7 @@ impl Machine {
             let mut admin = self.template.lock().sibling();
             let answer = admin.ask(node, &Request::Keyspaces, Bytes::new()).await;
             if let Some((Reply::Keyspaces(reports), _)) = answer {
-                copies += usize::from(reports.iter().any(|of| of.definition.name == *name));
+                copies += usize::from(reports.iter().any(|report| report.definition.name == *name));
             }
             if copies >= self.safe_copies() {
                 return true;

@@ -125,7 +125,11 @@ fn keyspace_id(world: &mut World) -> Option<KeyspaceId> {
     let shared = found.clone();
     let doing = Operator::start(world, 1, async move |Operator { mut admin, .. }| {
         let Some(view) = admin.view(FOUNDER.0).await else { return };
-        *shared.lock() = view.keyspaces.iter().find(|of| of.name.as_str() == LWW).map(|of| of.id);
+        *shared.lock() = view
+            .keyspaces
+            .iter()
+            .find(|keyspace| keyspace.name.as_str() == LWW)
+            .map(|keyspace| keyspace.id);
     });
     wait_for(world, &doing).then_some(())?;
     let id = *found.lock();

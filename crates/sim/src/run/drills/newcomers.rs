@@ -47,7 +47,7 @@ pub(super) fn start_slowly(world: &mut World) -> Option<()> {
     started.iter().chain([&coordinator]).for_each(|node| world.join(node)());
     let at_founder = read(world, third, |_| false);
     let at_newcomer =
-        read(world, coordinator.process, |of| matches!(of, Failure::NotServing { .. }));
+        read(world, coordinator.process, |failure| matches!(failure, Failure::NotServing { .. }));
     pause(world);
     world.net.heal();
     pause(world);

@@ -117,7 +117,8 @@ fn scale_out(world: &mut World, observer: &mut Observer<'_>, newcomers: &[Newcom
     observer
         .wait(world, "the nodes are added", |world| world.newcomers().len() == newcomers.len())?;
     observer.wait(world, "the data has moved", |world| {
-        world.topologies().iter().all(|of| of.moves().len() == 0) && world.has_one_topology()
+        world.topologies().iter().all(|topology| topology.moves().len() == 0)
+            && world.has_one_topology()
     })?;
     observer.wait(world, "all nodes are connected", World::is_connected)?;
     observer.end(world, SCALE_OUT);

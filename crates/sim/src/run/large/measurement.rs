@@ -53,8 +53,8 @@ impl Phase {
     pub(super) fn total(&self) -> Volume {
         let volumes = || self.traffic.iter().map(|(_, volume)| volume);
         Volume {
-            messages: volumes().map(|of| of.messages).sum(),
-            bytes: volumes().map(|of| of.bytes).sum(),
+            messages: volumes().map(|volume| volume.messages).sum(),
+            bytes: volumes().map(|volume| volume.bytes).sum(),
         }
     }
 
@@ -81,9 +81,9 @@ impl Display for Measurement {
             let total = phase.total();
             row(f, &format!("{}, {:.1?}", phase.name, phase.span), phase.per_node(total))?;
             let mut kinds = Vec::from_iter(&phase.traffic);
-            kinds.retain(|(_, of)| {
-                of.messages * LISTED_ONE_IN >= total.messages
-                    || of.bytes * LISTED_ONE_IN >= total.bytes
+            kinds.retain(|(_, volume)| {
+                volume.messages * LISTED_ONE_IN >= total.messages
+                    || volume.bytes * LISTED_ONE_IN >= total.bytes
             });
             kinds.sort_by_key(|(_, volume)| Reverse(volume.bytes));
             for (kind, volume) in kinds {

@@ -84,7 +84,7 @@ impl<'a> Observer<'a> {
     pub(super) fn report(&mut self, world: &World, state: &str) {
         let now = world.exec.now().since(MonoTime::ZERO);
         let cpu = cpu_time().saturating_sub(self.cpu_before);
-        let epoch = world.topologies().iter().map(|of| of.epoch().0).max().unwrap_or(0);
+        let epoch = world.topologies().iter().map(|topology| topology.epoch().0).max().unwrap_or(0);
         let (phase, found) = (self.phase, world.recorder.state().history.findings.len());
         (self.progress)(&format!(
             "{now:.1?} simulated, {cpu:.1?} CPU, epoch {epoch}, {found} violations; {phase}: {state}"

@@ -30,14 +30,16 @@ pub(super) fn check_status(world: &mut World, bottleneck: Option<Bottleneck>) {
         };
         for report in reports {
             match report.told {
-                Ok(conditions) => found.lock().extend(conditions.into_iter().map(|of| of.code)),
+                Ok(conditions) => {
+                    found.lock().extend(conditions.into_iter().map(|condition| condition.code))
+                }
                 Err(_) => found.lock().push(format!("no reply from {}", report.node)),
             }
         }
     });
     wait_for(world, &doing);
     let codes = codes.lock();
-    let expected = BTreeSet::from_iter(bottleneck.map(|of| match of {
+    let expected = BTreeSet::from_iter(bottleneck.map(|bottleneck| match bottleneck {
         Bottleneck::Disk { .. } => "overloaded-disk",
         Bottleneck::Link { .. } => "overloaded-link",
     }));
@@ -61,7 +63,8 @@ pub(super) fn join(world: &mut World, newcomer: &Newcomer) -> Option<()> {
         admin.insist(vec![add], &recorder).await;
         start();
     });
-    let moves = |world: &World| world.topologies().iter().map(|of| of.moves().len()).max();
+    let moves =
+        |world: &World| world.topologies().iter().map(|topology| topology.moves().len()).max();
     while world.newcomers().is_empty() || moves(world) != Some(0) {
         if world.exec.now().since(began) > JOIN_MAX {
             let left: usize = moves(world)?;

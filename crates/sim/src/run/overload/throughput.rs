@@ -32,8 +32,9 @@ pub(super) fn check(recorder: &Recorder, overload: Overload, loads: &[Load; 2], 
     let throughput: f64 =
         f64::from(during.acked + spared.acked) / seconds / overload.bottleneck.capacity() as f64;
     let throughput_min: f64 = if overload.multiple <= 2 { 0.8 } else { 0.6 };
-    let is_normal =
-        |of: Tally| of.sent > 0 && of.acked == of.sent && of.latency() <= before.latency() * 3 / 2;
+    let is_normal = |tally: Tally| {
+        tally.sent > 0 && tally.acked == tally.sent && tally.latency() <= before.latency() * 3 / 2
+    };
     let rows = [
         (AT_CAPACITY, is_normal(before), format!("before: {before}")),
         (

@@ -81,8 +81,8 @@ pub(super) fn start(world: &World, cluster: &ClusterView) {
             });
             async move {
                 while this.exec.now() < end {
-                    let healthy = (0..).zip(&members).filter(|(node, (_, of))| {
-                        *of == dc && is_healthy(&this.faults, *node, this.now())
+                    let healthy = (0..).zip(&members).filter(|(node, (_, node_dc))| {
+                        *node_dc == dc && is_healthy(&this.faults, *node, this.now())
                     });
                     let healthy = Vec::from_iter(healthy.map(|(_, (node, _))| *node));
                     let gateway =

@@ -124,8 +124,9 @@ impl Collections {
                     disks,
                 )
             });
-            let was_written =
-                history.iter().any(|it| matches!(it.effect, Effect::Add(_)) && it.found.is_some());
+            let was_written = history.iter().any(|operation| {
+                matches!(operation.effect, Effect::Add(_)) && operation.found.is_some()
+            });
             if was_written
                 && world
                     .recorder
@@ -145,7 +146,7 @@ impl Collections {
         let histories = self.histories.lock();
         let seen = histories
             .get(&key)
-            .and_then(|history| history.iter().rev().find_map(|it| it.found.clone()));
+            .and_then(|history| history.iter().rev().find_map(|operation| operation.found.clone()));
         match prng.below(10) {
             _ if prng.per_mille(self.deletes_per_mille) => Effect::Delete,
             0 => Effect::Read,

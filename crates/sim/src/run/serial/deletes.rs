@@ -46,7 +46,7 @@ impl Deletes {
         let founders = usize::from(world.plan().shape.nodes());
         let finalized = move |world: &World| {
             let topologies = world.topologies().into_iter().take(founders);
-            topologies.filter(|of| of.cluster_version() >= ClusterVersion::V3).count()
+            topologies.filter(|topology| topology.cluster_version() >= ClusterVersion::V3).count()
         };
         let end = world.exec.now().after(PATIENCE);
         if finalized(world) > 0 && world.run_until(end, |world| finalized(world) == founders) {

@@ -146,7 +146,8 @@ impl Workload {
         let histories = self.histories.lock();
         let is_full = |history: &Vec<Operation>| {
             history.len() >= OPERATIONS_MAX / 2
-                || history.iter().filter(|it| it.told == Told::Unknown).count() >= UNKNOWN_MAX
+                || history.iter().filter(|operation| operation.told == Told::Unknown).count()
+                    >= UNKNOWN_MAX
         };
         while histories.get(&key).is_some_and(is_full) {
             key += self.keys;

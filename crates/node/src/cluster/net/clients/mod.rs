@@ -193,7 +193,7 @@ impl ClientLink {
             let here = self.bytes.fetch_add(bytes, Ordering::Relaxed);
             let everywhere = self.totals.bytes.fetch_add(bytes, Ordering::Relaxed);
             let own: usize = self.holdings.bytes.fetch_add(bytes, Ordering::Relaxed);
-            let holders = || self.holders(|of| &of.bytes);
+            let holders = || self.holders(|holdings| &holdings.bytes);
             // A single request is admitted at any size; the keyspace's size limit applies later.
             if everywhere > 0
                 && !may_hold(own + bytes, everywhere + bytes, REQUEST_BYTES_MAX, holders)
@@ -218,7 +218,7 @@ impl ClientLink {
         let here = self.questions.fetch_add(1, Ordering::Relaxed);
         let everywhere = self.questions_of_role().fetch_add(1, Ordering::Relaxed);
         let own: usize = self.holdings.questions.fetch_add(1, Ordering::Relaxed);
-        let holders = || self.holders(|of| &of.questions);
+        let holders = || self.holders(|holdings| &holdings.questions);
         let question = Question { client: Arc::clone(self) };
         if here >= CONNECTION_QUESTIONS_MAX {
             Err(Limit::ConnectionRequests)
@@ -235,7 +235,7 @@ impl ClientLink {
             .by_name
             .lock()
             .values()
-            .filter(|of| resource(of).load(Ordering::Relaxed) > 0)
+            .filter(|holdings| resource(holdings).load(Ordering::Relaxed) > 0)
             .count()
     }
 

@@ -124,7 +124,8 @@ impl Announcements {
     /// Whether `peer` is known to have heard `node` when it last reported.
     pub(crate) fn hears(&self, peer: NodeIndex, node: NodeIndex) -> bool {
         let received = self.received.lock();
-        let report = received.peers.get(&peer).and_then(|of| received.reports.get(&of.digest));
+        let report =
+            received.peers.get(&peer).and_then(|announced| received.reports.get(&announced.digest));
         report.and_then(|report| report.hears(node)) == Some(true)
     }
 
@@ -154,7 +155,13 @@ impl Announcements {
     /// The bytes per second that `peer` wants to send to `dc`, if it has announced them.
     pub(crate) fn demand(&self, peer: NodeIndex, dc: DcIndex) -> Option<u64> {
         let peers = &self.received.lock().peers;
-        peers.get(&peer)?.wan.demands.iter().find(|(of, _)| *of == dc).map(|(_, demand)| *demand)
+        peers
+            .get(&peer)?
+            .wan
+            .demands
+            .iter()
+            .find(|(demand_dc, _)| *demand_dc == dc)
+            .map(|(_, demand)| *demand)
     }
 }
 

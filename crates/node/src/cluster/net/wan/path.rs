@@ -306,7 +306,10 @@ impl WanPath {
         let channel = outgoing.bundle.header.channel;
         let mut state = self.state.lock();
         state.saved_bytes += saved_bytes as u64;
-        let link = state.connections.get(&outgoing.connection).map(|of| of.link.link.clone());
+        let link = state
+            .connections
+            .get(&outgoing.connection)
+            .map(|connection| connection.link.link.clone());
         let frame = state.path.on_sent(self.env.mono(), outgoing);
         drop(state);
         let Some(link) = link else { return };

@@ -202,7 +202,7 @@ impl Decider {
         }
         let group = world.group(rules, &mut self.overloads);
         let loads: Vec<u64> =
-            group.serving().filter_map(|of| of.told).map(|(load, _)| load).collect();
+            group.serving().filter_map(|server| server.told).map(|(load, _)| load).collect();
         let servers = group.servers().count();
         let mean = loads.iter().sum::<u64>() as f64 / loads.len().max(1) as f64;
         let ratio = mean / wanted.max(1) as f64;

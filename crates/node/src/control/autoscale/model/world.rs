@@ -179,12 +179,15 @@ impl<'a> World<'a> {
         let mut group = Group { replicas: REPLICAS.into(), ..Group::default() };
         let model = &self.scenario.server;
         let (now, all) = (MonoTime::ZERO.after(self.now), || self.servers.iter());
-        let mut signals: BTreeMap<NodeIndex, Signals> =
-            all().filter_map(|(node, of)| Some((*node, of.signals(model, self.now)?))).collect();
-        let bottlenecks = all().filter_map(|(node, of)| Some((*node, of.bottleneck()?))).collect();
+        let mut signals: BTreeMap<NodeIndex, Signals> = all()
+            .filter_map(|(node, server)| Some((*node, server.signals(model, self.now)?)))
+            .collect();
+        let bottlenecks =
+            all().filter_map(|(node, server)| Some((*node, server.bottleneck()?))).collect();
         overloads.correct(now, self.servers.len(), &bottlenecks, &mut signals);
         for (node, server) in all() {
-            let told = signals.get(node).map(|of| (of.load(rules.objective), of.disk));
+            let told =
+                signals.get(node).map(|signals| (signals.load(rules.objective), signals.disk));
             if server.stage == Stage::Leaving {
                 group.load_of_leaving += told.map_or(0, |(load, _)| load);
                 continue;

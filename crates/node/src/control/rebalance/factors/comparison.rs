@@ -117,7 +117,7 @@ fn group_by_shares<'a>(joint: &Joint, transfers: &'a Transfers) -> Vec<(&'a [Sha
     let mut groups = Vec::<(&[Share], Joint)>::new();
     for &(keyspace, since) in joint {
         let Some(shares) = transfers.shares.get(&keyspace) else { continue };
-        match groups.iter_mut().find(|(of, _)| std::ptr::eq(*of, &**shares)) {
+        match groups.iter_mut().find(|(known, _)| std::ptr::eq(*known, &**shares)) {
             Some((_, group)) => group.extend([(keyspace, since)]),
             None => groups.push((&**shares, [(keyspace, since)].into())),
         }

@@ -52,7 +52,7 @@ impl FactorDecider {
         let joint = Vec::from_iter(joint);
         if let Some(&(_, since)) = joint.first() {
             let now = deps.env.mono();
-            let seen = self.seen.filter(|(of, _)| *of == since).map_or(now, |(_, at)| at);
+            let seen = self.seen.filter(|(epoch, _)| *epoch == since).map_or(now, |(_, at)| at);
             self.seen = Some((since, seen));
             let step = |(keyspace, since)| {
                 // Roll back while a lost node is being replaced. It may be one of the future replicas, and its successor must
@@ -60,7 +60,9 @@ impl FactorDecider {
                 if replaces_lost {
                     return Some(Edit::TakeBackKeyspace(keyspace, since));
                 }
-                if all(keyspace, &|of| of.complete.binary_search(&(keyspace, since)).is_ok()) {
+                if all(keyspace, &|progress| {
+                    progress.complete.binary_search(&(keyspace, since)).is_ok()
+                }) {
                     return Some(Edit::SettleKeyspace(keyspace, since));
                 }
                 let is_late = now.since(seen) >= JOINT_AWAY_MAX && !is_whole(keyspace);
@@ -75,7 +77,10 @@ impl FactorDecider {
         let most = if topology.cluster_version() >= ClusterVersion::V6 { usize::MAX } else { 1 };
         let changing = topology.factor_changes().map(|(id, _)| id);
         changing
-            .filter(|id| all(*id, &|of| of.left.binary_search(&(*id, 0)).is_ok()) && is_whole(*id))
+            .filter(|id| {
+                all(*id, &|progress| progress.left.binary_search(&(*id, 0)).is_ok())
+                    && is_whole(*id)
+            })
             .take(most)
             .map(Edit::JoinKeyspace)
             .collect()

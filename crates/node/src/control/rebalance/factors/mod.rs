@@ -154,7 +154,7 @@ impl KeyspaceCopies {
     fn retain(&self, changes: &[(KeyspaceId, NextFactors)], now: MonoTime) {
         let mut copies = self.0.lock();
         copies.retain(|id, copy| {
-            changes.iter().any(|(of, next)| of == id && next.factors == copy.factors)
+            changes.iter().any(|(keyspace, next)| keyspace == id && next.factors == copy.factors)
         });
         for (id, next) in changes {
             copies.entry(*id).or_insert_with(|| KeyspaceCopy {
@@ -321,6 +321,6 @@ impl Moves {
     fn is_about_to_meet(&self, node: NodeIndex) -> bool {
         let cluster = &self.inner.deps.cluster;
         let (topology, own) = (&cluster.view().topology, cluster.own());
-        node != own && [node, own].iter().any(|of| topology.member(*of).never_came())
+        node != own && [node, own].iter().any(|member| topology.member(*member).never_came())
     }
 }

@@ -42,7 +42,8 @@ pub(in crate::control::rebalance) fn shares(
     let (own, dc) = (cluster.own(), cluster.own_dc());
     let definition = view.keyspaces.by_id(keyspace)?;
     let share = |partition: Partition| {
-        let next = view.next_replicas(definition, partition).filter(|(_, of)| *of == dc);
+        let next =
+            view.next_replicas(definition, partition).filter(|(_, replica_dc)| *replica_dc == dc);
         let next: Vec<NodeIndex> = next.map(|(node, _)| node).collect();
         if !next.contains(&own) {
             return None;
@@ -51,10 +52,10 @@ pub(in crate::control::rebalance) fn shares(
         let is_replica = replicas.is_complete(own);
         let others = replicas.complete();
         let others: Vec<_> =
-            others.filter(|(of, _)| *of != own && !view.topology.is_lost(*of)).collect();
+            others.filter(|(other, _)| *other != own && !view.topology.is_lost(*other)).collect();
         let tree = MerkleTreeId { sets: view.replica_sets(definition), partition };
         let role = if is_replica { Role::Replica } else { Role::Newcomer };
-        let is_new_here = !is_replica && others.iter().all(|(_, of)| *of != dc);
+        let is_new_here = !is_replica && others.iter().all(|(_, replica_dc)| *replica_dc != dc);
         let first = next.get(partition.0 as usize % next.len()).filter(|_| is_new_here).copied();
         Some(Share { tree, others, role, first })
     };

@@ -363,7 +363,10 @@ impl Epochs {
             return Some(is_decided);
         }
         let &(epoch, _) = pending.first()?;
-        debug_assert!(pending.iter().all(|(of, _)| *of == epoch), "lost proposals are forgotten");
+        debug_assert!(
+            pending.iter().all(|(base, _)| *base == epoch),
+            "lost proposals are forgotten"
+        );
         let until = deadline.min(self.inner.deps.env.mono().after(ATTEMPT_MAX));
         let digest = self.ancestor_digest(current, epoch, until).await?;
         Some(pending.contains(&(epoch, digest)))
@@ -395,8 +398,9 @@ impl Epochs {
                 return Ok((edits, next));
             }
             let counted = next.voters().iter().filter(|voter| alive.contains(voter));
-            let counted =
-                Vec::from_iter(counted.filter_map(|of| Some((*of, next.member(*of).directory?))));
+            let counted = Vec::from_iter(
+                counted.filter_map(|node| Some((*node, next.member(*node).directory?))),
+            );
             let unable = self.unable_to_vote(&counted).await;
             if unable.is_empty() {
                 return Ok((edits, next));

@@ -146,7 +146,7 @@ impl Initiator {
             .view()
             .topology
             .node(peer)
-            .is_some_and(|of| of.dc == self.cluster.own_dc());
+            .is_some_and(|node| node.dc == self.cluster.own_dc());
         let unpacker = (is_near && transfer == Transfer::Packed).then(Unpacker::default);
         let mut source = Source { peer, group, ranges, start: Bytes::new(), piece_bytes, unpacker };
         if source.ranges.is_empty() {
@@ -237,8 +237,9 @@ impl Initiator {
             };
             let packed = rest.iter().map(|(_, packed)| packed);
             unpacker.accept(header, packed.clone()).ok_or_else(damaged)?;
-            let saved: usize =
-                packed.map(|it| Packer::unpacked_len(it).saturating_sub(it.len())).sum();
+            let saved: usize = packed
+                .map(|packed| Packer::unpacked_len(packed).saturating_sub(packed.len()))
+                .sum();
             self.counters.add(Counter::RepairBytesSaved, saved as u64);
 
             records.remove(0);

@@ -136,7 +136,9 @@ impl Batch {
             Ok(_) | Err(_) => None,
         };
         let mut state = self.state.lock();
-        let Some(source) = state.sources.iter_mut().find(|of| of.node == from) else { return };
+        let Some(source) = state.sources.iter_mut().find(|source| source.node == from) else {
+            return;
+        };
         source.answers = Some(answers.unwrap_or_default());
         for (position, get) in &state.detached {
             get.take_batch_answer(from, self.record_of(&state.sources, from, *position));
@@ -146,9 +148,9 @@ impl Batch {
 
     /// Ends the batch once all replicas have replied, or one has failed.
     fn advance(&self, state: &mut State) {
-        let is_complete = state.sources.iter().all(|of| of.answers.is_some());
+        let is_complete = state.sources.iter().all(|source| source.answers.is_some());
         if is_complete
-            || state.sources.iter().any(|of| of.answers.as_ref().is_some_and(Vec::is_empty))
+            || state.sources.iter().any(|source| source.answers.as_ref().is_some_and(Vec::is_empty))
         {
             self.finish(state);
         }
@@ -195,7 +197,7 @@ impl Batch {
             || seeded_bug(Mutant::BatchCountsReplaced);
         let confirms =
             |other: &Source| other.answer(position).is_some_and(|theirs| theirs.confirms(held));
-        (is_current && others.iter().filter(|of| is_needed(of.node)).all(confirms))
+        (is_current && others.iter().filter(|replica| is_needed(replica.node)).all(confirms))
             .then(|| self.decode(held))?
     }
 

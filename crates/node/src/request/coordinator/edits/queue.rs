@@ -75,7 +75,11 @@ impl EditQueues {
     pub(crate) fn has_weaker_level(&self, key: &StoredKey, level: Level) -> bool {
         let is_weaker = |next: &Pending| ![level, Level::All].contains(&next.request.level);
         level != Level::Quorum
-            && self.queues.lock(key.token().0).get(key).is_some_and(|of| of.iter().any(is_weaker))
+            && self
+                .queues
+                .lock(key.token().0)
+                .get(key)
+                .is_some_and(|queue| queue.iter().any(is_weaker))
     }
 
     pub(crate) fn note_contended(&self, token: Token, now: MonoTime) {

@@ -61,9 +61,9 @@ impl Joint {
 
         let name = "default".parse().unwrap();
         let locate = |key: u32| Target::locate(&deps.cluster, &name, key.to_string().into());
-        let leaver = |of: &Target| of.replicas.partner(NEWCOMER).filter(|node| node.0 != 0);
+        let leaver = |target: &Target| target.replicas.partner(NEWCOMER).filter(|node| node.0 != 0);
         let mut targets = (0..1_000).map(|key| locate(key).unwrap());
-        let (leaver, target) = targets.find_map(|of| Some((leaver(&of)?, of))).unwrap();
+        let (leaver, target) = targets.find_map(|target| Some((leaver(&target)?, target))).unwrap();
         let [to_leaver, newcomer] = [leaver, NEWCOMER].map(|peer| {
             let link = FakeLink::create();
             deps.peers.adopt(peer, link.clone());
@@ -100,7 +100,7 @@ impl Joint {
     /// The next frame on `link` that was planned in `epoch`.
     async fn sent(&self, link: &FakeLink, epoch: Epoch) -> Frame {
         loop {
-            if let Some(frame) = link.sent.lock().drain(..).find(|of| of.epoch == epoch) {
+            if let Some(frame) = link.sent.lock().drain(..).find(|frame| frame.epoch == epoch) {
                 return frame;
             }
             // bounded poll: the runner ends a test that hangs.

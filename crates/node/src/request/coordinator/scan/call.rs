@@ -37,7 +37,7 @@ impl Coordinator {
             let listed = inner.env.until(deadline, listed).await?.ok()?;
             let mut partitions = spans.iter().flat_map(Span::partitions);
             return partitions
-                .all(|of| inner.cluster.admits(keyspace, of, planned))
+                .all(|partition| inner.cluster.admits(keyspace, partition, planned))
                 .then_some(listed);
         }
         let (single, payload) = match spans {

@@ -112,8 +112,9 @@ impl Listers {
     /// Every live replica that the level can count.
     fn helpful(&self) -> Vec<NodeIndex> {
         let none = Tally::new(&self.spec);
-        let counts =
-            |of: &&ReplicaSlot| of.liveness == Liveness::Alive && self.spec.wants(&none, *of);
+        let counts = |replica: &&ReplicaSlot| {
+            replica.liveness == Liveness::Alive && self.spec.wants(&none, *replica)
+        };
         self.replicas.iter().filter(counts).map(|replica| replica.node).collect()
     }
 
@@ -123,7 +124,8 @@ impl Listers {
                 && !self.lists.contains_key(&node)
                 && !self.failed.contains(&node)
         };
-        self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
+        self.overdue =
+            self.replicas.iter().filter(|replica| is_waited_for(replica.node)).copied().collect();
     }
 
     /// Returns the replicas' listings once they meet the consistency level. The first one has the full detail that the scan needs

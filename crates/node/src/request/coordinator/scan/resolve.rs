@@ -84,8 +84,10 @@ impl Coordinator {
             }
             let Some(found) = reads.next().await.transpose()? else { break };
             largest = largest.max(Some(found.as_ref().map_or(0, |found| found.value_bytes)));
-            bytes +=
-                found.as_ref().and_then(|of| of.record.as_ref()).map_or(0, Record::encoded_len);
+            bytes += found
+                .as_ref()
+                .and_then(|found| found.record.as_ref())
+                .map_or(0, Record::encoded_len);
             results.push(found);
         }
         Ok(results)
@@ -167,7 +169,8 @@ fn agreed(
                 (entry, None) if scan.wanted == Wanted::Values => entry.key,
                 (entry, record) => {
                     let record = record.map(Record::decode).transpose().ok()?;
-                    let bytes = record.as_ref().map_or(entry.bytes, |of| of.value_bytes(now));
+                    let bytes =
+                        record.as_ref().map_or(entry.bytes, |record| record.value_bytes(now));
                     let stored = StoredKey::parse(entry.key)?;
                     page.items.extend(scan.reported(bytes).map(|value_bytes| Found {
                         stored,

@@ -123,8 +123,9 @@ impl Five {
         loop {
             for node in &self.nodes {
                 let frames = std::mem::take(&mut *node.link.sent.lock());
-                for frame in
-                    frames.into_iter().filter(|of| of.kind == wire::Kind::PeerRequest.as_byte())
+                for frame in frames
+                    .into_iter()
+                    .filter(|frame| frame.kind == wire::Kind::PeerRequest.as_byte())
                 {
                     self.requests.set(self.requests.get() + 1);
                     self.nodes[0].deps.peers.complete(node.answer(frame).await);
@@ -214,7 +215,9 @@ async fn a_scan_fails_at_the_first_partition_without_a_quorum() {
             node.behaviour =
                 if failing.contains(&index) { Behaviour::Fails } else { Behaviour::Answers };
         }
-        let is_lost = |of: &Partition| failing.iter().all(|node| five.owners(*of).contains(node));
+        let is_lost = |partition: &Partition| {
+            failing.iter().all(|node| five.owners(*partition).contains(node))
+        };
         let lost = five.partitions().iter().find(is_lost);
         let is_before =
             |key: &&StoredKey| lost.is_none_or(|lost| key.partition(five.partitions()) < lost);
@@ -232,7 +235,8 @@ async fn a_replica_reports_where_its_limit_has_ended_the_spans() {
     let own = keys(DEFAULT_KEYSPACE_ID).filter(|key| five.owners(partition(key)).contains(&0));
     let stored = five.store(own.take(2)).await;
     let span = |first, last| Span { first, last, list: 7, told: Told::Digests };
-    let spans = Vec::from_iter(stored.iter().map(partition).map(|of| span(of, of)));
+    let spans =
+        Vec::from_iter(stored.iter().map(partition).map(|partition| span(partition, partition)));
     let range = StoredKey::range((Token(0), Token(u64::MAX)));
     let request = wire::RangeRequest {
         keyspace: DEFAULT_KEYSPACE_ID,

@@ -55,7 +55,7 @@ impl Coordinator {
         let (mut pause, mut previous) = (Duration::ZERO, None);
         loop {
             // Stop if the key has returned, because a round for the get would wait in this node's queue.
-            let current = self.relocate(target).filter(|it| !it.replicas.is_complete(own))?;
+            let current = self.relocate(target).filter(|moved| !moved.replicas.is_complete(own))?;
             let arrival = Arrival { at: env.mono(), ..arrival };
             let get = Get::plain(current, level, local, deadline, arrival);
             if let Ok(found) = self.await_get(get.clone()).await {

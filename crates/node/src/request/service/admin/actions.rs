@@ -145,8 +145,10 @@ fn of_change(change: &Change, view: &View) -> Action {
                 database.modes.read_level.map_or("default".to_owned(), |level| level.to_string()),
             ),
         Change::Database(DatabaseEdit::Remove(number)) => {
-            let keyspace: Option<String> =
-                view.topology.database(*number).map(|of| keyspace_name(view, of.keyspace));
+            let keyspace: Option<String> = view
+                .topology
+                .database(*number)
+                .map(|database| keyspace_name(view, database.keyspace));
             keyspace
                 .iter()
                 .fold(Action::new("database.remove"), Action::on)

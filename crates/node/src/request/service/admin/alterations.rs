@@ -143,7 +143,7 @@ impl AdminService {
     pub(super) async fn spread(&self, topology: &Topology, deadline: MonoTime) {
         let Deps { env, peers, .. } = &self.parts.deps;
         let until = deadline.min(env.mono().after(SPREAD_MAX));
-        let alive = topology.node_indices().filter(|&of| peers.liveness(of) == Liveness::Alive);
+        let alive = topology.node_indices().filter(|&node| peers.liveness(node) == Liveness::Alive);
         let request = PeerRequest::FetchTopology;
         let ask =
             |node| peers.invoke(node, &request, until).planned(topology.epoch()).into_future();

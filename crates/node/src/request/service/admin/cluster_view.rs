@@ -39,7 +39,7 @@ fn answer(
     let (view, answered_by) = (parts.deps.cluster.view(), parts.facts.node.clone());
     let topology = &*view.topology;
     let keyspaces = match hides_keyspaces(topology, client) {
-        true => view.in_use.only(|of| right_to(topology, of.id, client).is_some()),
+        true => view.in_use.only(|keyspace| right_to(topology, keyspace.id, client).is_some()),
         false => view.in_use.clone(),
     };
     let form = routing_form(topology, parts.deps.cluster.own());

@@ -90,8 +90,9 @@ impl ClientService {
                 () = feeds.wait(&feed, &mut cursor, until) => {}
             }
             let read = || Box::pin(feeds.page(&feed, &cursor));
-            let size =
-                |page: &ChangePage| page.changed.iter().map(|of| of.record.encoded_len()).sum();
+            let size = |page: &ChangePage| {
+                page.changed.iter().map(|change| change.record.encoded_len()).sum()
+            };
             let page =
                 self.read_page(&request.keyspace, params.deadline, reply_to, read, size).await?;
             check_grant(&deps.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;

@@ -60,8 +60,8 @@ impl ClientService {
                 Ok(found) => found.record.encoded_len(),
                 Err(_) => bytes_max,
             };
-            let fits: bool =
-                result.is_err() || reply_to.memory.as_mut().is_none_or(|of| of.settle(bytes));
+            let fits: bool = result.is_err()
+                || reply_to.memory.as_mut().is_none_or(|memory| memory.settle(bytes));
             if let Some(again) = again.filter(|again| !fits || again.was_dropped(&result)) {
                 reply_to.memory = None;
                 return again.service.get_later(again.read, kind.at_least(bytes), reply_to);

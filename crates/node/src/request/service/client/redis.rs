@@ -448,8 +448,11 @@ impl ClientService {
     /// Refuses the operations that may add data, and runs the others. A script is refused once it tries to add data.
     fn redis_at_quota(&self, mut call: RedisCall, failure: &Failure, answer: Answer<Vec<Reply>>) {
         let refusal = Reply::Error(format!("OOM {failure}"));
-        let refusals: Vec<Option<Reply>> =
-            call.operations.iter().map(|of| of.may_grow().then(|| refusal.clone())).collect();
+        let refusals: Vec<Option<Reply>> = call
+            .operations
+            .iter()
+            .map(|operation| operation.may_grow().then(|| refusal.clone()))
+            .collect();
         call.operations.retain(|operation| !operation.may_grow());
         if call.operations.iter().any(Operation::has_script) {
             call.rules = call.rules.without_growth();

@@ -15,13 +15,14 @@ use crate::telemetry::Family;
 impl Service {
     pub(super) fn of_clients(&self) -> [Family; 6] {
         let Traffic { clients, keyspaces, .. } = self.reports.accounts.totals();
-        let operations = |of: &RequestCounts| [("read", of.reads), ("write", of.writes)];
-        let errors = |of: &RequestCounts| {
+        let operations =
+            |counts: &RequestCounts| [("read", counts.reads), ("write", counts.writes)];
+        let errors = |counts: &RequestCounts| {
             [
-                ("denied", of.denied),
-                ("rate_limit", of.rate_limited),
-                ("share", of.over_share),
-                ("failed", of.failed),
+                ("denied", counts.denied),
+                ("rate_limit", counts.rate_limited),
+                ("share", counts.over_share),
+                ("failed", counts.failed),
             ]
         };
         [
@@ -29,7 +30,7 @@ impl Service {
             CLIENT_ERRORS.of(samples(&clients, "client", "reason", errors)),
             CLIENT_IN_FLIGHT.of(clients
                 .iter()
-                .map(|(name, of)| (vec![("client", name.clone())], of.in_flight as f64))),
+                .map(|(name, counts)| (vec![("client", name.clone())], counts.in_flight as f64))),
             KEYSPACE_REQUESTS.of(samples(&keyspaces, "keyspace", "operation", operations)),
             AUDIT_UNWRITTEN.is(self.audit().unwritten() as f64),
             AUDIT_LOST.is(self.audit().lost() as f64),

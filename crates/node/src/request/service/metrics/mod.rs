@@ -119,8 +119,10 @@ impl Service {
             Severity::Degraded => "degraded",
         };
         let conditions = deps.conditions.list();
-        let mut codes: Vec<_> =
-            conditions.iter().map(|it| (it.code.clone(), severity(it.severity))).collect();
+        let mut codes: Vec<_> = conditions
+            .iter()
+            .map(|condition| (condition.code.clone(), severity(condition.severity)))
+            .collect();
         codes.sort_unstable();
         codes.dedup();
         let uptime = deps.env.mono().since(facts.started);
@@ -131,9 +133,9 @@ impl Service {
             BUILD.of([(vec![("version", facts.version.clone())], 1.0)]),
             READY.is(f64::from(u8::from(is_ready))),
             DISK_STALLED.is(f64::from(u8::from(deps.conditions.has(ConditionKind::DiskStalled)))),
-            OVERLOADED.of(BOTTLENECKS.map(|of| {
-                let is_raised = deps.conditions.has(of.condition);
-                (vec![("resource", of.label.to_owned())], f64::from(u8::from(is_raised)))
+            OVERLOADED.of(BOTTLENECKS.map(|bottleneck| {
+                let is_raised = deps.conditions.has(bottleneck.condition);
+                (vec![("resource", bottleneck.label.to_owned())], f64::from(u8::from(is_raised)))
             })),
             UPTIME.is(uptime.as_secs_f64()),
             each(CONDITION, &codes, |(code, severity)| {
@@ -166,7 +168,7 @@ impl Service {
             .filter_map(|dc| Some((dc, view.dc_name(dc)?.to_string())))
             .collect();
         let suspicions = self.parts.detection.suspicions();
-        let state = |node: NodeIndex| match suspicions.of(node).map(|it| it.state) {
+        let state = |node: NodeIndex| match suspicions.of(node).map(|suspicion| suspicion.state) {
             Some(SuspicionState::Convicted) => "down",
             _ if !is_up(node) => "down",
             Some(SuspicionState::Suspect) => "suspect",
@@ -266,10 +268,11 @@ fn of_hints(view: &View, hints: &HintsStatus) -> Vec<Family> {
         let in_dc = |target: &Name| {
             view.topology.node_by_name(target).is_some_and(|(_, node)| node.dc == index)
         };
-        let targets: Vec<_> = hints.waiting.iter().filter(|it| in_dc(&it.target)).collect();
-        let count: u64 = targets.iter().map(|it| it.hints).sum();
-        let bytes = targets.iter().map(|it| it.bytes).max().unwrap_or(0);
-        let age = targets.iter().map(|it| it.oldest).max().unwrap_or(Duration::ZERO);
+        let targets: Vec<_> =
+            hints.waiting.iter().filter(|waiting| in_dc(&waiting.target)).collect();
+        let count: u64 = targets.iter().map(|waiting| waiting.hints).sum();
+        let bytes = targets.iter().map(|waiting| waiting.bytes).max().unwrap_or(0);
+        let age = targets.iter().map(|waiting| waiting.oldest).max().unwrap_or(Duration::ZERO);
         waiting.push((of_dc(&dc.name), count as f64));
         fullest.push((of_dc(&dc.name), bytes as f64 / hints.bytes_max.max(1) as f64));
         oldest.push((of_dc(&dc.name), age.as_secs_f64()));
@@ -282,7 +285,7 @@ fn of_storage(storage: &StorageStatus) -> Vec<Family> {
     let data = tables + storage.value_files.bytes + storage.memtable_bytes;
     let garbage = storage.value_files.bytes.saturating_sub(storage.value_live_bytes);
     let level_zero = storage.levels.first().map_or(0, |level| level.files);
-    let log = storage.syncs.iter().find(|it| it.kind == SyncKind::Log);
+    let log = storage.syncs.iter().find(|sync| sync.kind == SyncKind::Log);
     vec![
         DATA_BYTES.is(data as f64),
         GARBAGE_BYTES.is(garbage as f64),

@@ -24,7 +24,8 @@ impl GossipOrder {
     /// Records gossip from the process `boot` of `peer`. Returns false if newer gossip has arrived before it.
     pub(super) fn accept(&self, peer: NodeIndex, boot: u64, stamp: Stamp) -> bool {
         let mut newest = self.0.lock();
-        let is_newest = newest.get(&peer).is_none_or(|(of, last)| *of != boot || *last <= stamp);
+        let is_newest =
+            newest.get(&peer).is_none_or(|(last_boot, last)| *last_boot != boot || *last <= stamp);
         if is_newest {
             newest.insert(peer, (boot, stamp));
         }

@@ -15,7 +15,9 @@ impl PeerService {
     /// The kind of a read of one key.
     pub(super) fn key_kind(&self, keyspace: KeyspaceId) -> ReadKind {
         let view = self.parts.deps.cluster.view();
-        view.in_use.by_id(keyspace).map_or(ReadKind::any_key(keyspace), |of| ReadKind::key(of))
+        view.in_use
+            .by_id(keyspace)
+            .map_or(ReadKind::any_key(keyspace), |definition| ReadKind::key(definition))
     }
 
     /// Runs `read` once there is memory for its reply.
@@ -27,7 +29,7 @@ impl PeerService {
     ) -> (PeerReply, Bytes) {
         let reader = self.parts.coordinator.read_memory().peer(asked.from.peer);
         let (env, read) = (&self.parts.deps.env, || futures_util::FutureExt::map(read(), Ok));
-        match reader.read(env, kind, asked.params.deadline, read, |(_, of)| of.len()).await {
+        match reader.read(env, kind, asked.params.deadline, read, |(_, reply)| reply.len()).await {
             Ok(((reply, payload), memory)) => (reply, attach(asked.from, memory, payload)),
             Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
         }

@@ -472,8 +472,9 @@ impl PeerService {
         let Deps { env, cluster, .. } = &self.parts.deps;
         let view = cluster.view();
         let Some(known) = known else { return (PeerReply::Topology, view.document().clone()) };
-        let update =
-            cluster.with_documents(env, Audience::Peer, move |of| of.for_peer(&view, *known));
+        let update = cluster.with_documents(env, Audience::Peer, move |documents| {
+            documents.for_peer(&view, *known)
+        });
         (PeerReply::Topology, update.await)
     }
 }

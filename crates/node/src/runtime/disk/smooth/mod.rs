@@ -229,9 +229,11 @@ fn final_name(path: &str) -> &str {
 /// frees the rest at once.
 async fn free(file: File, directory: PathBuf, log: &LogUse) {
     let check = move || {
-        file.metadata().ok().filter(|of| of.nlink() == 0 && of.len() > FREE_BYTES)?;
+        file.metadata()
+            .ok()
+            .filter(|metadata| metadata.nlink() == 0 && metadata.len() > FREE_BYTES)?;
         // Each handle gets an error only once, so this must not be the engine's.
-        File::open(directory).and_then(|of| of.sync_all()).ok().map(|()| file)
+        File::open(directory).and_then(|directory| directory.sync_all()).ok().map(|()| file)
     };
     let mut rest: Option<File> = log.env.blocking(check).await;
     while let Some(file) = rest {

@@ -362,7 +362,8 @@ async fn any_node_tells_of_the_storage_of_all() {
             assert!(log.last_minute.count <= log.since_start.count, "{report:?}");
         }
         cluster.stop(0).await;
-        let silent = client.storage().await.into_iter().find(|it| it.node.as_str() == "eu-0");
+        let silent =
+            client.storage().await.into_iter().find(|report| report.node.as_str() == "eu-0");
         assert!(silent.unwrap().told.is_err());
     })
     .await;

@@ -130,7 +130,10 @@ async fn data_of_3dc9da8_opens_whole() {
             assert_eq!(values(&found), *want, "{key} at {node}");
             if let Some(seen) = released.session().of(keyspace, &Bytes::from(key.clone())) {
                 let now = found.context(seen.token());
-                assert!(seen.entries().all(|(of, last)| now.counter(of) >= Some(last)), "{key}");
+                assert!(
+                    seen.entries().all(|(actor, last)| now.counter(actor) >= Some(last)),
+                    "{key}"
+                );
             }
         }
         // No peer state is stored, so no peer is considered outdated. After a clean stop the incarnation can be resumed once
@@ -168,7 +171,7 @@ async fn data_of_4bece52_opens_whole() {
         let partition =
             StoredKey::new(id("default"), key.as_bytes()).partition(data.topology.partitions());
         let mut frontiers = beginning.life.frontiers.iter();
-        assert!(frontiers.any(|(of, _)| *of == (id("default"), partition)), "{key}");
+        assert!(frontiers.any(|(place, _)| *place == (id("default"), partition)), "{key}");
     }
     let topology = &data.topology;
     assert_eq!(topology.epoch().0, 5);

@@ -94,8 +94,9 @@ impl KeyIndex {
         *total += ENTRY_BYTES + key.len();
         let share = self.bytes_max / self.parts.len();
         if *bytes > share || *total > FULL_KEYSPACES_MAX * share {
-            let largest =
-                keyspaces.values_mut().max_by_key(|of| of.as_ref().map(|(_, bytes)| *bytes));
+            let largest = keyspaces
+                .values_mut()
+                .max_by_key(|listed| listed.as_ref().map(|(_, bytes)| *bytes));
             *total -= largest.and_then(Option::take).map_or(0, |(_, bytes)| bytes);
         }
     }
@@ -253,7 +254,7 @@ impl Replica {
     /// The partitions whose stored keys are not all indexed and sampled yet.
     pub(crate) fn unmeasured_partitions(&self) -> BTreeSet<Partition> {
         let parts = self.inner.partitions.iter().zip(&self.inner.key_index.parts);
-        parts.filter(|(_, part)| !part.lock().is_complete).map(|(of, _)| of).collect()
+        parts.filter(|(_, part)| !part.lock().is_complete).map(|(partition, _)| partition).collect()
     }
 
     /// Whether the first pass over the stored keys has ended.

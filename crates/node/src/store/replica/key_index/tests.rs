@@ -16,7 +16,10 @@ async fn small_keyspaces_are_listed_once_the_stored_keys_were_read() {
         .for_each(|number| batch.put(StoredKey::new(large, &number.to_le_bytes()).as_bytes(), b""));
     replica.inner.engine.write(batch).unwrap();
     let listed = |keyspace| {
-        let ranges = replica.partitions().iter().map(|of| replica.stored_range(of, of).unwrap());
+        let ranges = replica
+            .partitions()
+            .iter()
+            .map(|partition| replica.stored_range(partition, partition).unwrap());
         Vec::from_iter(
             ranges.map(|range| index.keys(keyspace, &(&range.start[..]..&range.end[..]), 9)),
         )

@@ -26,7 +26,7 @@ impl PurgeIndex {
     pub(super) fn evict_for(&self, at: WallTime, now: WallTime) -> bool {
         let cutoff_below = |latest: u64| {
             Some(WallTime::from_micros(latest.midpoint(now.as_micros())))
-                .filter(|of| *of > at.max(now))
+                .filter(|midpoint| *midpoint > at.max(now))
         };
         if cutoff_below(self.latest_of_all.load(Relaxed)).is_none() {
             return false;

@@ -209,7 +209,7 @@ impl PurgeIndex {
             if listing.omitted_from.take_if(|from| *from <= now).is_some() {
                 std::mem::take(&mut listing.omitted)
                     .iter()
-                    .for_each(|of| listing.unlisted.insert(of));
+                    .for_each(|leaf| listing.unlisted.insert(leaf));
             }
             for leaf in leaves_of(run) {
                 if let Some(from) = listing.omitted_from.filter(|_| listing.omitted.contains(leaf))

@@ -90,10 +90,16 @@ fn early_expiries_displace_distant_ones_which_are_scanned_only_when_due() {
     let index = PurgeIndex::new(Partitions::new(4).unwrap(), 16_384);
     let (keyspaces, at) = (BTreeSet::from([KEYSPACE]), WallTime::from_micros);
     let take = |now| {
-        Vec::from_iter(index.partitions.iter().map(|of| index.take(of, &ALL, &keyspaces, at(now))))
+        Vec::from_iter(
+            index
+                .partitions
+                .iter()
+                .map(|partition| index.take(partition, &ALL, &keyspaces, at(now))),
+        )
     };
     take(0);
-    let keys = Vec::from_iter((0..500_u16).map(|of| StoredKey::new(KEYSPACE, &of.to_be_bytes())));
+    let keys =
+        Vec::from_iter((0..500_u16).map(|number| StoredKey::new(KEYSPACE, &number.to_be_bytes())));
     let (early, distant) = keys.split_at(50);
     distant.iter().for_each(|key| index.note(key.as_bytes(), at(1_000), || at(0)));
     early.iter().for_each(|key| index.note(key.as_bytes(), at(10), || at(0)));

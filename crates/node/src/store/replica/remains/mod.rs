@@ -70,7 +70,8 @@ impl Replica {
         let unchecked = PeerRecord { key: state.key.clone(), frontier: None, held: None };
         let Some(all) = self.inner.surviving_record(&unchecked)? else { return Ok(false) };
         let kept: Option<Record> = self.inner.surviving_record(state)?;
-        let is_known = |dot| kept.iter().flat_map(Record::cells).any(|(of, _)| of == dot);
+        let is_known =
+            |dot| kept.iter().flat_map(Record::cells).any(|(cell_dot, _)| cell_dot == dot);
         Ok(all.values(self.inner.env.wall()).any(|(dot, _)| !is_known(dot)))
     }
 
@@ -140,8 +141,9 @@ impl Inner {
         self.writes.add(bytes);
         written.map_err(|error| self.write_failed(&error))?;
         for (key, record) in records {
-            let stored =
-                record.as_ref().map(|of| Stored::Record(of.encoded_len(), of.live_until()));
+            let stored = record
+                .as_ref()
+                .map(|record| Stored::Record(record.encoded_len(), record.live_until()));
             self.sizes.note([(key.as_bytes(), stored.unwrap_or(Stored::Nothing))]);
             self.marks.mark(key.token());
             if let Some(at) = record.as_ref().and_then(deletions::dead_from) {

@@ -40,7 +40,10 @@ fn damaged() -> (Bench, String, KeyRange) {
         engine.close().unwrap();
     }
     let paths = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
-    let path = paths.filter(|path| path.extension().is_some_and(|of| of == "sst")).max().unwrap();
+    let path = paths
+        .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
+        .max()
+        .unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[40] ^= 1;
     std::fs::write(&path, bytes).unwrap();

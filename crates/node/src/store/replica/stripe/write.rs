@@ -130,7 +130,8 @@ impl Stripe {
     /// Builds the engine batch, and updates the version cache and the key index.
     fn encode(&mut self, draft: &Draft) -> Batch {
         let mut batch = Batch::new();
-        let bytes = draft.writes().map(|of| of.key.as_bytes().len() + of.write.encoded_len());
+        let bytes =
+            draft.writes().map(|entry| entry.key.as_bytes().len() + entry.write.encoded_len());
         batch.reserve(bytes.len(), bytes.sum());
         batch.set_purpose(draft.purpose.unwrap_or_default());
         draft.deleted.iter().for_each(|key| batch.note_deleted(key.bytes().clone()));

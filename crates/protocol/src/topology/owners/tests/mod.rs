@@ -59,7 +59,7 @@ fn settled(topology: &Topology) -> Topology {
 fn owners(topology: &Topology, factor: u8) -> Vec<BTreeSet<NodeIndex>> {
     let placement = Placement::compute(topology, [(DcIndex(0), factor)]);
     let row = |partition| placement.replicas(partition, DcIndex(0), factor).unwrap();
-    topology.partitions().iter().map(|of| row(of).iter().copied().collect()).collect()
+    topology.partitions().iter().map(|partition| row(partition).iter().copied().collect()).collect()
 }
 
 fn check(topology: &Topology) {
@@ -203,7 +203,7 @@ proptest! {
         }
         let done = settled(&topology);
         prop_assert_eq!(done.moves().len(), 0);
-        let holders: Vec<_> = done.candidates(DcIndex(0)).iter().map(|of| of.node).collect();
+        let holders: Vec<_> = done.candidates(DcIndex(0)).iter().map(|candidate| candidate.node).collect();
         prop_assert_eq!(done.holders().collect::<Vec<_>>(), holders);
     }
 }

@@ -150,12 +150,13 @@ impl View {
         let placement = Placement::compute(known, [(place.0, factor)]);
         let row = placement.replicas(place.1, place.0, factor).unwrap();
         let mut joint = known.handovers(place, factor);
-        let coming = Nodes::of(joint.iter().map(|of| of.to));
+        let coming = Nodes::of(joint.iter().map(|handover| handover.to));
         if known.move_of(place).and_then(Move::joint).is_none() {
             joint.clear();
         }
         let seat = |owner: &NodeIndex| {
-            let following = joint.iter().filter(|of| of.from == *owner).map(|of| of.to);
+            let following =
+                joint.iter().filter(|handover| handover.from == *owner).map(|handover| handover.to);
             Nodes::of(following.chain([*owner]))
         };
         // The successor of a lost owner copies from all other owners.
@@ -167,10 +168,10 @@ impl View {
         let serving = |(time, since): (usize, &Topology)| {
             let sealed = (time > 0).then(|| since.epoch());
             let serves = |planned, node| known.admits(node, of, planned, sealed);
-            let all = |planned| Nodes::of(NODES.into_iter().filter(|of| serves(planned, *of)));
+            let all = |planned| Nodes::of(NODES.into_iter().filter(|node| serves(planned, *node)));
             history.iter().map(|planned| all(planned.epoch())).collect()
         };
-        let past = history.iter().take_while(|of| of.epoch() <= known.epoch());
+        let past = history.iter().take_while(|earlier| earlier.epoch() <= known.epoch());
         Self {
             owners: Nodes::of(row.iter().copied()),
             coming,
@@ -386,7 +387,7 @@ fn no_reader_misses_what_was_acknowledged() {
 #[test]
 #[ignore = "slow"]
 fn nor_if_a_move_is_taken_back() {
-    let states = [1, 2, 3].map(|of| explore(&replace(1), (1, of), &[join, Edit::TakeBack]));
+    let states = [1, 2, 3].map(|factor| explore(&replace(1), (1, factor), &[join, Edit::TakeBack]));
     assert!(states.iter().sum::<usize>() > 100_000, "{states:?}");
     explore(&replace(1), (1, 1), &[join, Edit::TakeBack, join, Edit::Settle]);
 }
@@ -408,6 +409,6 @@ fn each_mistake_is_found() {
     for mistake in [counted, copied, fenced].concat() {
         model.mistake = Some(mistake);
         let trace = model.explore().expect_err("a get misses the record");
-        assert!(!trace.iter().any(|of| matches!(of, Step::Drop(_))), "{mistake:?}: {trace:?}");
+        assert!(!trace.iter().any(|step| matches!(step, Step::Drop(_))), "{mistake:?}: {trace:?}");
     }
 }

@@ -59,7 +59,8 @@ fn due_changes(
     let Some(agreed) = topology.scaling().of(dc) else { return Vec::new() };
     let due = agreed.servers.iter().filter_map(|server| {
         let request = server.request;
-        let reported = provided.and_then(|all| all.iter().find(|of| of.request == request));
+        let reported =
+            provided.and_then(|all| all.iter().find(|provided| provided.request == request));
         match server.stage {
             Stage::Ordered => due_for_order((dc, agreed), server, reported, now),
             Stage::Joined(node) | Stage::Leaving(node) if !topology.has(node) => {
@@ -74,7 +75,7 @@ fn due_changes(
                 let hand_over = Edit::Weigh { node: name, capacity: 0 };
                 Some(vec![hand_over, scale(dc, ScaleEdit::GiveUp { request, at: now, why })])
             }
-            Stage::Joined(node) if reported.is_some_and(|of| of.is_ending) => {
+            Stage::Joined(node) if reported.is_some_and(|provided| provided.is_ending) => {
                 let name = name_of(topology, node)?;
                 let why = format!("the machine of {name} is taken back");
                 let leave = ScaleEdit::Leave { requests: vec![request], at: now, why };

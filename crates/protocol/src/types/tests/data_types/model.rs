@@ -119,8 +119,9 @@ impl World {
             agreed: None,
             cut_off: None,
             stale: None,
-            actions: actions
-                .map(|(of, weight)| (of, if of == Add { 16 } else { vary(&mut random, weight) })),
+            actions: actions.map(|(action, weight)| {
+                (action, if action == Add { 16 } else { vary(&mut random, weight) })
+            }),
             delivered_per_mille: [100, 400, 900][random.index(3)],
             upgrades: std::array::from_fn(|_| {
                 1_000_000 + random.below(400) * u64::from(seed % 4 == 1)
@@ -142,7 +143,7 @@ impl World {
     }
 
     fn write(&mut self, node: usize) {
-        let (action, _) = self.actions[self.random.weighted(&self.actions.map(|of| of.1))];
+        let (action, _) = self.actions[self.random.weighted(&self.actions.map(|action| action.1))];
         match self.nodes[node].get.take() {
             None => self.nodes[node].get = Some(self.get(node)),
             Some(get) if self.has_room() => self.mint(node, &get, action),
@@ -331,7 +332,10 @@ impl World {
             (node.synced, node.frontier) = node.older_disk.take().unwrap();
             self.stale = Some(index);
             self.crash(index);
-            self.nodes.iter_mut().flat_map(|node| &mut node.sweep).for_each(|of| of.1 = false);
+            self.nodes
+                .iter_mut()
+                .flat_map(|node| &mut node.sweep)
+                .for_each(|entry| entry.1 = false);
         }
     }
 
@@ -355,7 +359,9 @@ impl World {
             self.nodes.iter().all(|node| node.settled != time)
                 && at(self.now - 40).as_micros() < time.0
         };
-        if !self.is_whole() || self.agreed.as_ref().is_some_and(|of| is_waiting(of.timestamp())) {
+        if !self.is_whole()
+            || self.agreed.as_ref().is_some_and(|agreed| is_waiting(agreed.timestamp()))
+        {
             return;
         }
         let (record, mut frontier) = (self.gather(), PurgeFrontier::at(at(self.now)));
@@ -393,12 +399,16 @@ impl World {
         let Self { oracle, nodes, messages, .. } = self;
         let frontier: &PurgeFrontier = &nodes[node].frontier;
         let has_late = |record: &Record| {
-            oracle.select(oracle.history(record) & oracle.lost).any(|of| !frontier.covers(of.dot))
+            oracle
+                .select(oracle.history(record) & oracle.lost)
+                .any(|write| !frontier.covers(write.dot))
         };
         let is_news = |dot: Dot| !frontier.covers(dot) && oracle.lost >> (dot.counter - 1) & 1 == 0;
         let gets = nodes.iter().flat_map(|node| &node.get).map(|get| &get.record);
-        let news =
-            messages.iter().map(|of| &of.2).filter(|of| of.cells().any(|(dot, _)| is_news(dot)));
+        let news = messages
+            .iter()
+            .map(|message| &message.2)
+            .filter(|record| record.cells().any(|(dot, _)| is_news(dot)));
         if nodes.iter().map(|node| &node.record).chain(gets).chain(news).any(has_late) {
             return;
         }

@@ -126,17 +126,18 @@ impl Oracle {
         );
         let created = if is_renewed { created.min(merged.ledger.created) } else { created };
         assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
-        for write in self.select(history & !self.lost).filter(|of| of.expired & shown != 0) {
+        for write in self.select(history & !self.lost).filter(|write| write.expired & shown != 0) {
             let unseen: Bits = self.effects_of(history & !write.history) & self.of_field(EXPIRY);
             assert!(is_renewed && unseen != 0, "an expired window has returned");
         }
         let alive: Bits = union(record.values(created).map(|(dot, _)| self.write(dot).shown));
         let expiring_by =
-            |time: u64| self.matching(|of| of.field == EXPIRY && of.amount <= time.into());
+            |time: u64| self.matching(|write| write.field == EXPIRY && write.amount <= time.into());
         let ended: Bits = union(values().map(|(dot, _)| self.write(dot).shown)) & !alive
             | written & expiring_by(created.as_micros());
         let gone: Bits = union(self.select(history & !self.lost).map(|write| write.must_remove));
-        let may_go = ended | self.purged | union(self.select(history).map(|of| of.may_remove));
+        let may_go =
+            ended | self.purged | union(self.select(history).map(|write| write.may_remove));
         assert_eq!(shown & !written, 0, "something is shown that was never written");
         assert_eq!(shown & gone, 0, "something removed is shown");
         assert_eq!(self.effects_of(history & !self.lost) & !may_go & !shown, 0, "a write is lost");
@@ -150,13 +151,15 @@ impl Oracle {
             let account = merged.ledger.accounts.get(&Field::new(ValueType::Hash, &name.into()));
             let of_field: Bits = self.of_field(field);
             let writers = |effects: Bits| {
-                let writes =
-                    self.select(history).filter(move |of| of.effects & effects & of_field != 0);
+                let writes = self
+                    .select(history)
+                    .filter(move |write| write.effects & effects & of_field != 0);
                 writes.map(|write| write.dot.incarnation)
             };
             assert!(
                 account.is_some_and(|account| account.account().folded.is_some())
-                    || writers(ended & shown).all(|actor| writers(alive).any(|of| of == actor)),
+                    || writers(ended & shown)
+                        .all(|actor| writers(alive).any(|writer| writer == actor)),
                 "an earlier lifetime is counted"
             );
         }
@@ -178,12 +181,14 @@ impl Oracle {
         let erased: Bits = union(self.select(history).map(|write| write.erased));
         let siblings = record.cells().map(|(dot, _)| self.write(dot));
         let kept = siblings.filter(|write| write.renewal > Some(created)).map(|renewal| {
-            let carried = || self.select(history & !renewal.history).filter_map(|of| of.carried);
+            let carried =
+                || self.select(history & !renewal.history).filter_map(|write| write.carried);
             let Some((end, _)) = carried().next() else { return 0 };
-            let is_covered: bool = end > renewal.created && carried().all(|(of, _)| of == end);
+            let is_covered: bool =
+                end > renewal.created && carried().all(|(expiry, _)| expiry == end);
             // A renewal does not restore what had expired before its own lifetime.
             let over: Bits =
-                union(self.select(renewal.history).map(|of| of.expired)) & !renewal.shown;
+                union(self.select(renewal.history).map(|write| write.expired)) & !renewal.shown;
             if is_covered { union(carried().map(|(_, shown)| shown)) & !over } else { 0 }
         });
         union(kept)

@@ -141,7 +141,9 @@ fn a_correction_refuses_only_the_ids_from_before_it() {
             round.run(&[KeyEdit { request, ..addition(10, 0) }.into()], TYPES, &NoScripts);
         let context: Context = round.context(0);
         replicas.store(replica, round.finish(), &context);
-        Edited::from_reply(&replies[0]).map(|of| of.is_repeat).map_err(|failure| failure.code())
+        Edited::from_reply(&replies[0])
+            .map(|edited| edited.is_repeat)
+            .map_err(|failure| failure.code())
     };
     let mut replicas = Replicas { clock: HOUR - 5, ..Replicas::new() };
     for _ in 0..5 {

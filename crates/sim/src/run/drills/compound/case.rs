@@ -113,7 +113,8 @@ impl CompoundFailure {
 
     /// The number of datacenters, and of the nodes in each.
     fn size(&self) -> (usize, u8) {
-        match (self.layout, self.kinds.iter().filter(|of| **of == FailureKind::LostDc).count()) {
+        match (self.layout, self.kinds.iter().filter(|kind| **kind == FailureKind::LostDc).count())
+        {
             (Layout::ThreeNodes, 0) => (1, 3),
             (Layout::ThreeNodes, _) => (3, 1),
             (Layout::TwoDcs, 0 | 1) => (2, 3),
@@ -123,7 +124,7 @@ impl CompoundFailure {
 }
 
 fn word(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map(|of| of.get_name().to_owned()).unwrap_or_default()
+    value.to_possible_value().map(|possible| possible.get_name().to_owned()).unwrap_or_default()
 }
 
 fn no_workload() -> Workload {

@@ -97,14 +97,19 @@ impl Agenda {
             }
             FailureKind::DamagedTable => {
                 world.damage_table(number);
-                assert!(world.damaged_files().iter().any(|of| of.0 == number), "it has tables");
+                assert!(
+                    world.damaged_files().iter().any(|damaged| damaged.0 == number),
+                    "it has tables"
+                );
             }
             FailureKind::Move => {
                 let (old, new) = (victim.name.clone(), successor(world));
                 let spare = new.node.clone();
                 let change = Change::Replace { old, new, removal: Removal::Leaving };
                 if accepts(world, victim.process, Request::Change(change.clone())) {
-                    happens(world, |world| world.running().iter().any(|of| of.name == spare));
+                    happens(world, |world| {
+                        world.running().iter().any(|running| running.name == spare)
+                    });
                 } else {
                     self.moves.push(change);
                 }

@@ -195,7 +195,9 @@ impl Counter {
             }
         });
         let is_acked = |number: u64| {
-            self.history.iter().any(|it| it.effect == Effect::Add(number) && it.found.is_some())
+            self.history.iter().any(|operation| {
+                operation.effect == Effect::Add(number) && operation.found.is_some()
+            })
         };
         let Some(record) = record else {
             if disks == Disks::Intact && (0..self.additions).any(is_acked) {
@@ -218,7 +220,7 @@ impl Counter {
 
     fn situation(&self, effect: Effect) -> &'static str {
         match effect {
-            Effect::Add(_) if self.history.iter().any(|it| it.effect == effect) => {
+            Effect::Add(_) if self.history.iter().any(|operation| operation.effect == effect) => {
                 "addition repeated"
             }
             Effect::Add(_) => "addition acknowledged",

@@ -103,7 +103,7 @@ impl Counters {
         {
             return false;
         }
-        !world.topologies().iter().any(|of| of.has_data_types(self.keyspace))
+        !world.topologies().iter().any(|topology| topology.has_data_types(self.keyspace))
             || fetch_cluster(world)
                 .is_some_and(|view| view.keyspaces.by_id(self.keyspace).is_none())
     }
@@ -174,7 +174,7 @@ fn replicas_of(world: &World) -> usize {
 
 fn disks_of(world: &World) -> Disks {
     let forgetful: BTreeSet<NodeIndex> =
-        world.recorder.state().history.forgettings.iter().map(|of| of.node).collect();
+        world.recorder.state().history.forgettings.iter().map(|loss| loss.node).collect();
     match forgetful.len() {
         0 => Disks::Intact,
         count if 2 * count < replicas_of(world) => Disks::MinorityForgot,
