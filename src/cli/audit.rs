@@ -60,7 +60,7 @@ pub(super) async fn audit(args: AuditArgs, console: &mut Console) -> Result<(), 
     filter.action = args.action;
     filter.object = args.object.map(String::from);
     filter.outcome = args.outcome.map(|outcome| outcome.to_lowercase());
-    let limit: usize = args.limit.map_or(usize::MAX, NonZeroUsize::get);
+    let limit = args.limit.map_or(usize::MAX, NonZeroUsize::get);
     let client: Client = connect(&args.reach.connect, Role::Admin).await?;
     let document: AuditDocument = fetch(&client, filter, limit).await.map_err(Error::read)?;
     client.close().await;

@@ -64,7 +64,7 @@ pub(super) async fn client(args: ClientArgs, console: &mut Console) -> Result<()
 /// A warning if `name` may be mistyped. The cluster does not know which certificates exist, so it is not an error.
 pub(super) async fn unknown_name_warning(client: &Client, name: &Name) -> Option<String> {
     // Only admins may list passwords, and a denied attempt would be audited.
-    let is_admin: bool = client.call(&GetPolicy::default()).await.ok()?.is_complete;
+    let is_admin = client.call(&GetPolicy::default()).await.ok()?.is_complete;
     (is_admin && !known(client).await.ok()?.contains_key(name)).then(|| {
         format!("note: client `{name}` has no password and no earlier grant. Unless it uses a certificate, check the name or run `atoll password create {name}`")
     })

@@ -25,11 +25,10 @@ pub(super) fn confirmed(
             return Err(Error::usage(warning, format!("add --confirm {name}")));
         }
     };
-    match typed == name.as_str() {
-        true => Ok(()),
-        false => {
-            let what = format!("`{typed}` is not `{name}`");
-            Err(Error::usage(what, "nothing was changed; check the name and the profile"))
-        }
+    if typed == name.as_str() {
+        Ok(())
+    } else {
+        let what = format!("`{typed}` is not `{name}`");
+        Err(Error::usage(what, "nothing was changed; check the name and the profile"))
     }
 }

@@ -89,7 +89,7 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
     let text: String = relocate(args, &config.node, installed.as_ref(), console)?;
     let mut drafts: Vec<Draft> = stage(args, &config, &owner)?;
     let current: Option<String> = installed.is_some().then(|| files::read(&target)).transpose()?;
-    let next: String = match &current {
+    let next = match &current {
         Some(kept) if !args.replace_config && config.node.join => with_join(kept, &target)?,
         Some(kept) if !args.replace_config => kept.clone(),
         _ => text.clone(),
@@ -97,15 +97,15 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
     if current.as_ref() != Some(&next) {
         drafts.push(Draft::owned(&target, next.as_bytes(), PUBLIC, Some(&owner))?);
     }
-    let compared: &str = current.as_deref().filter(|_| args.replace_config).unwrap_or(&next);
-    let differs: bool = compared != text;
+    let compared = current.as_deref().filter(|_| args.replace_config).unwrap_or(&next);
+    let differs = compared != text;
     drafts.into_iter().try_for_each(Draft::commit)?;
     // Reports further files that the configuration needs, but that were not in `certs`.
     let used: PathBuf = Config::load(&target).map_err(Error::Config)?.certificate;
     if fs::read(&used).ok() != fs::read(&config.node.certificate).ok() {
         console.talk(format!("warning: the node uses {}, which was not replaced", used.display()));
     }
-    let advice: &str = match installed {
+    let advice = match installed {
         None => "Start it with: systemctl start atoll",
         Some(_) if !differs => "A running node reloads its certificates within seconds.",
         Some(_) if args.replace_config => "Apply the configuration with: systemctl restart atoll",
@@ -122,11 +122,11 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
 pub(super) fn with_join(text: &str, path: &Path) -> Result<String, Error> {
     let edit = || {
         let LocatedNode { topology, join, .. } = toml::from_str::<Located>(text).ok()?.node;
-        let mut text: String = text.to_owned();
+        let mut text = text.to_owned();
         if let Some(join) = join {
             text.replace_range(join.span(), "true");
         } else {
-            let rest: &str = text.get(topology.span().end..)?;
+            let rest = text.get(topology.span().end..)?;
             let line_end = topology.span().end + rest.find(['\r', '\n']).unwrap_or(rest.len());
             text.insert_str(line_end, "\njoin = true");
         }
@@ -194,7 +194,7 @@ fn relocate(
     installed: Option<&Config>,
     console: &mut Console,
 ) -> Result<String, Error> {
-    let mut text: String = files::read(&args.folder.join(CONFIG))?;
+    let mut text = files::read(&args.folder.join(CONFIG))?;
     let written: Spanned<PathBuf> = toml::from_str::<Located>(&text)
         .map_err(|error| Error::usage(error.to_string(), "correct the folder's atoll.toml"))?
         .node
@@ -261,8 +261,8 @@ fn stage(args: &InstallArgs, config: &ConfigFile, owner: &Metadata) -> Result<Ve
                 "move it to the operator's machine",
             ));
         }
-        let text: String = files::read(source)?;
-        let mode: u32 = match owner.uid() {
+        let text = files::read(source)?;
+        let mode = match owner.uid() {
             _ if is_public(source, &text) => PUBLIC,
             0 => GROUP_READABLE,
             _ => PRIVATE,

@@ -102,7 +102,7 @@ impl Members {
     /// The nodes of a cluster that has not been reached.
     pub(super) fn planned(nodes: Vec<Member>) -> Self {
         let dcs = BTreeSet::from_iter(nodes.iter().map(|node| node.dc.clone()));
-        Self { dcs: Vec::from_iter(dcs), nodes, ..Self::default() }
+        Self { dcs: dcs.into_iter().collect(), nodes, ..Self::default() }
     }
 
     /// Asks the cluster. `saved` contributes the history that the cluster does not keep; pass the default if there is none.
@@ -283,11 +283,11 @@ pub(super) fn topology_file(mut base: Table, nodes: &[Member]) -> String {
         kept.cloned().unwrap_or_else(|| Table::from_iter([entry("name", name.as_str())]).into())
     };
     let names = BTreeSet::from_iter(nodes.iter().map(|node| &node.dc));
-    let dcs = Vec::from_iter(names.into_iter().map(dc));
+    let dcs: Vec<_> = names.into_iter().map(dc).collect();
     // Emulated links may name datacenters that are gone.
     base.remove("link");
     base.insert("dc".to_owned(), dcs.into());
-    base.insert("node".to_owned(), Vec::from_iter(nodes.iter().map(node)).into());
+    base.insert("node".to_owned(), nodes.iter().map(node).collect::<Vec<_>>().into());
     base.to_string()
 }
 

@@ -156,9 +156,11 @@ async fn list(
         [name.to_string(), id.to_string(), wall_moment(*created)]
     });
     if format == ReportFormat::Json {
-        return console.json(&Vec::from_iter(
-            rows.map(|[name, id, created]| json!({"name": name, "id": id, "created": created})),
-        ));
+        return console.json(
+            &rows
+                .map(|[name, id, created]| json!({"name": name, "id": id, "created": created}))
+                .collect::<Vec<_>>(),
+        );
     }
     const COLUMNS: [(&str, Align); 3] =
         [("NAME", Align::Left), ("ID", Align::Left), ("CREATED", Align::Left)];

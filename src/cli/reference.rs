@@ -23,10 +23,10 @@ pub(super) fn markdown(cli: &Command) -> String {
 fn section(command: &Command, level: &str, page: &mut String) {
     let usage = command.clone().render_usage().to_string();
     let usage =
-        Vec::from_iter(usage.trim_start_matches("Usage:").lines().map(str::trim)).join("\n");
+        usage.trim_start_matches("Usage:").lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let name = command.get_bin_name().unwrap_or_default();
     *page += &format!("\n{level} {name}\n\n{}.", about(command));
-    let long: String = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+    let long = command.get_long_about().map(ToString::to_string).unwrap_or_default();
     page.extend(long.split_once("\n\n").map(|(_, details)| format!(" {details}")));
     if command.get_arguments().any(|argument| is_shared(&argument)) {
         *page += " Accepts the [connection options](#connection-options).";
@@ -51,9 +51,12 @@ fn row(argument: &Arg) -> String {
             values.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name());
         let defaults = argument.get_default_values().iter().filter_map(|value| value.to_str());
         let notes = [
-            ("values", Vec::from_iter(values)),
-            ("env", Vec::from_iter(argument.get_env().and_then(|name| name.to_str()))),
-            ("default", Vec::from_iter(defaults)),
+            ("values", values.collect::<Vec<_>>()),
+            (
+                "env",
+                argument.get_env().and_then(|name| name.to_str()).into_iter().collect::<Vec<_>>(),
+            ),
+            ("default", defaults.collect::<Vec<_>>()),
         ];
         for (label, items) in notes.iter().filter(|(_, items)| !items.is_empty()) {
             help += &format!(" [{label}: {}]", items.join(", "));

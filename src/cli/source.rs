@@ -246,7 +246,7 @@ fn profile_for_all(dir: &Path, saved: &Members) -> Result<ProfileFile, Error> {
     let mut nodes = folder_members(dir)?;
     nodes.retain(|node| !saved.removed.contains(&node.name) && saved.get(&node.name).is_none());
     let all = saved.nodes.iter().chain(&nodes);
-    let more = Vec::from_iter(all.filter_map(|node| saved.seed_for(node, &profile.seeds)));
+    let more: Vec<_> = all.filter_map(|node| saved.seed_for(node, &profile.seeds)).collect();
     profile.seeds.extend(more);
     Ok(profile)
 }

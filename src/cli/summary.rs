@@ -70,8 +70,8 @@ pub(super) fn by_rack<T>(nodes: &[T], place: fn(&T) -> (&Name, &Name)) -> Vec<Ra
 
 /// A line for each distinct remark, with the nodes that it applies to. The most common come first.
 pub(super) fn remarks<'a>(all: impl Iterator<Item = (&'a Name, String)>) -> Vec<String> {
-    let all = Vec::from_iter(all);
-    let mut groups = Vec::from_iter(group_by(&all, |(_, remark)| remark));
+    let all: Vec<_> = all.into_iter().collect();
+    let mut groups: Vec<_> = group_by(&all, |(_, remark)| remark).into_iter().collect();
     groups.sort_by_key(|(_, nodes)| std::cmp::Reverse(nodes.len()));
     let lines = groups
         .iter()

@@ -163,7 +163,7 @@ impl Survey {
     /// Asks the members until one is as new as this program. That includes those reported as down: the report may be from an old
     /// node that all others refuse.
     async fn find_newest(&mut self, client: &Client) -> Result<(), atoll_client::Error> {
-        let mut members = Vec::from_iter(&self.members);
+        let mut members: Vec<_> = self.members.iter().collect();
         members.sort_by_key(|member| (release(member).is_none(), member.dc != *client.dc()));
         if is_large(members.len()) {
             // Nodes with the same build give the same answer.
@@ -199,7 +199,7 @@ impl Survey {
 
     fn report(&self) -> Report<'_> {
         let Some((_, status)) = &self.newest else { return self.report_of_older_nodes() };
-        let blockers = Vec::from_iter(status.blockers().map(|member| member.node.as_str()));
+        let blockers: Vec<_> = status.blockers().map(|member| member.node.as_str()).collect();
         let state = match (status.is_finalized(), status.is_founding, blockers.is_empty()) {
             (true, _, _) => State::Finalized,
             (false, true, _) => State::Founding,

@@ -36,7 +36,7 @@ pub(super) async fn count(
             LOST => (1, Level::LocalQuorum),
             _ => (site.survivors().count(), Level::Quorum),
         };
-        let sum: usize = side * ADDITIONS;
+        let sum = side * ADDITIONS;
         check_sum(site, dc, level, sum).await.map_err(|what| reporter.failure(what))?;
         reporter.say(&format!("{dc}: added 1 to `{KEY}` {ADDITIONS} times, and reads {sum}"))?;
     }
@@ -44,7 +44,7 @@ pub(super) async fn count(
     order_all(site, &admin, &FaultOrder::Heal).await.map_err(|what| reporter.failure(what))?;
     admin.close().await;
     site.cluster.wait_ready().await?;
-    let total: usize = site.dcs().count() * ADDITIONS;
+    let total = site.dcs().count() * ADDITIONS;
     for dc in site.dcs() {
         check_sum(site, dc, Level::All, total).await.map_err(|what| reporter.failure(what))?;
     }

@@ -56,12 +56,12 @@ impl Environment {
         if let Some(dc) = dc.filter(|dc| !running.contains(dc.as_str())) {
             let detail = format!(
                 "no node runs in datacenter `{dc}`; use one of {}",
-                Vec::from_iter(running).join(", ")
+                running.into_iter().collect::<Vec<_>>().join(", ")
             );
             return Err(DevError::Control { dir: dir.to_path_buf(), detail });
         }
         reports.retain(|report| dc.is_none_or(|dc| report.dc == *dc));
-        let urls = Vec::from_iter(reports.iter().filter_map(http_url));
+        let urls: Vec<_> = reports.iter().filter_map(http_url).collect();
         let listeners = reports.into_iter().find_map(|report| report.told.ok()).unwrap_or_default();
         if urls.is_empty() {
             let detail = "no node has an HTTP gateway; restart `atoll dev`".to_owned();
@@ -188,9 +188,10 @@ pub(crate) fn export(name: &str, value: &str) -> String {
 
 /// `text` as one word of a POSIX shell.
 pub(crate) fn quoted(text: &str) -> String {
-    match text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:,@".contains(&byte)) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:,@".contains(&byte)) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 

@@ -70,7 +70,7 @@ async fn actions_and_refusals_name_their_caller_and_no_secret() {
         assert!(last["address"].as_str().unwrap().starts_with("127."), "{last}");
     }
     let password: Value = records(&admin, "--action password --since 1h").await.remove(0);
-    assert_eq!(Vec::from_iter(password["details"].as_object().unwrap().keys()), ["id"]);
+    assert_eq!(password["details"].as_object().unwrap().keys().collect::<Vec<_>>(), ["id"]);
     for (command, member, expected) in [
         ("keyspace create locks --conflict serial", "conflict", "serial"),
         ("keyspace create mail --rf eu=1", "replication_factor", "eu=1"),
@@ -160,7 +160,7 @@ async fn records_lost_with_a_disk_or_a_node_are_reported_for_their_period() {
     cluster.stop(1).await;
     std::fs::remove_dir_all(cluster.path("us-0")).unwrap();
     cluster.restart(1).await;
-    let replaced: String = loss("its data directory was replaced or restored before ").await;
+    let replaced = loss("its data directory was replaced or restored before ").await;
     assert_eq!(problems(&replaced).await, json!([]));
 
     // The second command is what the first one sends when it polls after the removal.
@@ -168,7 +168,7 @@ async fn records_lost_with_a_disk_or_a_node_are_reported_for_their_period() {
         run(&cli, "topology remove-dc us").await.expect_code(0);
     }
     assert_eq!(records(&cli, "--action topology.remove_dc --outcome ok").await.len(), 1);
-    let removed: String = loss("it was removed from the cluster before ").await;
+    let removed = loss("it was removed from the cluster before ").await;
     cluster.stop(0).await;
     cluster.restart(0).await;
     assert_eq!(problems(&removed).await, json!([]));
@@ -183,10 +183,10 @@ fn no_log_statement_uses_debug_formatting() {
         if path.is_dir() && !path.ends_with("node_modules") {
             paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let source: String = std::fs::read_to_string(&path).unwrap();
+            let source = std::fs::read_to_string(&path).unwrap();
             let macros: [&str; 5] = ["error!(", "warn!(", "info!(", "debug!(", "trace!("];
             for call in macros.iter().flat_map(|name| source.split(name).skip(1)).map(arguments) {
-                let is_debug: bool = call.starts_with('?')
+                let is_debug = call.starts_with('?')
                     || [" ?", "?}", "field::debug"].iter().any(|sign| call.contains(sign));
                 assert!(!is_debug, "{}: use Display in `{call}`", path.display());
                 statements += 1;

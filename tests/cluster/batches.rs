@@ -52,10 +52,11 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
     let add = r#"{"op": "add", "key": "visits", "by": 2}"#;
     let edit = r#"{"op": "edit", "key": "cart", "edit": {"type": "map", "add": {"tea": 3}}}"#;
     let set = r#"{"op": "set", "key": "owner", "value": "ada", "if_absent": true}"#;
-    let gets: String =
-        Vec::from_iter((0..1_000).map(|key| format!(r#"{{"op": "get", "key": "{key}"}}"#)))
-            .join("\n");
-    let long: String = " ".repeat(4 << 20);
+    let gets = (0..1_000)
+        .map(|key| format!(r#"{{"op": "get", "key": "{key}"}}"#))
+        .collect::<Vec<_>>()
+        .join("\n");
+    let long = " ".repeat(4 << 20);
     for (bad, cause) in [
         ("add visits 2", "line 3: expected a JSON object"),
         (add, "line 3: line 1 has the same key"),

@@ -109,7 +109,7 @@ async fn an_unknown_outcome_decides_the_exit_code_of_a_batch() {
         serde_json::from_str::<serde_json::Value>(line).unwrap()["error"]["may_have_applied"]
             .clone()
     });
-    assert_eq!(Vec::from_iter(may_have_applied), [false, true]);
+    assert_eq!(may_have_applied.collect::<Vec<_>>(), [false, true]);
     failing.lift().await;
 }
 

@@ -36,7 +36,7 @@ async fn a_limited_client_gets_retryable_refusals_and_leads_the_reports() {
     until("the reports name the client", async || {
         flood().await;
         let top: Value = run(&admin, "top -o json").await.expect_code(0).json();
-        let is_named: bool = top["clients"][0]["rate_limit"] == 5
+        let is_named = top["clients"][0]["rate_limit"] == 5
             && top["keyspaces"][0]["name"] == "default"
             && top["keys"][0]["key"] == "hot";
         is_named.then_some(()).ok_or(top.to_string())

@@ -228,13 +228,16 @@ impl Request {
         let batch = keys.batch().with(keys.set(key, "1").if_absent());
         let batch = batch.add(format!("{key}sum"), amount).get(format!("{key}text"));
         let results = batch.with(keys.edit_map(format!("{key}map")).add("n", amount)).await;
-        Vec::from_iter(results.iter().flat_map(|result| match result {
-            Ok(BatchResult::Added(added)) => texts([added.sum()]),
-            Ok(BatchResult::Found(found)) => texts(found.values().iter().flat_map(contents)),
-            Ok(BatchResult::Edited(edited)) => texts(edited.sum("n")),
-            Ok(_) => texts(["written"]),
-            Err(error) => texts([kind(error)]),
-        }))
+        results
+            .iter()
+            .flat_map(|result| match result {
+                Ok(BatchResult::Added(added)) => texts([added.sum()]),
+                Ok(BatchResult::Found(found)) => texts(found.values().iter().flat_map(contents)),
+                Ok(BatchResult::Edited(edited)) => texts(edited.sum("n")),
+                Ok(_) => texts(["written"]),
+                Err(error) => texts([kind(error)]),
+            })
+            .collect()
     }
 
     async fn scan(&self, keys: &Keyspace) -> Results {

@@ -88,7 +88,9 @@ impl Browser {
             let command: Value =
                 serde_json::from_str(checked.text()).map_err(|_| checked.stderr.clone())?;
             let lists = [&console["problems"], &http["problems"], &command["problem_details"]].map(
-                |list| Vec::from_iter(list.as_array().unwrap().iter().filter(is_stable).map(label)),
+                |list| {
+                    list.as_array().unwrap().iter().filter(is_stable).map(label).collect::<Vec<_>>()
+                },
             );
             if lists.iter().any(|list| list != expected) {
                 return Err(format!("{lists:?}"));

@@ -178,7 +178,7 @@ async fn what_a_read_finds_damaged_waits_for_every_replica() {
     equal(&client, 3).await;
     check_values(&client, Level::All).await;
     until("the condition has ended", async || {
-        let status: String = status_of(&cluster).await;
+        let status = status_of(&cluster).await;
         if status.contains("files-damaged") { Err(status) } else { Ok(()) }
     })
     .await;
@@ -225,13 +225,13 @@ async fn damage_without_another_replica_stays_an_error() {
 pub(crate) async fn accept_loss(cli: &Cli, node: &str, keyspace: &str) {
     let status = async || cli.run(&["status", "-o", "json"]).await.text().to_owned();
     until("status names the command", async || {
-        let status: String = status().await;
+        let status = status().await;
         status.contains(&format!("atoll repair accept-loss {node}")).then_some(()).ok_or(status)
     })
     .await;
     assert!(cli.ok(&["repair", "accept-loss", node]).await.text().contains(keyspace));
     until("the condition has ended", async || {
-        let status: String = status().await;
+        let status = status().await;
         if status.contains("files-damaged") { Err(status) } else { Ok(()) }
     })
     .await;
@@ -277,7 +277,7 @@ async fn a_table_keeps_its_filter_while_a_replica_is_down() {
     damage(&cluster, DAMAGED, &["sst"]);
     cluster.restart(DAMAGED).await;
     until("the repair has waited twice for the remote replica", async || {
-        let log: String = cluster.node(DAMAGED).output();
+        let log = cluster.node(DAMAGED).output();
         (log.matches("node us-0 is not connected").count() >= 2).then_some(()).ok_or(log)
     })
     .await;
@@ -310,7 +310,7 @@ async fn a_value_that_cannot_be_repaired_blocks_neither_writes_nor_other_repairs
     cluster.connected().await;
     replicas_equal(&cluster.client().await, &key(124), 3).await;
     until("status reports the damage", async || {
-        let status: String = status_of(&cluster).await;
+        let status = status_of(&cluster).await;
         let is_named = status.contains("files-damaged") && status.contains("did not return 1 key");
         if is_named { Ok(()) } else { Err(status) }
     })

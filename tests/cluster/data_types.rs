@@ -150,7 +150,7 @@ async fn add_during(cli: &Cli, lines: &[&str], regions: &[Keyspace], sums: &[Sum
 async fn keep_adding(shop: &Keyspace, sums: &[Sum], is_over: &Cell<bool>) {
     let mut after: u32 = 0;
     until("a region adds after a fault", async || {
-        let was_over: bool = is_over.get();
+        let was_over = is_over.get();
         let results = join_all(sums.iter().map(|sum| sum.add(shop))).await;
         results.into_iter().collect::<Result<(), String>>()?;
         after += u32::from(was_over);

@@ -41,7 +41,7 @@ async fn refused_values_are_reported_and_restored_only_on_command() {
         frontier.or_insert(PurgeFrontier::at(now())).raise(dot.incarnation, dot.counter);
     }
     let meta = Meta::open(&cluster.path("eu-2/meta.redb")).unwrap();
-    meta.store_frontiers(&Vec::from_iter(frontiers)).unwrap();
+    meta.store_frontiers(&frontiers.into_iter().collect::<Vec<_>>()).unwrap();
     drop(meta);
     cluster.restart(2).await;
 

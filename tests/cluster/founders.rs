@@ -141,7 +141,7 @@ async fn a_second_cluster_is_refused_and_keeps_its_data() {
     let first = cluster.cli_with(|profile| profile.seeds = vec![newcomer.address.to_string()]);
     until("status names the node", async || {
         let status = first.run(&["status", "--check"]).await;
-        let text = Vec::from_iter(status.to_string().split_whitespace()).join(" ");
+        let text = status.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
         let parts = [
             "eu-0 and eu-9 belong to different clusters. Export both",
             "1 node, at least",

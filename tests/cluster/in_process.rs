@@ -32,7 +32,7 @@ async fn grants_and_limits_apply_to_the_caller() {
     let (cluster, node) = start().await;
     // With one replica, half of the keys are on the other node.
     for command in ["create carts --rf eu=1", "grant carts shop write", "grant carts audit read"] {
-        cluster.cli().ok(&Vec::from_iter(format!("keyspace {command}").split(' '))).await;
+        cluster.cli().ok(&format!("keyspace {command}").split(' ').collect::<Vec<_>>()).await;
     }
     let connector = node.local_connector();
     let carts = async |client| connect(&connector, client).await.unwrap().keyspace("carts");

@@ -145,10 +145,7 @@ async fn write(keyspace: Keyspace, pace: Arc<Pace>, writer: usize) -> Journal {
             pace.acked.fetch_add(1, Ordering::Relaxed);
             is_paid = false;
         }
-        match is_chain {
-            true => journal.chain.push(Link { end, after }),
-            false => journal.singles.push(end),
-        }
+        if is_chain { journal.chain.push(Link { end, after }) } else { journal.singles.push(end) }
     }
     journal
 }

@@ -131,7 +131,7 @@ fn full_status(names: &[Name], own: usize, reaches: Reaches) -> wire::NodeStatus
 
 /// The status that node 0 gathers.
 fn gather(reaches: Reaches) -> Reply {
-    let names = Vec::from_iter((0..NODES_MAX).map(node));
+    let names: Vec<_> = (0..NODES_MAX).map(node).collect();
     let down = BTreeSet::from_iter((0..NODES_MAX).filter(|peer| !reaches(0, *peer)).map(node));
     let state = |index| {
         if !reaches(0, index) {
@@ -143,26 +143,35 @@ fn gather(reaches: Reaches) -> Reply {
         }
         NodeState::Up(status)
     };
-    Reply::Status(Vec::from_iter((0..NODES_MAX).map(|index| NodeReport {
-        node: node(index),
-        dc: dc_of(index),
-        rack: rack_of(index),
-        address: "x".repeat(259),
-        owns_per_mille: 93,
-        state: state(index),
-    })))
+    Reply::Status(
+        (0..NODES_MAX)
+            .map(|index| NodeReport {
+                node: node(index),
+                dc: dc_of(index),
+                rack: rack_of(index),
+                address: "x".repeat(259),
+                owns_per_mille: 93,
+                state: state(index),
+            })
+            .collect::<Vec<_>>(),
+    )
 }
 
 fn status(view: &wire::ClusterView, reaches: Reaches, space: ReplySpace) -> Status {
-    let names = Vec::from_iter((0..NODES_MAX).map(node));
+    let names: Vec<_> = (0..NODES_MAX).map(node).collect();
     let links = |own: usize| {
-        Vec::from_iter((0..DCS_MAX).filter(|dc| *dc != own / PER_DC).map(|dc| {
-            let mut link = ReplicationLink::new(long("dc", dc));
-            let missing = (dc * PER_DC..(dc + 1) * PER_DC).filter(|other| !reaches(own, *other));
-            link.unreachable = missing.map(|other| names[other].clone()).collect();
-            (link.sent_bytes, link.uncompressed_bytes, link.backlog_hints) = (1 << 50, 1 << 50, 1);
-            link
-        }))
+        (0..DCS_MAX)
+            .filter(|dc| *dc != own / PER_DC)
+            .map(|dc| {
+                let mut link = ReplicationLink::new(long("dc", dc));
+                let missing =
+                    (dc * PER_DC..(dc + 1) * PER_DC).filter(|other| !reaches(own, *other));
+                link.unreachable = missing.map(|other| names[other].clone()).collect();
+                (link.sent_bytes, link.uncompressed_bytes, link.backlog_hints) =
+                    (1 << 50, 1 << 50, 1);
+                link
+            })
+            .collect::<Vec<_>>()
     };
     let mut replies = of_all(|index| reaches(0, index).then(|| links(index)));
     large::merge_replication(&mut replies, &names[0], &view.topology);
@@ -235,9 +244,9 @@ fn reports_omit_retired_nodes() {
             capacity: 0,
         });
         let add = add.chain([Edit::Internal(InternalEdit::IgnoreRemoved)]);
-        topology = topology.after(&Vec::from_iter(add)).unwrap();
+        topology = topology.after(&add.collect::<Vec<_>>()).unwrap();
         let remove = numbers().map(|number| Edit::Remove { node: node(number) });
-        topology = topology.after(&Vec::from_iter(remove)).unwrap();
+        topology = topology.after(&remove.into_iter().collect::<Vec<_>>()).unwrap();
     }
     let view = view(topology);
     assert_eq!(Status::new(&view, &view.topology, Answers::default()).report.nodes.len(), 3);
@@ -286,8 +295,11 @@ fn the_longest_lists_keep_their_worst_item_and_their_totals() {
     let activity = wire::Activity { workers: Vec::new(), counters: vec![counter; 200] };
     macro_rules! results {
         ($kind:ident, $report:ident, $told:ident, $space:expr) => {{
-            let report =
-                |of| wire::$report { node: node(of), dc: dc_of(of), told: Ok($told.clone()) };
+            let report = |index| wire::$report {
+                node: node(index),
+                dc: dc_of(index),
+                told: Ok($told.clone()),
+            };
             let reply = Reply::$kind((0..NODES_MAX).map(report).collect());
             let Reply::$kind(reports) = received(reply, $space) else { panic!("it must fit") };
             assert_eq!(reports.len(), NODES_MAX);

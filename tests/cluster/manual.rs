@@ -50,7 +50,7 @@ pub(crate) fn commands(page: &str) -> Vec<(usize, String)> {
     while let Some((number, fence)) = lines.find(|(_, line)| line.trim().starts_with("```")) {
         let mut block = lines.by_ref().take_while(|(_, line)| line.trim() != "```");
         if fence == "```python" {
-            let program = Vec::from_iter(block.map(|(_, line)| line)).join("\n");
+            let program = block.map(|(_, line)| line).collect::<Vec<_>>().join("\n");
             commands.push((number, format!("python3 - <<'END'\n{program}\nEND")));
             continue;
         }

@@ -29,7 +29,7 @@ async fn a_node_serves_the_most_nodes_datacenters_keyspaces_and_clients() {
     for first in (1..members.start).step_by(3_000) {
         let numbers = first..members.start.min(first + 3_000);
         let cycle = |n| [add(n, 0, 0, 1), Edit::Remove { node: long("n", n) }];
-        topology = decide(&topology, &Vec::from_iter(numbers.flat_map(cycle))).unwrap();
+        topology = decide(&topology, &numbers.flat_map(cycle).collect::<Vec<_>>()).unwrap();
     }
     topology = decide(&topology, &add_spread(members.clone(), DCS_MAX)).unwrap();
     for edits in most_clients(&keyspaces) {
@@ -94,8 +94,9 @@ async fn the_topology_of_a_thousand_nodes_is_small_and_a_password_is_a_small_dif
     }
     let lost = || (0..3).map(|n| name(&format!("node-{n}")));
     let moving =
-        decide(&finalized(&file), &Vec::from_iter(lost().map(|node| Edit::Lose { node }))).unwrap();
-    let places = Vec::from_iter(moving.moves().map(|(place, _)| place));
+        decide(&finalized(&file), &lost().map(|node| Edit::Lose { node }).collect::<Vec<_>>())
+            .unwrap();
+    let places: Vec<_> = moving.moves().map(|(place, _)| place).collect();
     let joint = decide(&moving, &[Edit::Join(places.clone())]).unwrap();
     let mut edits =
         vec![Edit::Settle(places.into_iter().map(|place| (place, joint.epoch())).collect())];
@@ -118,7 +119,7 @@ fn decide(before: &Topology, edits: &[Edit]) -> Result<Topology, Refusal> {
 /// A new cluster of the folder's node.
 fn founded(folder: &Folder, partitions: u32) -> Topology {
     let file = std::fs::read_to_string(folder.topology()).unwrap();
-    let others = Vec::from_iter(file.lines().filter(|line| !line.starts_with("partitions")));
+    let others: Vec<_> = file.lines().filter(|line| !line.starts_with("partitions")).collect();
     let file = format!("partitions = {partitions}\n{}", others.join("\n"));
     std::fs::write(folder.topology(), &file).unwrap();
     finalized(&file)

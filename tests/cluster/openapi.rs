@@ -35,8 +35,8 @@ impl OpenApi {
                     described.extend(self.apply(target, value)?);
                 }
                 "anyOf" | "oneOf" => {
-                    let results =
-                        Vec::from_iter(items(rule).map(|subschema| self.apply(subschema, value)));
+                    let results: Vec<_> =
+                        items(rule).map(|subschema| self.apply(subschema, value)).collect();
                     let matches = results.iter().flatten().count();
                     if matches == 0 || (keyword == "oneOf" && matches > 1) {
                         return Err(format!("{keyword} has {matches} matches: {results:?}"));

@@ -93,8 +93,8 @@ async fn check_release(
 async fn converted(folder: &Folder) {
     until("the values are converted", async || {
         let entries = fs::read_dir(folder.path("eu-0/storage")).unwrap();
-        let names =
-            Vec::from_iter(entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
+        let names: Vec<_> =
+            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         let count = |extension| names.iter().filter(|name| name.ends_with(extension)).count();
         (count(".wal") == 1 && count(".vlog") > 0).then_some(()).ok_or_else(|| format!("{names:?}"))
     })

@@ -39,7 +39,7 @@ async fn keyspaces_passwords_and_sessions_are_managed_through_the_sdk() {
     keys.batch().set("a", "1").set("b", "2").await.into_result().unwrap();
     let found = keys.get_many(["a", "c"]).await;
     assert_eq!(
-        Vec::from_iter(found.into_iter().map(|result| result.unwrap().is_none())),
+        found.into_iter().map(|result| result.unwrap().is_none()).collect::<Vec<_>>(),
         [false, true]
     );
 

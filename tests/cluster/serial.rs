@@ -107,7 +107,7 @@ async fn concurrent_additions_and_updates_are_exact_with_each_node_down_in_turn(
         cluster.connected().await;
     }
     sums.sort_unstable();
-    assert_eq!(sums, Vec::from_iter(1..=120));
+    assert_eq!(sums, (1..=120).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -109,7 +109,7 @@ async fn a_damaged_table_is_quarantined_only_after_finalization() {
     std::fs::write(&table, bytes).unwrap();
     let node = spawn_node(&folder.config("eu-0"), &folder.log("eu-0"), &[]);
     until("compaction has failed twice", async || {
-        let log: String = node.output();
+        let log = node.output();
         (log.matches("storage maintenance failed").count() >= 2).then_some(()).ok_or(log)
     })
     .await;

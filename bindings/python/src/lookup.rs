@@ -69,5 +69,7 @@ impl Lookup {
 }
 
 fn ranked(members: Vec<(Bytes, f64)>) -> Outcome {
-    Outcome::of(Vec::from_iter(members.into_iter().map(|(member, score)| (member.to_vec(), score))))
+    Outcome::of(
+        members.into_iter().map(|(member, score)| (member.to_vec(), score)).collect::<Vec<_>>(),
+    )
 }

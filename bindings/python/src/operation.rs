@@ -73,7 +73,7 @@ type RawFields = (String, Vec<Vec<u8>>, Vec<(Vec<u8>, Vec<u8>)>, Vec<(Vec<u8>, V
 
 impl Operation {
     pub(crate) fn parse(raw: &Bound<'_, PyAny>) -> PyResult<Self> {
-        let verb: String = raw.get_item(0_usize)?.extract()?;
+        let verb = raw.get_item(0_usize)?.extract::<String>()?;
         match verb.as_str() {
             "add" => {
                 let (change, addition) = Change::parse(raw.extract::<RawChange<Addition>>()?)?;

@@ -210,8 +210,11 @@ pub(crate) fn versions<'py>(
         Form::Keys | Form::Strings => class!(py, "Versions"),
         Form::Typed => class!(py, "TypedVersions"),
     };
-    let values =
-        found.values().iter().map(|sibling| value(py, sibling, form)).collect::<PyResult<Vec<_>>>()?;
+    let values = found
+        .values()
+        .iter()
+        .map(|sibling| value(py, sibling, form))
+        .collect::<PyResult<Vec<_>>>()?;
     class.call1((PyTuple::new(py, values)?, found.context().to_base64url()))
 }
 

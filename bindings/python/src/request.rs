@@ -175,8 +175,10 @@ impl Work {
                     operations.iter().map(|operation| operation.build(keyspace, options));
                 let batch = requests.fold(keyspace.batch(), Batch::with);
                 let results = batch.await;
-                let outcomes =
-                    operations.iter().zip(results).map(|(operation, result)| operation.outcome(result));
+                let outcomes = operations
+                    .iter()
+                    .zip(results)
+                    .map(|(operation, result)| operation.outcome(result));
                 Ok(Outcome::Batch(outcomes.collect()))
             }
             Self::Lookup(lookup) => lookup.execute(keyspace, options).await,

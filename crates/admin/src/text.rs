@@ -25,7 +25,7 @@ pub fn counted(count: impl TryInto<u8> + std::fmt::Display + Copy, noun: &str) -
 pub fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
     let mut names = names.into_iter();
     let list =
-        Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.to_string())).join(", ");
+        names.by_ref().take(NAMES_MAX).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
     match names.count() {
         0 => list,
         more => format!("{list} and {more} more"),

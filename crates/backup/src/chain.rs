@@ -93,7 +93,7 @@ impl Chain {
     /// The unbroken sequence of objects that ends with `head`.
     pub(crate) fn path_to(&self, head: &Link) -> Vec<Link> {
         let previous = |link: &Link| self.0.get(&link.previous).map(|(link, _)| link.clone());
-        let mut path = Vec::from_iter(std::iter::successors(Some(head.clone()), previous));
+        let mut path: Vec<_> = std::iter::successors(Some(head.clone()), previous).collect();
         path.reverse();
         path
     }

@@ -74,7 +74,7 @@ impl Repository {
         let is_wanted = |name: &&Name| keyspaces.is_empty() || keyspaces.contains(name);
         let missing = manifest.missing().iter().map(|missing| &missing.name).filter(is_wanted);
         let mut unavailable = Vec::new();
-        for name in Vec::from_iter(missing.cloned()) {
+        for name in missing.cloned().collect::<Vec<_>>() {
             match history.earlier_copy(id, &name) {
                 Some(earlier) => manifest.keyspaces.extend(self.borrow(earlier, &name).await?),
                 None => unavailable.push(name),
@@ -122,9 +122,11 @@ impl History {
         keyspaces: &[Name],
         warnings: &mut Vec<String>,
     ) -> Result<&Manifest, Error> {
-        let candidates = Vec::from_iter(
-            self.backups.iter().filter(|backup| self.can_supply(&backup.manifest, keyspaces)),
-        );
+        let candidates: Vec<_> = self
+            .backups
+            .iter()
+            .filter(|backup| self.can_supply(&backup.manifest, keyspaces))
+            .collect();
         let preferred = candidates
             .iter()
             .find(|backup| !keyspaces.is_empty() || backup.manifest.requested().is_empty());
@@ -134,8 +136,8 @@ impl History {
             return Err(error.clone().and_fix(CHOOSE));
         }
         let Some(chosen) = preferred.or(candidates.first()) else {
-            let names =
-                Vec::from_iter(keyspaces.iter().map(|name| format!(" of keyspace `{name}`")));
+            let names: Vec<_> =
+                keyspaces.iter().map(|name| format!(" of keyspace `{name}`")).collect();
             return Err(not_found(format!("the repository has no backup{}", names.join(" and"))));
         };
         let mut clusters = BTreeSet::from([chosen.cluster]);
@@ -187,9 +189,10 @@ impl History {
             keys(other)
         );
         let mut own = self.backups.iter().filter(|backup| backup.cluster == chosen.cluster);
-        match own.any(|backup| 2 * keys(&backup.manifest) >= keys(other)) {
-            true => Ok(notice),
-            false => Err(Error::invalid(notice, CHOOSE)),
+        if own.any(|backup| 2 * keys(&backup.manifest) >= keys(other)) {
+            Ok(notice)
+        } else {
+            Err(Error::invalid(notice, CHOOSE))
         }
     }
 

@@ -220,9 +220,10 @@ impl Repository {
         name: &str,
         call: impl Future<Output = io::Result<T>>,
     ) -> Result<T, Error> {
-        let result = match self.store.enforces_timeout() {
-            true => Some(call.await),
-            false => timeout(&*self.host, self.timeout, call).await,
+        let result = if self.store.enforces_timeout() {
+            Some(call.await)
+        } else {
+            timeout(&*self.host, self.timeout, call).await
         };
         let (reason, fix) = match result {
             Some(Ok(result)) => return Ok(result),

@@ -102,7 +102,7 @@ impl Context {
 
     /// A context that covers nothing, but is still bound to this key and keyspace.
     pub(crate) fn emptied(&self) -> Option<Self> {
-        let token: u64 = version::Context::decode_any(&self.0).ok()?.token();
+        let token = version::Context::decode_any(&self.0).ok()?.token();
         Some(Self(version::Context::new(token).encode()))
     }
 

@@ -479,7 +479,7 @@ fn list(tried: &[Tried]) -> String {
     /// Enough for the seeds of five datacenters.
     const LISTED_MAX: usize = 15;
     let line = |Tried { node, reason }: &Tried| format!("{node}: {reason}");
-    let mut lines = Vec::from_iter(tried.iter().take(LISTED_MAX).map(line));
+    let mut lines: Vec<_> = tried.iter().take(LISTED_MAX).map(line).collect();
     if tried.len() > LISTED_MAX {
         lines.push(format!("and {} more", tried.len() - LISTED_MAX));
     }

@@ -129,7 +129,7 @@ impl Versions {
     ) -> Option<Self> {
         let context = Context::new(context);
         if let &[meta] = cells {
-            let is_whole: bool = usize::try_from(meta.length) == Ok(payload.len());
+            let is_whole = usize::try_from(meta.length) == Ok(payload.len());
             let value = Value { bytes: payload, meta, value_type: ValueType::PLAIN };
             return is_whole.then_some(Self::One { value, context });
         }

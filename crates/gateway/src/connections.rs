@@ -195,7 +195,7 @@ impl Table {
 
     fn victim_for(&self, client: &Role) -> Option<Arc<Activity>> {
         self.idle_victim().or_else(|| {
-            let own: usize = self.clients.get(client).map_or(0, Group::len);
+            let own = self.clients.get(client).map_or(0, Group::len);
             eviction_victim(own, self.clients.values(), |group| group.len())?
                 .values()
                 .min_by_key(|connection| connection.last_used())
@@ -285,7 +285,7 @@ impl Slot {
 
     /// Records a login or an authenticated request, and counts the connection towards the share of `client`.
     pub(crate) fn assign(&self, client: &Role) -> Result<(), Full> {
-        let is_owner: bool = self.activity.owner.lock().as_ref() == Some(client);
+        let is_owner = self.activity.owner.lock().as_ref() == Some(client);
         if !is_owner {
             self.transfer(client)?;
         }
@@ -329,9 +329,10 @@ impl Slot {
             if self.activity.is_executing() {
                 self.touch();
             }
-            let deadline = self.activity.last_used().after(match self.owner().is_some() {
-                true => *idle_timeout,
-                false => LOGIN_TIMEOUT.min(*idle_timeout),
+            let deadline = self.activity.last_used().after(if self.owner().is_some() {
+                *idle_timeout
+            } else {
+                LOGIN_TIMEOUT.min(*idle_timeout)
             });
             if env.mono() >= deadline {
                 return;
@@ -392,7 +393,7 @@ mod tests {
     async fn a_flood_displaces_a_quarter_of_the_clients_and_no_busy_one() {
         let (connections, clients) = full_of(["app"; 4]);
         let _busy = clients[0].execute();
-        let flood = Vec::from_iter((0..100).map(|_| connections.admit()));
+        let flood: Vec<_> = (0..100).map(|_| connections.admit()).collect();
         assert_eq!(clients.each_ref().map(is_evicted), [false, true, false, false]);
         assert_eq!(flood.iter().position(|slot| !is_evicted(slot)), Some(99));
     }
@@ -409,7 +410,7 @@ mod tests {
     #[tokio::test]
     async fn a_leak_replaces_only_its_own_connections() {
         let (connections, clients) = full_of(["shop", "leak", "leak", "leak"]);
-        let _leaked = Vec::from_iter((0..20).map(|_| log_in(&connections, "leak").unwrap()));
+        let _leaked: Vec<_> = (0..20).map(|_| log_in(&connections, "leak").unwrap()).collect();
         assert_eq!(clients.each_ref().map(is_evicted), [false, true, true, true]);
         assert_eq!(connections.counts().open, 4);
     }
@@ -417,8 +418,8 @@ mod tests {
     #[tokio::test]
     async fn only_a_smaller_client_replaces_a_busy_connection() {
         let (connections, clients) = full_of(["shop", "busy", "busy", "busy"]);
-        let _busy = Vec::from_iter(clients[1..].iter().map(Slot::execute));
-        let _anonymous = Vec::from_iter((0..100).map(|_| connections.admit()));
+        let _busy: Vec<_> = clients[1..].iter().map(Slot::execute).collect();
+        let _anonymous: Vec<_> = (0..100).map(|_| connections.admit()).collect();
         assert!(log_in(&connections, "busy").is_err());
         assert_eq!(clients.each_ref().map(is_evicted), [false; 4]);
         let _second = log_in(&connections, "shop").unwrap();

@@ -111,7 +111,7 @@ impl Logins {
 
     /// Reports a handshake that failed in TLS itself. A probe that only opens and closes the port is ignored.
     pub(crate) fn record_failed_handshake(&self, address: SocketAddr, error: &io::Error) {
-        let reason: &str = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        let reason = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             None => return,
             Some(rustls::Error::PeerIncompatible(_)) => {
                 "no common TLS version, cipher suite or signature algorithm; check gateway.tls_version_min, and use an ECDSA or RSA certificate"

@@ -110,7 +110,7 @@ impl Reservation {
         let Share { free, held } = &*self.share;
         let factor = if self.bytes + bytes > SMALL_BYTES { LARGE_FACTOR } else { SMALL_FACTOR };
         let take = |free: usize| {
-            let left: usize = free.checked_sub(bytes)?;
+            let left = free.checked_sub(bytes)?;
             (bytes == 0 || held.load(Ordering::Relaxed) + bytes <= factor * left).then_some(left)
         };
         free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| Exhausted)?;
@@ -164,8 +164,8 @@ mod tests {
         let budget = Budget::new(100 << 20);
         let share = |name: &str| budget.share(Some(&Role::Client { name: name.parse().unwrap() }));
         let fill = |name| std::iter::from_fn(move || share(name).reserve(1 << 20).ok());
-        let mut first = Vec::from_iter(fill("first"));
-        let mut second = Vec::from_iter(fill("second"));
+        let mut first: Vec<_> = fill("first").into_iter().collect();
+        let mut second: Vec<_> = fill("second").into_iter().collect();
         assert_eq!([first.len(), second.len()], [66, 22]);
         for _ in 0..50 {
             first.pop();

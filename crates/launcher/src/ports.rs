@@ -24,10 +24,8 @@ static HANDED_OUT: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 pub fn free_address() -> SocketAddr {
     let highest = system_range_begins();
     for _ in 0..1_000 {
-        let wanted = match highest > LOWEST + 1_000 {
-            true => LOWEST + draw() % (highest - LOWEST),
-            false => 0,
-        };
+        let wanted =
+            if highest > LOWEST + 1_000 { LOWEST + draw() % (highest - LOWEST) } else { 0 };
         let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, wanted)) else { continue };
         let Ok(address) = socket.local_addr() else { continue };
         // A test that panics must not take the others with it.

@@ -37,10 +37,11 @@ pub(crate) fn find(
         from => from.unsigned_abs().saturating_sub(1).min(text.len()),
     };
     let mut matcher = Matcher { text, captures: Vec::new(), steps_left: Fuel::left(lua), depth: 0 };
-    let found = match is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
-        true => Ok(memchr::memmem::find(matcher.rest(from), pattern)
-            .map(|at| (from + at, from + at + pattern.len()))),
-        false => matcher.search(from, pattern),
+    let found = if is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
+        Ok(memchr::memmem::find(matcher.rest(from), pattern)
+            .map(|at| (from + at, from + at + pattern.len())))
+    } else {
+        matcher.search(from, pattern)
     };
     Fuel::spend(lua, Fuel::left(lua) - matcher.steps_left)?;
     let Some((start, end)) = found.map_err(Error::runtime)? else {

@@ -158,10 +158,8 @@ async fn accept_incoming(
 ) {
     while let Some(incoming) = endpoint.accept().await {
         let in_progress = HANDSHAKES_MAX.saturating_sub(slots.available_permits());
-        let address = match incoming.remote_address_validated() {
-            true => Address::Validated,
-            false => Address::Claimed,
-        };
+        let address =
+            if incoming.remote_address_validated() { Address::Validated } else { Address::Claimed };
         let slot = Arc::clone(&slots).try_acquire_owned();
         match (choose_admission(in_progress, address), slot) {
             (Admission::Accept, Ok(slot)) => {

@@ -109,7 +109,7 @@ impl Clients {
         *open.of_role(identity) += 1;
         *open.by_source.entry(source).or_default() += 1;
         open.last_number += 1;
-        let number: u64 = open.last_number;
+        let number = open.last_number;
         open.by_client
             .entry(identity.clone())
             .or_default()
@@ -139,7 +139,7 @@ impl ClientSlot {
 impl Open {
     /// Evicts the oldest connection of the application with the most connections, if `newcomer` has clearly fewer.
     fn evict_for(&mut self, newcomer: &Identity) -> bool {
-        let own: usize = self.by_client.get(newcomer).map_or(0, BTreeMap::len);
+        let own = self.by_client.get(newcomer).map_or(0, BTreeMap::len);
         let applications = self.by_client.iter().filter(|(client, _)| !client.is_admin());
         let oldest: Option<(Identity, u64)> =
             eviction_victim(own, applications, |(_, held)| held.len())

@@ -375,7 +375,7 @@ impl Connection {
         let bytes = bytes
             .transpose()
             .map_err(|error| refusal(error, SendError::FullBytes { limit: OUTBOX_BYTES_MAX }))?;
-        let limit: usize = self.handle.outbox_frames;
+        let limit = self.handle.outbox_frames;
         let slot = outbox
             .slots
             .try_acquire()

@@ -16,10 +16,7 @@ fn check(
     leaf: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],
 ) -> Result<(), Error> {
-    match revocations.has_any(leaf, others) {
-        true => Err(CertificateError::Revoked.into()),
-        false => Ok(()),
-    }
+    if revocations.has_any(leaf, others) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
 }
 
 /// Verifies a dialer's certificate, including revocation. Additional roots are trusted for nodes.

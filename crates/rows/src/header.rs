@@ -150,7 +150,7 @@ fn by_position(
 /// The columns of a table without a header.
 fn column_names(options: &LoadOptions) -> Option<Vec<String>> {
     options.columns.clone().or_else(|| {
-        let value: &str = options.value_name()?;
+        let value = options.value_name()?;
         Some(options.key_names().chain([value]).map(str::to_owned).collect())
     })
 }
@@ -182,7 +182,8 @@ fn show(record: &Record) -> String {
 
 fn no_header(first: &Record, options: &LoadOptions) -> Stop {
     let value = options.value_name().map(|name| format!(" and `{name}`")).unwrap_or_default();
-    let wanted = format!("`{}`{value}", Vec::from_iter(options.key_names()).join("`, `"));
+    let wanted =
+        format!("`{}`{value}", options.key_names().into_iter().collect::<Vec<_>>().join("`, `"));
     if let Some(names) = &options.columns {
         let fix = format!(
             "--columns lists {} column(s); list all of them, including {wanted}",

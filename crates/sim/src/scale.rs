@@ -84,15 +84,13 @@ fn scenario(seed: u64, course: &str, policy: &str) -> Scenario {
         ..ServerModel::default()
     };
     let low = server.requests_max * (0.5 + 0.5 * prng.fraction());
-    let traffic = match course == COURSES[0] {
-        true => Traffic::days(low, 10.0 * low, 1),
-        false => Traffic::rise(low, 10.0 * low, Duration::from_mins(30)),
+    let traffic = if course == COURSES[0] {
+        Traffic::days(low, 10.0 * low, 1)
+    } else {
+        Traffic::rise(low, 10.0 * low, Duration::from_mins(30))
     };
     let rules = Rules { per_rack_max: 12, ..Rules::default() };
-    let policy = match policy == OURS {
-        true => Policy::Rules(rules),
-        false => Policy::Ratio(rules, 600),
-    };
+    let policy = if policy == OURS { Policy::Rules(rules) } else { Policy::Ratio(rules, 600) };
     let data = prng.between(10, 100) << 30;
     Scenario { seed, traffic, server, racks: 3, data, policy, faults: Faults::Some }
 }

@@ -43,7 +43,7 @@ pub(crate) fn scripted(arguments: &ScriptedArgs) -> Verdict {
 
 fn print(plan: &Plan, report: &Report, measurement: &Measurement) -> Verdict {
     say(&format!("{} nodes: {}\n{measurement}", plan.shape.nodes(), plan.shape));
-    let mut violations = Vec::from_iter(&report.violations);
+    let mut violations: Vec<_> = report.violations.iter().collect();
     violations.sort_by_key(|violation| violation.invariant);
     for alike in violations.chunk_by(|a, b| a.invariant == b.invariant) {
         for violation in alike.iter().take(SHOWN_MAX) {

@@ -95,7 +95,7 @@ mod tests {
             "shellcheck c d.sh",
             "actionlint .github/workflows/ci.yml",
         ];
-        assert_eq!(Vec::from_iter(commands(&repository).into_iter().map(line)), expected);
+        assert_eq!(commands(&repository).into_iter().map(line).collect::<Vec<_>>(), expected);
         assert_eq!(commands(&Repository::default()), []);
     }
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
         let (executor, draws, left) = (Arc::clone(executor), Arc::clone(&draws), Arc::clone(&left));
         let call = async move {
             loop {
-                let now: u64 = executor.timeline.now();
+                let now = executor.timeline.now();
                 if !may_send(&executor, &left, now) {
                     break;
                 }

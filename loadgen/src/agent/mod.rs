@@ -107,9 +107,10 @@ impl Agent {
         if paced.is_ok() {
             events_ended.await;
         }
-        let verification = match self.plan.workload.verify && !interrupt::is_requested() {
-            true => Some(executor.verify(verify::ROUND_PAUSE).await),
-            false => None,
+        let verification = if self.plan.workload.verify && !interrupt::is_requested() {
+            Some(executor.verify(verify::ROUND_PAUSE).await)
+        } else {
+            None
         };
         for driver in &self.drivers {
             driver.close().await;

@@ -27,7 +27,7 @@ mod target;
 
 /// Parses and runs a command line. The first argument is the program name.
 pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let arguments = Vec::from_iter(arguments);
+    let arguments: Vec<_> = arguments.into_iter().collect();
     let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
         Err(error) => {

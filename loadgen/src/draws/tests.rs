@@ -52,5 +52,5 @@ fn a_batch_has_distinct_keys_whatever_the_skew() {
     let mut plan = plan();
     (plan.workload.mix, plan.workload.keys, plan.workload.verify) = (Mix::only(Op::Mput), 20, true);
     plan.workload.distribution = "zipf:10".parse().unwrap();
-    assert_eq!(Draws::new(&plan, 1).next(0).batch, Vec::from_iter((1..20).step_by(2)));
+    assert_eq!(Draws::new(&plan, 1).next(0).batch, (1..20).step_by(2).collect::<Vec<_>>());
 }

@@ -46,7 +46,7 @@ impl Plan {
 
     fn check_workload(&self) -> Vec<String> {
         let workload = &self.workload;
-        let mut problems = Vec::from_iter(workload.key_format.problem(workload.keys));
+        let mut problems: Vec<_> = workload.key_format.problem(workload.keys).into_iter().collect();
         let writers = if workload.verify { self.agents() } else { 1 };
         let keys_needed =
             writers.saturating_mul(if workload.has_batches() { workload.batch as u64 } else { 1 });

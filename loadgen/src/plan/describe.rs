@@ -23,7 +23,7 @@ impl Plan {
         let store = match &target.endpoints[..] {
             _ if target.answers == Answers::Generator => "no cluster".to_owned(),
             [] => "Atoll's SDK".to_owned(),
-            endpoints => Vec::from_iter(endpoints.iter().map(ToString::to_string)).join(" "),
+            endpoints => endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         };
         let span = |span| humantime::format_duration(span).to_string();
         let checks = if workload.verify { "--verify" } else { "--validate" };

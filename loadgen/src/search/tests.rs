@@ -43,7 +43,7 @@ fn a_rate_is_missed_only_when_its_retries_miss_too() {
         let mut runs: Vec<(u64, Judgement)> = Vec::new();
         while let Some(rate) = range.next(&decided(&runs, retries), 1.0) {
             // The second run fails regardless of its rate.
-            let is_met: bool = rate <= 40 && runs.len() != 1;
+            let is_met = rate <= 40 && runs.len() != 1;
             runs.push((rate, if is_met { Judgement::Met } else { Judgement::Missed }));
             assert!(runs.len() <= rates.len(), "{runs:?}");
         }

@@ -57,7 +57,7 @@ impl KeyFormat {
 
     fn padded(&self, mark: &str, key: u64) -> String {
         // `format!` pads one character at a time, which would take 2% of the CPU time of a get.
-        let digits: String = key.to_string();
+        let digits = key.to_string();
         let zeros =
             "0".repeat(self.bytes.saturating_sub(self.prefix.len() + mark.len() + digits.len()));
         [&self.prefix, mark, &zeros, &digits].concat()

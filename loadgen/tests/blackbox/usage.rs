@@ -110,7 +110,7 @@ fn a_released_report_opens_with_a_note_on_its_puts() {
     assert!(run(&["show", old]).expect(0).text().contains("excludes their context reads"));
     let folder = tempfile::TempDir::new().unwrap();
     let new = "run --no-cluster --mix put=1 --closed 1 --ops 9 --warmup 0s --level ALL --deadline 2s --keyspace carts --out new";
-    loadgen(folder.path(), &Vec::from_iter(new.split(' '))).expect(0);
+    loadgen(folder.path(), &new.split(' ').collect::<Vec<_>>()).expect(0);
     let notes = loadgen(folder.path(), &["compare", old, "new"]).expect(0).stderr;
     for note in
         ["first run, the latency of puts", "level differs", "deadline differs", "keyspace differs"]
@@ -125,7 +125,7 @@ fn shards_share_a_rate_file_and_merge() {
     let folder = tempfile::TempDir::new().unwrap();
     std::fs::write(folder.path().join("day.csv"), "time,rate\n0,0\n600,400\n1200,0\n2400,0\n")
         .unwrap();
-    let run = |line: &str| loadgen(folder.path(), &Vec::from_iter(line.split(' ')));
+    let run = |line: &str| loadgen(folder.path(), &line.split(' ').collect::<Vec<_>>());
     // A shard that is not ready in time exits with code 2. Then both try again with more time.
     let has_run = [2, 8, 60].into_iter().any(|lead| {
         let start = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + lead;

@@ -101,7 +101,7 @@ impl Gateways {
         };
         add("ATOLL_HTTP", "ATOLL_HTTP_ALL", HTTP_LISTENER, "", "");
         if let Some(number) = database {
-            let login: String =
+            let login =
                 password.map_or_else(|| format!("{user}@"), |text| format!("{user}:{text}@"));
             add("ATOLL_REDIS", "ATOLL_REDIS_ALL", REDIS_LISTENER, &login, &format!("/{number}"));
             add("ATOLL_MEMCACHED", "ATOLL_MEMCACHED_ALL", MEMCACHED_LISTENER, "", "");
@@ -126,7 +126,7 @@ fn reachable(
 ) -> Option<ListenerStatus> {
     let bound: SocketAddr = listener.address.parse().ok()?;
     if bound.ip().is_unspecified() {
-        let host: &str = topology.node_by_name(node)?.1.address.as_deref()?.rsplit_once(':')?.0;
+        let host = topology.node_by_name(node)?.1.address.as_deref()?.rsplit_once(':')?.0;
         listener.address = format!("{host}:{}", bound.port());
     }
     (listener.name != ADMIN_LISTENER).then_some(listener)

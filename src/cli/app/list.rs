@@ -33,7 +33,7 @@ pub(super) async fn list(
 ) -> Result<(), Error> {
     let mut clients = known(client).await.map_err(Error::read)?;
     let folders = AppFolder::all(operator)?;
-    let dirs = Vec::from_iter(folders.values().cloned());
+    let dirs: Vec<_> = folders.values().cloned().collect();
     let issued = Issued::find(files::parent(&operator.ca), &dirs, client, now, console).await?;
     for name in folders.keys().chain(issued.holders()) {
         clients.entry(name.clone()).or_default();
@@ -46,7 +46,7 @@ pub(super) async fn list(
         name,
     });
     if format == ReportFormat::Json {
-        return console.json(&Vec::from_iter(rows));
+        return console.json(&rows.collect::<Vec<_>>());
     }
     let mut table = Columns::new(
         &["NAME", "PASSWORDS", "CERTIFICATES", "GRANTS", "FOLDER"]

@@ -31,9 +31,9 @@ pub(super) fn grouped(cli: Command) -> Command {
         Some(command) => command.clone(),
         None => Command::new(name).about("Print this message, or the help of a command"),
     };
-    let mut template: String = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in GROUPS {
-        let list: String = Command::new("atoll")
+        let list = Command::new("atoll")
             .subcommands(
                 names
                     .iter()

@@ -267,17 +267,17 @@ impl Runner<'_> {
 
 fn check_complete(manifest: &Manifest) -> Result<(), Error> {
     let Some(partial) = &manifest.partial else { return Ok(()) };
-    let names = Vec::from_iter(partial.missing.iter().map(|missing| format!("`{}`", missing.name)));
-    let cause = match names.is_empty() {
-        true => {
-            format!("backup {} may lack keyspaces that only other datacenters know", manifest.id)
-        }
-        false => format!(
+    let names: Vec<_> =
+        partial.missing.iter().map(|missing| format!("`{}`", missing.name)).collect();
+    let cause = if names.is_empty() {
+        format!("backup {} may lack keyspaces that only other datacenters know", manifest.id)
+    } else {
+        format!(
             "backup {} lacks {}: {}",
             manifest.id,
             counted(names.len(), "keyspace"),
             names.join(", ")
-        ),
+        )
     };
     let fix = "see the warnings and `atoll status`; their earlier backups are kept. A keyspace that has lost only its global majority can be read with --level LOCAL_QUORUM";
     Err(atoll_backup::Error::new(ErrorKind::Unavailable, cause, fix).into())

@@ -104,9 +104,10 @@ pub(super) async fn list(args: ListArgs, console: &mut Console) -> Result<(), Er
     let (repository, terminal) = args.repository.open()?;
     if args.windows {
         let found = repository.windows().await?;
-        return match args.repository.is_json() {
-            true => console.json(&windows::periods(&found)),
-            false => console.data(windows::table(&found)),
+        return if args.repository.is_json() {
+            console.json(&windows::periods(&found))
+        } else {
+            console.data(windows::table(&found))
         };
     }
     let mut table = Columns::new(&[
@@ -121,14 +122,20 @@ pub(super) async fn list(args: ListArgs, console: &mut Console) -> Result<(), Er
     for id in repository.backups().await? {
         match repository.manifest(&id).await {
             Ok(manifest) => {
-                let names = Vec::from_iter(
-                    manifest.keyspaces.iter().map(|keyspace| keyspace.definition.name.as_str()),
-                )
-                .join(",");
+                let names = manifest
+                    .keyspaces
+                    .iter()
+                    .map(|keyspace| keyspace.definition.name.as_str())
+                    .collect::<Vec<_>>()
+                    .join(",");
                 let summary = Summary::of(&manifest);
-                terminal.warn(&Vec::from_iter(
-                    summary.warnings.iter().map(|warning| format!("{id}: {warning}")),
-                ));
+                terminal.warn(
+                    &summary
+                        .warnings
+                        .iter()
+                        .map(|warning| format!("{id}: {warning}"))
+                        .collect::<Vec<_>>(),
+                );
                 table.row([
                     id,
                     summary.cluster.to_string(),
@@ -145,17 +152,15 @@ pub(super) async fn list(args: ListArgs, console: &mut Console) -> Result<(), Er
             Err(error) => return Err(error.into()),
         }
     }
-    match args.repository.is_json() {
-        true => console.json(&summaries)?,
-        false if summaries.is_empty() => {
-            console.talk(format!("{} has no usable backup", args.repository.location))
-        }
-        false => {
-            console.data(table.render(0))?;
-            let found = repository.windows().await?;
-            if !found.is_empty() {
-                console.data(format!("\n{}", windows::table(&found)))?;
-            }
+    if args.repository.is_json() {
+        console.json(&summaries)?;
+    } else if summaries.is_empty() {
+        console.talk(format!("{} has no usable backup", args.repository.location));
+    } else {
+        console.data(table.render(0))?;
+        let found = repository.windows().await?;
+        if !found.is_empty() {
+            console.data(format!("\n{}", windows::table(&found)))?;
         }
     }
     damaged.map_or(Ok(()), |error| Err(error.into()))
@@ -193,9 +198,10 @@ impl Verified {
     fn print(&self, console: &mut Console) -> Result<(), Error> {
         let VerifyReport { intact, objects, read_objects, read_bytes, problems } = &self.report;
         for problem in problems {
-            let users = match problem.backups.is_empty() {
-                true => "restores to a time between it and the follower's next backup".to_owned(),
-                false => problem.backups.join(", "),
+            let users = if problem.backups.is_empty() {
+                "restores to a time between it and the follower's next backup".to_owned()
+            } else {
+                problem.backups.join(", ")
             };
             console.data(escape(&format!("{}; needed by {users}", problem.detail)))?;
         }

@@ -198,8 +198,8 @@ fn check_complete(
         Some(report.keyspaces.iter().map(count).sum::<u64>()).filter(|total| *total > 0)
     };
     let reason = if at.is_some() { "has no restorable changes" } else { "no backup has" };
-    let mut gaps =
-        Vec::from_iter(unavailable.iter().map(|name| format!("keyspace `{name}`, which {reason}")));
+    let mut gaps: Vec<_> =
+        unavailable.iter().map(|name| format!("keyspace `{name}`, which {reason}")).collect();
     let incomplete = left_out.keys().filter(|name| !report.skipped.contains(name));
     gaps.extend(incomplete.map(|name| format!("later changes of keyspace `{name}`")));
     gaps.extend(total(|counts| counts.lost_keys).map(|keys| counted(keys, "damaged key")));

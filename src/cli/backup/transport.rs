@@ -49,12 +49,12 @@ impl Sdk {
         request: Request,
         payload: Bytes,
     ) -> Result<VersionedReply, atoll_client::Error> {
-        let keys: usize = match &request {
+        let keys = match &request {
             Request::Put(_) => 1,
             Request::Puts(batch) => batch.items.len(),
             _ => return self.client.send_raw_versioned(request, payload, self.timeout).await,
         };
-        let bytes: usize = payload.len() + keys * dispatch::Window::KEY_BYTES;
+        let bytes = payload.len() + keys * dispatch::Window::KEY_BYTES;
         let send = |left| self.client.send_raw_versioned(request.clone(), payload.clone(), left);
         self.window.acquire(bytes).await.send(self.timeout, send, feedback_of).await
     }

@@ -90,9 +90,10 @@ impl Cluster {
     pub(super) async fn certificates(&self) -> Result<Vec<NodeReply<NodeCertificates>>, String> {
         let client = self.client.as_ref().ok_or("the cluster cannot be reached")?;
         client.call(&GetCertificates::default()).await.map_err(|error| {
-            match error.is_not_understood() {
-                true => "their release does not report certificates".to_owned(),
-                false => source::cause(&Error::read(error)),
+            if error.is_not_understood() {
+                "their release does not report certificates".to_owned()
+            } else {
+                source::cause(&Error::read(error))
             }
         })
     }

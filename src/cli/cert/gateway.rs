@@ -40,9 +40,10 @@ pub(in crate::cli) fn parse_host(text: &str) -> Result<String, &'static str> {
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     let is_name = text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label);
-    match is_name || text.parse::<IpAddr>().is_ok() {
-        true => Ok(text.to_owned()),
-        false => Err("expected a DNS name or an IP address, without scheme or port"),
+    if is_name || text.parse::<IpAddr>().is_ok() {
+        Ok(text.to_owned())
+    } else {
+        Err("expected a DNS name or an IP address, without scheme or port")
     }
 }
 

@@ -51,7 +51,7 @@ impl CaLocation {
     }
 
     pub(super) fn directory(&self, profile: Option<&ProfileFile>) -> PathBuf {
-        let has_local_ca: bool = self.profile.is_none() && Path::new(CERTS).join(CA).exists();
+        let has_local_ca = self.profile.is_none() && Path::new(CERTS).join(CA).exists();
         match (&self.ca_dir, profile) {
             (Some(dir), _) if dir.join(RECORD).exists() => dir.join(CERTS),
             (Some(dir), _) => dir.clone(),

@@ -62,8 +62,8 @@ pub(super) fn list(args: &ListArgs, now: WallTime, console: &mut Console) -> Res
 
 fn row(entry: &Entry, now: WallTime) -> Row {
     let summary: &CertificateSummary = entry.certificate.summary();
-    let days_left: u64 = summary.not_after.as_micros().saturating_sub(now.as_micros()) / DAY_MICROS;
-    let is_gateway: bool = entry.certificate.is_gateway();
+    let days_left = summary.not_after.as_micros().saturating_sub(now.as_micros()) / DAY_MICROS;
+    let is_gateway = entry.certificate.is_gateway();
     Row {
         file: entry.path.display().to_string(),
         kind: if is_gateway { "gateway".to_owned() } else { summary.kind.to_string() },

@@ -38,10 +38,11 @@ impl Requirement<'_> {
         let mut retries = 0..RETRIES;
         loop {
             let nodes = cluster.certificates().await.map_err(|reason| {
-                let fix = match cluster.is_online() {
-                    true => "check `atoll status` and `atoll upgrade status`",
-                    false => "install the current files on the nodes and start them, or pass a --profile that reaches them",
-                };
+                let fix = if cluster.is_online() {
+"check `atoll status` and `atoll upgrade status`"
+} else {
+"install the current files on the nodes and start them, or pass a --profile that reaches them"
+};
                 refusal(format!("cannot check the nodes: {reason}"), fix)
             })?;
             let behind: String = nodes

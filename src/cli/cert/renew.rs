@@ -52,9 +52,10 @@ pub(super) async fn renew(
     let mut entries: Vec<Entry> = named(&ca_dir, &args.certificates)?;
     let needs_topology =
         entries.is_empty() || entries.iter().any(|entry| entry.certificate.is_gateway());
-    let cluster = match needs_topology && !args.offline {
-        true => Cluster::reach(&args.ca, &ca_dir, now, console).await?,
-        false => Cluster::offline(&ca_dir)?,
+    let cluster = if needs_topology && !args.offline {
+        Cluster::reach(&args.ca, &ca_dir, now, console).await?
+    } else {
+        Cluster::offline(&ca_dir)?
     };
     if entries.is_empty() {
         let all = inventory::current(&ca_dir, console)?;

@@ -66,9 +66,10 @@ pub(super) async fn rotate(
         ca_dir.join(ROTATION).join(CA).exists().then(|| Rotation::read(&ca_dir)).transpose()?;
     let done: Option<Step> = rotation.as_ref().map(Rotation::last_step).transpose()?.flatten();
     check_order(args.step, done)?;
-    let cluster = match args.force {
-        true => Cluster::offline(&ca_dir)?,
-        false => Cluster::reach(&args.ca, &ca_dir, now, console).await?,
+    let cluster = if args.force {
+        Cluster::offline(&ca_dir)?
+    } else {
+        Cluster::reach(&args.ca, &ca_dir, now, console).await?
     };
     let run = async {
         if args.force {
@@ -178,7 +179,7 @@ impl Rotation {
         cluster.warn_of_omitted(&self.ca_dir, &entries, console).await;
         cluster.update_app_profiles(console)?;
         entries.retain(|entry| self.is_outdated(entry, cluster));
-        let key: String = files::read(&inventory::new_ca_dir(&self.ca_dir).join(CA_KEY))?;
+        let key = files::read(&inventory::new_ca_dir(&self.ca_dir).join(CA_KEY))?;
         files::write(&self.ca_dir.join(CA_KEY), key, PRIVATE)?;
         let changed: Vec<PathBuf> = self.trust(&[&self.new, &self.old])?;
         renew::replace(&self.ca_dir, &entries, cluster, Validity::of_leaf(now), console)?;

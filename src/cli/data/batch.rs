@@ -75,7 +75,7 @@ async fn run(batch: LineBatch, console: &mut Console) -> Result<Vec<LineResult>,
 }
 
 fn read_input(path: &Path, console: &mut Console) -> Result<Vec<u8>, Error> {
-    let limit: u64 = u64::try_from(LineBatch::BYTES_MAX + 1).unwrap_or(u64::MAX);
+    let limit = u64::try_from(LineBatch::BYTES_MAX + 1).unwrap_or(u64::MAX);
     let mut input: Vec<u8> = Vec::new();
     let read: io::Result<usize> = if path == Path::new("-") {
         if io::stdin().is_terminal() {
@@ -102,9 +102,8 @@ fn check_results(results: &[LineResult]) -> Result<(), Error> {
     let unknown = failures.iter().find(|(result, _)| result.may_have_applied());
     let Some(&(result, error)) = unknown.or(failures.first()) else { return Ok(()) };
     let (failed, all): (usize, usize) = (failures.len(), results.len());
-    let others: &str =
-        if failed < all { "; the others succeeded, so do not repeat them" } else { "" };
-    let place: String = format!(
+    let others = if failed < all { "; the others succeeded, so do not repeat them" } else { "" };
+    let place = format!(
         "{failed} of {all} operations failed{others}\nthe operation on line {}",
         result.line
     );

@@ -124,7 +124,7 @@ impl FieldArgs {
         let removed = self.remove.iter().map(|field| (bytes(field), FieldEdit::Remove));
         let inserted =
             self.insert.iter().map(|member| (bytes(member), FieldEdit::Set(Bytes::new())));
-        let mut fields = Vec::from_iter(removed.chain(inserted));
+        let mut fields: Vec<_> = removed.chain(inserted).collect();
         for pair in &self.set {
             let (field, value) = split(pair, "--set FIELD=VALUE")?;
             fields.push((field, FieldEdit::Set(value)));

@@ -76,7 +76,7 @@ pub(super) async fn lookup(
     let found: PartValue = request.await.map_err(Error::read)?;
     target.save()?;
     client.close().await;
-    let is_missing: bool = found == PartValue::Missing || found == PartValue::Top(Vec::new());
+    let is_missing = found == PartValue::Missing || found == PartValue::Top(Vec::new());
     match (how.output, found) {
         (Format::Json, found) => console.json(&LookupResult::from(found))?,
         (Format::Raw, PartValue::Field(value)) => console.bytes(&value)?,

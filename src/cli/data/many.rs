@@ -234,9 +234,10 @@ fn with_options(mut delete: Delete, how: &RequestArgs, sloppy: &SloppyArg) -> De
 }
 
 fn print_count(count: u64, format: Format, console: &mut Console) -> Result<(), Error> {
-    match format == Format::Json {
-        true => console.json(&json!({ "deleted": count })),
-        false => console.data(format!("{count} deleted")),
+    if format == Format::Json {
+        console.json(&json!({ "deleted": count }))
+    } else {
+        console.data(format!("{count} deleted"))
     }
 }
 

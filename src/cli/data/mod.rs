@@ -412,8 +412,8 @@ pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), 
 fn failed_read(error: atoll_client::Error) -> Error {
     if error.is_typed_value() {
         // The node's advice, which follows the cause, is for clients that cannot read collections.
-        let text: String = error.to_string();
-        let cause: &str = text.rsplit_once("; ").map_or(text.as_str(), |(cause, _)| cause);
+        let text = error.to_string();
+        let cause = text.rsplit_once("; ").map_or(text.as_str(), |(cause, _)| cause);
         return Error::usage(cause, "add --types to show it");
     }
     Error::read(error)

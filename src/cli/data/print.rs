@@ -364,8 +364,9 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
 
 /// A row for each element, if `value` is a collection.
 fn elements_table(value: &Value) -> Option<String> {
-    let single =
-        |elements: Vec<Bytes>| Vec::from_iter(elements.into_iter().map(|element| vec![element]));
+    let single = |elements: Vec<Bytes>| {
+        elements.into_iter().map(|element| vec![element]).collect::<Vec<_>>()
+    };
     let (mut table, rows): (Columns, Vec<Vec<Bytes>>) = match value.collection()? {
         Collection::SortedSet(members) => return Some(ranking(members.iter().rev())),
         Collection::Hash(fields) => {

@@ -149,7 +149,7 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
             None => break,
             Some(cursor) if left == 0 => {
                 console.flush()?;
-                let flag: &str = if order.reverse { "--reverse " } else { "" };
+                let flag = if order.reverse { "--reverse " } else { "" };
                 console.talk(format!("there may be more: {flag}--after {cursor}"));
                 break;
             }

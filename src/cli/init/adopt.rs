@@ -154,8 +154,8 @@ fn update_folder(
 /// The options that give new nodes the listeners of an existing one.
 fn options_of(config: &ConfigFile, node: &Member) -> NodeOptions {
     let listeners = config.gateway.listeners().filter(|_| config.gateway.tls.is_some());
-    let gateways =
-        Vec::from_iter(listeners.map(|(protocol, at)| Gateway { protocol, port: at.port() }));
+    let gateways: Vec<_> =
+        listeners.map(|(protocol, at)| Gateway { protocol, port: at.port() }).collect();
     let tls = config.gateway.tls.as_ref().filter(|_| !gateways.is_empty());
     let certificate = tls.and_then(|tls| PemCertificate::read(&tls.certificate).ok());
     let mut gateway_hosts = certificate.map(|found| found.hosts()).unwrap_or_default();

@@ -83,7 +83,7 @@ struct Record {
 
 impl Record {
     fn text(&self) -> String {
-        let text: String = toml::to_string(self).expect("strings and numbers are valid TOML");
+        let text = toml::to_string(self).expect("strings and numbers are valid TOML");
         format!("# The input of the first `atoll init`. Do not edit.\n{text}")
     }
 }
@@ -116,7 +116,7 @@ async fn extend(args: &InitArgs, now: WallTime, console: &mut Console) -> Result
         let current = source::current(out, console).await?;
         (current.client.is_some(), current.into_members().await)
     };
-    let is_first_run: bool = record.is_none();
+    let is_first_run = record.is_none();
     let record: Record = record.unwrap_or_else(|| Record {
         topology: first.text.clone(),
         adopted: false,
@@ -150,7 +150,7 @@ async fn extend(args: &InitArgs, now: WallTime, console: &mut Console) -> Result
     }
     for node in &nodes {
         let name: &Name = &node.member.name;
-        let returns: bool = cluster.removed.contains(name);
+        let returns = cluster.removed.contains(name);
         if returns {
             node::archive(out, &node.folder(out), console)?;
         }
@@ -228,7 +228,7 @@ fn read_record(out: &Path) -> Result<Option<Record>, Error> {
 }
 
 fn check_same_cluster(out: &Path, first: &Topology, wanted: &Topology) -> Result<(), Error> {
-    let problem: String = if first.cluster() != wanted.cluster() {
+    let problem = if first.cluster() != wanted.cluster() {
         format!(
             "{} belongs to cluster `{}`, not `{}`",
             out.display(),

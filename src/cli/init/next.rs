@@ -47,7 +47,7 @@ pub(super) fn steps(
         lines.push("\nA new datacenter has no replicas until you run `atoll topology factor` for each keyspace.".to_owned());
     }
     if cluster.is_none() {
-        let has_redis: bool =
+        let has_redis =
             options.gateways.iter().any(|gateway| gateway.protocol != GatewayProtocol::Http);
         lines.push(format!("  atoll app create myapp{}", if has_redis { " --redis" } else { "" }));
     }
@@ -84,7 +84,7 @@ fn ports(nodes: &[NewNode<'_>]) -> String {
         let tcp = node.ports.gateways.iter().map(|gateway| gateway.port).chain(node.ports.admin);
         ports.extend(tcp.filter(|port| *port != 0).map(|port| format!("{port}/TCP")));
     }
-    Vec::from_iter(ports).join(", ")
+    ports.into_iter().collect::<Vec<_>>().join(", ")
 }
 
 fn start(out: &Path, node: &NewNode<'_>, install_options: &str) -> String {
@@ -92,8 +92,8 @@ fn start(out: &Path, node: &NewNode<'_>, install_options: &str) -> String {
     if node.listen().ip().is_loopback() {
         return format!("  atoll node --config {} &", shell_path(&folder.join(CONFIG)));
     }
-    let host: &str = node.member.host();
-    let target: String =
+    let host = node.member.host();
+    let target =
         if host.contains(':') { format!("root@[{host}]:") } else { format!("root@{host}:") };
     format!(
         "  scp -rp {} {}\n  ssh root@{host} 'atoll install {}{install_options} && systemctl start atoll'",
@@ -105,8 +105,7 @@ fn start(out: &Path, node: &NewNode<'_>, install_options: &str) -> String {
 
 fn add(member: &Member) -> String {
     let Member { name, dc, rack, address, local_address, capacity } = member;
-    let mut command: String =
-        format!("  atoll topology add {dc}/{rack}/{name} {}", quoted(address));
+    let mut command = format!("  atoll topology add {dc}/{rack}/{name} {}", quoted(address));
     if *capacity != DEFAULT_CAPACITY {
         command += &format!(" --capacity {}", f64::from(*capacity) / f64::from(DEFAULT_CAPACITY));
     }
@@ -117,7 +116,7 @@ fn add(member: &Member) -> String {
 /// Not indented: only the operator knows whether this applies, and scripts run the indented commands.
 fn replace(member: &Member) -> String {
     let Member { name, dc, rack, address, local_address, .. } = member;
-    let mut text: String = format!(
+    let mut text = format!(
         "\nTo replace the node OLD, run `atoll topology replace OLD {dc}/{rack}/{name} {}` instead of `add`.\n\
          Add `--lost` if OLD is permanently lost.",
         quoted(address)

@@ -132,10 +132,9 @@ impl NewNode<'_> {
         let quic: SocketAddr = self.listen();
         let listener =
             |key: &str, port: u16| format!("{key} = \"{}\"\n", SocketAddr::new(quic.ip(), port));
-        let join: &str = if self.joins { "join = true\n" } else { "" };
-        let admin: String =
-            self.ports.admin.map(|port| listener("admin", port)).unwrap_or_default();
-        let mut text: String = format!(
+        let join = if self.joins { "join = true\n" } else { "" };
+        let admin = self.ports.admin.map(|port| listener("admin", port)).unwrap_or_default();
+        let mut text = format!(
             r#"# Node {name} of cluster {cluster}. Paths are relative to this file.
 
 [node]

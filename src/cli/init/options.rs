@@ -113,7 +113,7 @@ impl Ports {
 }
 
 fn parse_gateway(text: &str) -> Result<Gateway, &'static str> {
-    let name: &str = text.split('=').next().unwrap_or_default().trim();
+    let name = text.split('=').next().unwrap_or_default().trim();
     let mut gateway: Gateway = DEFAULT_GATEWAYS
         .into_iter()
         .find(|gateway| gateway.protocol.name().eq_ignore_ascii_case(name))

@@ -95,7 +95,7 @@ pub(super) async fn rebuild(
     }
     add_missing_hosts(&ca_dir, now, console)?;
     source::warn_of_missing_dcs(out, &members, console)?;
-    let nodes = Vec::from_iter(founders.into_iter().map(|founder| founder.node));
+    let nodes: Vec<_> = founders.into_iter().map(|founder| founder.node).collect();
     console.data(next::rebuild_steps(out, &nodes))
 }
 

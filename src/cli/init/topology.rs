@@ -91,7 +91,7 @@ impl TopologyArgs {
 
 impl Source {
     pub(super) fn load(path: &Path) -> Result<Self, Error> {
-        let text: String =
+        let text =
             atoll_quic::read_config_file(path).map_err(|error| StartError::TopologyUnreadable {
                 path: path.display().to_string(),
                 detail: error.to_string(),
@@ -104,7 +104,7 @@ impl Source {
         if self.text.parse::<Table>().is_ok_and(|file| file.contains_key("default_access")) {
             return Ok(self);
         }
-        let text: &str = self.text.trim_start_matches('\u{feff}');
+        let text = self.text.trim_start_matches('\u{feff}');
         Self::parse(format!("default_access = \"closed\"\n{text}"), Path::new(TOPOLOGY))
     }
 

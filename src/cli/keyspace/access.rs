@@ -52,7 +52,7 @@ impl<'a> Access<'a> {
             .grants
             .as_ref()
             .map(|grants| grants.iter().map(|(client, right)| (client, right.as_str())).collect());
-        let is_closed: bool = clients.is_some()
+        let is_closed = clients.is_some()
             || policy.is_some_and(|policy| policy.closed.contains(&report.definition.id));
         Self {
             access: if is_closed { Some(Mode::Closed) } else { policy.map(|_| Mode::Open) },
@@ -70,7 +70,7 @@ impl<'a> Access<'a> {
                 0 => "closed: admins only".to_owned(),
                 1..=NAMES_MAX => format!(
                     "closed: {}",
-                    Vec::from_iter(clients.keys().map(|name| name.as_str())).join(", ")
+                    clients.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")
                 ),
                 count => format!("closed: {}", counted(count, "client")),
             },
@@ -81,9 +81,8 @@ impl<'a> Access<'a> {
 /// Tells the admin who has created a keyspace who may use it, and how to change that.
 pub(in crate::cli) fn access_note(report: &KeyspaceReport) -> String {
     let name: &Name = &report.definition.name;
-    let access: String = Access::of(report, Some(&ClientPolicy::default())).summary();
-    let purpose: &str =
-        if report.grants.is_some() { "give a client access" } else { "restrict it" };
+    let access = Access::of(report, Some(&ClientPolicy::default())).summary();
+    let purpose = if report.grants.is_some() { "give a client access" } else { "restrict it" };
     format!("keyspace `{name}` is {access}. To {purpose}: atoll keyspace grant {name} CLIENT write")
 }
 

@@ -93,7 +93,7 @@ pub(super) fn list<'a>(
     console: &mut Console,
 ) -> Result<(), Error> {
     let all: &[&KeyspaceDefinition] =
-        &Vec::from_iter(reports.iter().map(|report| &report.definition));
+        &reports.iter().map(|report| &report.definition).collect::<Vec<_>>();
     let access = |keyspace: &KeyspaceDefinition| {
         let report: Option<&KeyspaceReport> =
             reports.iter().find(|report| report.definition.id == keyspace.id);
@@ -192,7 +192,7 @@ pub(super) fn print_report(
 pub(super) fn describe_size(measured: KeyspaceSize) -> String {
     let KeyspaceSize { keys, dead_keys, .. } = measured;
     let (live, dead) = (size(measured.bytes), size(measured.dead_bytes));
-    let state: &str = if measured.is_full { " (full)" } else { "" };
+    let state = if measured.is_full { " (full)" } else { "" };
     format!("live keys: {keys}, {live}{state}\ndead keys: {dead_keys}, {dead}")
 }
 
@@ -235,7 +235,7 @@ fn table_with_sizes(
 ) -> Columns {
     let table: Columns = table(keyspaces, settings);
     let mut lines = table.lines(0);
-    let titles: String = lines.next().unwrap_or_default();
+    let titles = lines.next().unwrap_or_default();
     let mut wider = Columns::new(&[
         (titles.as_str(), Align::Left),
         ("KEYS", Align::Right),
@@ -248,8 +248,7 @@ fn table_with_sizes(
         let measured: Option<&KeyspaceSize> = sizes.get(&keyspace.id);
         let quota: Option<u64> =
             settings.get(&keyspace.id).and_then(|settings| settings.quota_bytes);
-        let state: &str =
-            if measured.is_some_and(|measured| measured.is_full) { " (full)" } else { "" };
+        let state = if measured.is_some_and(|measured| measured.is_full) { " (full)" } else { "" };
         let cells: [Option<String>; 6] = [
             Some(line),
             measured.map(|measured| measured.keys.to_string()),

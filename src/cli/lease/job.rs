@@ -122,7 +122,7 @@ impl Job {
 
 /// The roots and their descendants, parents first.
 fn with_descendants(mut table: Vec<Process>, is_root: impl Fn(&Process) -> bool) -> Vec<Process> {
-    let mut found = Vec::from_iter(table.extract_if(.., |row| is_root(row)));
+    let mut found: Vec<_> = table.extract_if(.., |row| is_root(row)).collect();
     let mut next = 0;
     while let Some(&Process { id, .. }) = found.get(next) {
         found.extend(table.extract_if(.., |row| row.parent == id));

@@ -51,7 +51,7 @@ pub(super) struct Signals(SignalsInfo<WithOrigin>);
 
 impl Signals {
     pub(super) fn listen() -> io::Result<Self> {
-        let mut wanted = Vec::from_iter(FORWARDED.iter().map(|signal| signal.as_raw()));
+        let mut wanted: Vec<_> = FORWARDED.iter().map(|signal| signal.as_raw()).collect();
         wanted.extend(REAL_TIME.filter(|_| cfg!(target_os = "linux")));
         let ignored = ignored_signals(&wanted);
         let signals = SignalsInfo::new([Signal::CHILD, Signal::CONT].map(Signal::as_raw))?;

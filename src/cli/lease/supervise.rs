@@ -92,7 +92,7 @@ async fn suspend(job: &mut Job) {
 
 /// Returns whether there were any.
 fn report_survivors(job: &Job, console: &mut Console) -> bool {
-    let ids = Vec::from_iter(job.survivors().iter().map(|process| process.id.to_string()));
+    let ids: Vec<_> = job.survivors().iter().map(|process| process.id.to_string()).collect();
     if !ids.is_empty() {
         console.talk(format!(
             "waiting: the command has exited, but these of its processes still run: {}",

@@ -108,7 +108,7 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     }
     if let (Conflict::Lww, rows @ 1..) = (definition.conflict, source.rows_with_siblings()) {
         let rows = counted(rows, "row");
-        let kind: &str = if definition.id.is_serial() { "a serial" } else { "an lww" };
+        let kind = if definition.id.is_serial() { "a serial" } else { "an lww" };
         console.talk(format!(
             "warning: siblings in {rows} are dropped: {kind} keyspace keeps one value per key"
         ));

@@ -223,7 +223,7 @@ impl Loader<'_> {
 
     /// How many of `rows` fit in one group's part of the window; at least one.
     fn fitting(&self, rows: &[Row]) -> usize {
-        let room: usize = self.window.limit() / GROUPS_IN_FLIGHT;
+        let room = self.window.limit() / GROUPS_IN_FLIGHT;
         let fitting = rows
             .iter()
             .scan(room, |room, row| room.checked_sub(window_bytes(row)).map(|left| *room = left));

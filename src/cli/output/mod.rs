@@ -151,7 +151,9 @@ impl Mark {
 /// A table with left-aligned `names`, followed by right-aligned `numbers`.
 pub(super) fn columns(names: &[&str], numbers: &[&str]) -> Columns {
     let names = names.iter().map(|title| (*title, Align::Left));
-    Columns::new(&Vec::from_iter(names.chain(numbers.iter().map(|title| (*title, Align::Right)))))
+    Columns::new(
+        &names.chain(numbers.iter().map(|title| (*title, Align::Right))).collect::<Vec<_>>(),
+    )
 }
 
 /// Like [`escape`], but keeps line breaks.

@@ -116,7 +116,7 @@ pub(in crate::cli) async fn create_default(
     kind: Kind,
     console: &mut Console,
 ) -> Result<u16, Error> {
-    let number: u16 = (0..u16::MAX)
+    let number = (0..u16::MAX)
         .find(|number| existing.iter().all(|report| report.database.number != *number))
         .unwrap_or(u16::MAX);
     let new = NewKeyspace { name: name.clone(), kind, factors: Vec::new(), ttl: None };
@@ -235,14 +235,18 @@ fn notes(
 
 /// The distance of the majority from each datacenter, as far as the topology has round-trip times.
 fn round_trips(keyspace: &KeyspaceDefinition, topology: &Topology) -> String {
-    let far = Vec::from_iter(topology.dc_indices().zip(topology.dcs()).filter_map(|(from, dc)| {
-        let replicas = keyspace
-            .pairs(topology)
-            .flat_map(|(to, factor)| std::iter::repeat_n(topology.rtt(from, to), factor.into()));
-        let mut distances = Vec::from_iter(replicas);
-        distances.sort_unstable();
-        let millis = distances.get(distances.len() / 2)?.as_millis();
-        (millis > 0).then(|| format!("{millis} ms from {}", dc.name))
-    }));
+    let far: Vec<_> = topology
+        .dc_indices()
+        .zip(topology.dcs())
+        .filter_map(|(from, dc)| {
+            let replicas = keyspace.pairs(topology).flat_map(|(to, factor)| {
+                std::iter::repeat_n(topology.rtt(from, to), factor.into())
+            });
+            let mut distances: Vec<_> = replicas.collect();
+            distances.sort_unstable();
+            let millis = distances.get(distances.len() / 2)?.as_millis();
+            (millis > 0).then(|| format!("{millis} ms from {}", dc.name))
+        })
+        .collect();
     if far.is_empty() { String::new() } else { format!(" ({})", far.join(", ")) }
 }

@@ -78,15 +78,17 @@ async fn list(
     console: &mut Console,
 ) -> Result<(), Error> {
     let modes = PipelineModes::read(client).await?;
-    let rows = Vec::from_iter(
-        databases
-            .iter()
-            .map(|report| (report, modes.kind(&report.keyspace), modes.of(&report.keyspace))),
-    );
+    let rows: Vec<_> = databases
+        .iter()
+        .map(|report| (report, modes.kind(&report.keyspace), modes.of(&report.keyspace)))
+        .collect();
     match format {
-        ReportFormat::Json => console.json(&Vec::from_iter(
-            rows.iter().map(|(report, kind, mode)| to_json(report, *kind, *mode)),
-        )),
+        ReportFormat::Json => console.json(
+            &rows
+                .iter()
+                .map(|(report, kind, mode)| to_json(report, *kind, *mode))
+                .collect::<Vec<_>>(),
+        ),
         ReportFormat::Table => {
             console.data(table(&rows))?;
             let notes =

@@ -43,7 +43,7 @@ pub(super) async fn accept_loss(
     };
     all_told([(&node, reply.result.as_ref().err())].into_iter())?;
     let keyspaces: BTreeSet<Name> = reply.result.unwrap_or_default();
-    let names: String = Vec::from_iter(keyspaces.iter().map(Name::as_str)).join(", ");
+    let names = keyspaces.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
     match reach.output.output {
 ReportFormat::Json => console.json(&Accepted { node, keyspaces }),
 ReportFormat::Table if names.is_empty() => console.data(format!("{node} reports no damaged data without another replica; nothing was changed")),

@@ -127,11 +127,12 @@ fn list(names: &BTreeSet<Name>) -> String {
 }
 
 fn failed(error: ClientError) -> Error {
-    match error.is_not_understood() {
-        true => Error::usage(
+    if error.is_not_understood() {
+        Error::usage(
             "a node runs an older release, which has no `repair sync`",
             "upgrade all nodes first",
-        ),
-        false => Error::read(error),
+        )
+    } else {
+        Error::read(error)
     }
 }

@@ -150,10 +150,7 @@ pub(super) async fn scale(args: ScaleArgs, console: &mut Console) -> Result<(), 
             for_each(name, topology.scaling(), &ScaleEdit::Resume)?
         }
     };
-    let scaling = match edits.is_empty() {
-        true => topology,
-        false => change(&client, edits).await?,
-    };
+    let scaling = if edits.is_empty() { topology } else { change(&client, edits).await? };
     client.close().await;
     status::print(scaling.scaling(), &status, output, console)
 }

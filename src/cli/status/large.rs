@@ -51,7 +51,7 @@ pub(super) fn storage(reports: &[StorageReport]) -> String {
     let numbers = ["NODES", "TABLES", "VALUES", "GARBAGE", "MEMTABLES", "WRITTEN", "STALLS"];
     let mut table = columns(&["DC"], &numbers);
     for (dc, nodes) in group_by(reports, |report| &report.dc) {
-        let up = Vec::from_iter(nodes.iter().flat_map(|report| &report.told));
+        let up: Vec<_> = nodes.iter().flat_map(|report| &report.told).collect();
         let sum = |figure: fn(&StorageStatus) -> u64| up.iter().copied().map(figure).sum::<u64>();
         table.row([
             dc.to_string(),
@@ -127,8 +127,8 @@ fn racks(cluster: &Status) -> Vec<(Mark, String)> {
     racks.iter().for_each(|rack| table.row(rack_row(cluster, rack)));
     let mut rows = table.lines(2);
     let header = rows.next().unwrap_or_default();
-    let rows = Vec::from_iter(racks.iter().zip(rows));
-    let mut dcs = Vec::from_iter(&cluster.dcs);
+    let rows: Vec<_> = racks.iter().zip(rows).collect();
+    let mut dcs: Vec<_> = cluster.dcs.iter().collect();
     dcs.sort_by_key(|dc| Reverse(dc.nodes - dc.up));
     let mut lines = Vec::new();
     for dc in dcs {
@@ -144,7 +144,7 @@ fn racks(cluster: &Status) -> Vec<(Mark, String)> {
 }
 
 fn rack_row(cluster: &Status, rack: &Rack<'_, NodeReport>) -> [String; 6] {
-    let up = Vec::from_iter(rack.nodes.iter().copied().filter_map(status_of));
+    let up: Vec<_> = rack.nodes.iter().copied().filter_map(status_of).collect();
     let versions = BTreeSet::from_iter(rack.nodes.iter().filter_map(|report| {
         let mut version = status_of(report)?.version.clone();
         version
@@ -198,5 +198,5 @@ fn unanswered(reports: &[ActivityReport]) -> Vec<String> {
 
 fn text(problems: Vec<String>, table: &Columns) -> String {
     let problems = (!problems.is_empty()).then(|| problems.join("\n"));
-    Vec::from_iter(problems.into_iter().chain([table.render(0), HINT.to_owned()])).join("\n\n")
+    problems.into_iter().chain([table.render(0), HINT.to_owned()]).collect::<Vec<_>>().join("\n\n")
 }

@@ -104,9 +104,12 @@ fn table(cluster: &Status) -> Columns {
 /// The line above the nodes of a datacenter.
 pub(super) fn heading(dc: &DcReplicas) -> String {
     let total = f64::from(dc.partitions);
-    let describe = |share: f64| match share < 1.0 {
-        true => format!("{:.0}/{total} partitions", share * total),
-        false => "ok".to_owned(),
+    let describe = |share: f64| {
+        if share < 1.0 {
+            format!("{:.0}/{total} partitions", share * total)
+        } else {
+            "ok".to_owned()
+        }
     };
     let serial = dc.serial_share.map(|share| format!("   serial {}", describe(share)));
     format!(

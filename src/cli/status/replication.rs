@@ -70,5 +70,5 @@ fn duration(millis: u64) -> String {
 }
 
 fn listed(names: &BTreeSet<Name>) -> Option<String> {
-    (!names.is_empty()).then(|| Vec::from_iter(names.iter().map(Name::as_str)).join(", "))
+    (!names.is_empty()).then(|| names.iter().map(Name::as_str).collect::<Vec<_>>().join(", "))
 }

@@ -409,7 +409,7 @@ fn replication_is_summed_up_and_names_unknown_shares() {
         ["Datacenter us lags 36s behind eu. It should catch up in 1m12s."]
     );
     let lines = replication::lines(&status.report.replication());
-    let words = |line: usize| Vec::from_iter(lines[line].split_whitespace()).join(" ");
+    let words = |line: usize| lines[line].split_whitespace().collect::<Vec<_>>().join(" ");
     assert_eq!(words(3), "eu us 36s 200 0 B 0 B 1.5 Mbit/s - 1m12s ap");
     assert_eq!(words(4), "us eu unknown - - - - - - -");
     assert!(words(5).starts_with("the share of eu-3, us-1, us-2, us-3 is unknown"));
@@ -476,7 +476,7 @@ fn late_answers_do_not_lose_a_quorum() {
 
 /// A cluster with the nodes `n0`, `n1`, … in `places`, which are written as `DC/RACK`.
 fn view_of(places: &str) -> ClusterView {
-    let places = Vec::from_iter(places.split(' ').map(|place| place.split_once('/').unwrap()));
+    let places: Vec<_> = places.split(' ').map(|place| place.split_once('/').unwrap()).collect();
     let mut text = "cluster = 'demo'\npartitions = 16\n".to_owned();
     for dc in places.chunk_by(|a, b| a.0 == b.0) {
         text += &format!("[[dc]]\nname = '{}'\nreplication_factor = 1\n", dc[0].0);
@@ -625,10 +625,10 @@ fn a_large_cluster_is_summarized_with_its_problems_first() {
     }
     let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
     let view = ClusterView { keyspaces: KeyspaceMap::new(&topology), topology, ..view() };
-    let down = Vec::from_iter((12..24).map(|n| format!("us-{n}")).chain(["eu-7".to_owned()]));
-    let status = status_of(&view, &Vec::from_iter(down.iter().map(String::as_str)));
-    let words = |(_, line): (Mark, String)| Vec::from_iter(line.split_whitespace()).join(" ");
-    let lines = Vec::from_iter(large::nodes(&status).into_iter().map(words));
+    let down: Vec<_> = (12..24).map(|n| format!("us-{n}")).chain(["eu-7".to_owned()]).collect();
+    let status = status_of(&view, &down.iter().map(String::as_str).collect::<Vec<_>>());
+    let words = |(_, line): (Mark, String)| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    let lines: Vec<_> = large::nodes(&status).into_iter().map(words).collect();
     assert_eq!(lines[3], "node-down (13 nodes): Unreachable: all 12 nodes in rack us/r1, eu-7.");
     assert!(lines[4].ends_with("`atoll topology lost NODE`."), "{lines:#?}");
     let first = lines.iter().position(|line| line.starts_with("DC ")).unwrap();

@@ -54,9 +54,8 @@ pub(super) async fn print_with(
 fn summary(document: &TopologyDocument) -> Columns {
     let mut table = columns(&["DC", "RACK", "VOTERS"], &["NODES", "CAPACITY"]);
     for Rack { dc, label, nodes } in by_rack(&document.nodes, |node| (&node.dc, &node.rack)) {
-        let voters = Vec::from_iter(
-            nodes.iter().filter(|member| member.voter).map(|member| member.node.as_str()),
-        );
+        let voters: Vec<_> =
+            nodes.iter().filter(|member| member.voter).map(|member| member.node.as_str()).collect();
         table.row([
             dc.to_string(),
             label,

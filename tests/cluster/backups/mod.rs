@@ -69,7 +69,7 @@ impl Vault {
 
     fn spawn(&self, cli: &Cli, line: &str, log: &str) -> Process {
         Process::spawn(
-            cli.command(&Vec::from_iter(line.split(' '))).as_std_mut(),
+            cli.command(&line.split(' ').collect::<Vec<_>>()).as_std_mut(),
             &self.root.join(log),
         )
         .unwrap()
@@ -79,9 +79,12 @@ impl Vault {
         fn below(path: &Path) -> Vec<PathBuf> {
             match path.read_dir() {
                 Ok(entries) => entries.flat_map(|entry| below(&entry.unwrap().path())).collect(),
-                Err(_) => Vec::from_iter(
-                    path.extension().is_some_and(|end| end == "atoll").then(|| path.to_owned()),
-                ),
+                Err(_) => path
+                    .extension()
+                    .is_some_and(|end| end == "atoll")
+                    .then(|| path.to_owned())
+                    .into_iter()
+                    .collect::<Vec<_>>(),
             }
         }
         below(&self.root.join("repository").join(folder))

@@ -128,13 +128,13 @@ async fn a_remote_consumer_adds_at_most_five_prepares_per_hundred_writes() {
     let writer = cluster.client("eu").await;
     // Each key's first write needs a prepare, and its other writes need none unless a reader takes the term.
     let prepares = async |prefix: &str| {
-        let before: u64 = counter(&writer, "serial_prepares").await;
+        let before = counter(&writer, "serial_prepares").await;
         for number in 0..WRITES {
             writer.keyspace("counters").add(format!("{prefix}-{}", number / 10), 1).await.unwrap();
         }
         counter(&writer, "serial_prepares").await - before
     };
-    let alone: u64 = prepares("alone").await;
+    let alone = prepares("alone").await;
 
     let mut feed = cluster.client("us").await.keyspace("counters").changes().prefix("followed");
     feed.next_page().await.unwrap();

@@ -47,7 +47,7 @@ struct Writer {
 impl Writer {
     async fn run(&self) {
         while !self.is_stopped.get() {
-            let number: usize = self.acknowledged.get();
+            let number = self.acknowledged.get();
             until("a write succeeds", async || {
                 self.write(number).await.map_err(|error| error.to_string())
             })
@@ -70,7 +70,7 @@ impl Writer {
 
     /// Waits for more writes, and returns the line that a consumer prints for the last new key.
     async fn step(&self) -> String {
-        let goal: usize = (self.acknowledged.get() + WRITES_PER_STEP).next_multiple_of(2);
+        let goal = (self.acknowledged.get() + WRITES_PER_STEP).next_multiple_of(2);
         until("writes continue", async || {
             (self.acknowledged.get() > goal).then_some(()).ok_or(format!("fewer than {goal}"))
         })

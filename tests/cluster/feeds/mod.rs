@@ -60,7 +60,7 @@ async fn states_equal_gets_in_every_conflict_mode() {
             keys.put("new", value).ttl(Duration::from_hours(1)).await.unwrap();
         }
         let states = pass(&mut feed).await;
-        assert_eq!(Vec::from_iter(states.keys()), ["deleted", "expired", "new"], "{mode}");
+        assert_eq!(states.keys().collect::<Vec<_>>(), ["deleted", "expired", "new"], "{mode}");
         assert!(states.values().take(2).all(Versions::is_none), "{mode}: {states:?}");
         let new = &states[&b"new"[..]];
         assert_eq!(values(new), expected);

@@ -73,7 +73,7 @@ async fn a_batch_has_a_result_for_each_operation_and_a_scan_finds_each_key_once(
         json!({"op": "touch", "key_base64": "/w==", "ttl": "1h"}),
         json!({"op": "put", "key": "no value"}),
     ];
-    let keys = Vec::from_iter((0..7).map(|number| format!("k{number}")));
+    let keys: Vec<_> = (0..7).map(|number| format!("k{number}")).collect();
     operations.extend(keys.iter().map(|key| json!({"op": "put", "key": key, "value": key})));
     let batch = async |operations: Value| {
         gateway
@@ -130,7 +130,7 @@ async fn a_scan_runs_in_reverse_or_in_segments() {
     };
     let page: Value = scan("prefix=a/&reverse=true&limit=2").await.is(200).json();
     assert_eq!(page["items"], json!([{"key": "a/3"}, {"key": "a/2"}]));
-    let resume: String = format!("prefix=a/&cursor={}", page["cursor"].as_str().unwrap());
+    let resume = format!("prefix=a/&cursor={}", page["cursor"].as_str().unwrap());
     let rest: Value = scan(&format!("{resume}&reverse=true")).await.is(200).json();
     assert_eq!(rest, json!({"items": [{"key": "a/1"}], "cursor": null}));
     scan(&resume).await.refused(409, "token-mismatch");

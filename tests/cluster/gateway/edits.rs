@@ -85,7 +85,7 @@ async fn retries_count_once(gateway: &Gateway) {
 }
 
 async fn serial_additions_ignore_the_header(gateway: &Gateway) {
-    let valid: String = RequestId::new().to_string();
+    let valid = RequestId::new().to_string();
     for (sum, id) in [(1, valid.as_str()), (2, valid.as_str()), (3, EXPIRED), (4, "any text")] {
         let add = format!("POST /v1/keyspaces/exact/add/views?max=9\nIdempotency-Key: {id}");
         assert_eq!(gateway.send(&add, "").await.is(200).json(), sum);
@@ -98,7 +98,7 @@ async fn serial_additions_ignore_the_header(gateway: &Gateway) {
 
 async fn the_command_line_edits_and_reads(cli: &Cli) {
     let first = atoll(cli, "add views 5 -k shop --once new").await;
-    let id: &str = first.stderr.split_whitespace().next_back().unwrap();
+    let id = first.stderr.split_whitespace().next_back().unwrap();
     assert_eq!(atoll(cli, &format!("add views 5 -k shop --once {id}")).await.text().trim(), "7");
     assert!(atoll(cli, "explain views -k shop").await.text().contains("\nmetadata "));
     let edited = atoll(cli, "edit cart -k shop --add n=-1 --remove name --set q=a=b").await;
@@ -108,7 +108,10 @@ async fn the_command_line_edits_and_reads(cli: &Cli) {
     assert_eq!(atoll(cli, "edit missing -k shop --remove a").await.text().trim(), "unchanged");
     atoll(cli, "edit tags -k shop --insert new").await;
     for (line, text) in [("get tags -k shop", "MEMBER"), ("get tags views -k shop", "set [")] {
-        cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&["--types"]);
+        cli.run(&line.split(' ').collect::<Vec<_>>())
+            .await
+            .expect_code(2)
+            .expect_words(&["--types"]);
         let shown = atoll(cli, &format!("{line} --types")).await;
         assert!(shown.text().contains(text), "{shown}");
     }
@@ -118,7 +121,7 @@ async fn the_command_line_edits_and_reads(cli: &Cli) {
         ("edit tags -k shop --add new=1", "--type"),
         ("get cart -k shop --types -o raw", "holds a hash"),
     ] {
-        cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&[words]);
+        cli.run(&line.split(' ').collect::<Vec<_>>()).await.expect_code(2).expect_words(&[words]);
     }
 }
 
@@ -147,7 +150,7 @@ async fn the_sdk_renews_and_looks_up(shop: &Keyspace) {
 async fn the_command_line_looks_up(cli: &Cli) {
     for line in ["get board --types", "get board --top 2", "touch board --ttl 1h"] {
         let shown = atoll(cli, &format!("{line} -k shop")).await;
-        let words = Vec::from_iter(shown.text().split_whitespace());
+        let words: Vec<_> = shown.text().split_whitespace().collect();
         assert!(words.ends_with(&["0", "bob", "5", "1", "ada", "1"]), "{shown}");
     }
     for (line, code) in [
@@ -157,7 +160,7 @@ async fn the_command_line_looks_up(cli: &Cli) {
         ("set missing 1 -k exact --if-present", 9),
         ("delete visits -k exact --if-present", 0),
     ] {
-        cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(code);
+        cli.run(&line.split(' ').collect::<Vec<_>>()).await.expect_code(code);
     }
 }
 

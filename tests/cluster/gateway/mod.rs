@@ -43,7 +43,7 @@ pub(crate) struct Response {
 }
 
 pub(crate) async fn atoll(cli: &Cli, line: &str) -> Outcome {
-    cli.ok(&Vec::from_iter(line.split(' '))).await
+    cli.ok(&line.split(' ').collect::<Vec<_>>()).await
 }
 
 /// The address of the first node's listener for `scheme`.
@@ -126,7 +126,7 @@ impl Gateway {
 
     /// The head of a request. `lines` has the method and path, and then any headers.
     fn head(&self, lines: &str) -> String {
-        let mut lines = Vec::from_iter(lines.lines().map(str::to_owned));
+        let mut lines: Vec<_> = lines.lines().map(str::to_owned).collect();
         if lines[0].contains(" /v1/keyspaces/") && lines[0].matches('/').count() > 3 {
             lines.push("Atoll-Timeout: 30s".to_owned());
         }

@@ -93,7 +93,7 @@ async fn a_full_keyspace_is_reported_and_reopens_without_a_purge() {
     let mut cluster = Cluster::single().await;
     atoll(&cluster.cli(), "keyspace create carts --keep-deletions 1h").await;
     // The keys alone exceed the quota, and so do their tombstones.
-    let keys = Vec::from_iter((0..30).map(|number| format!("{number:0200}")));
+    let keys: Vec<_> = (0..30).map(|number| format!("{number:0200}")).collect();
     for key in &keys {
         atoll(&cluster.cli(), &format!("set {key} v -k carts")).await;
     }

@@ -28,8 +28,8 @@ async fn batches_and_updates_apply_conditionally_and_once() {
 
 /// The results, which must match the OpenAPI document.
 async fn batch(gateway: &Gateway, keyspace: &str, operations: Value) -> Value {
-    let request: String = format!("POST /v1/keyspaces/{keyspace}/batch?timeout=30s");
-    let body: String = json!({"operations": operations}).to_string();
+    let request = format!("POST /v1/keyspaces/{keyspace}/batch?timeout=30s");
+    let body = json!({"operations": operations}).to_string();
     let reply: Value = gateway.send(&request, body).await.is(200).json();
     let openapi = OpenApi(gateway.get("/v1/openapi.json").await.json());
     openapi.check("post", "/v1/keyspaces/{keyspace}/batch", &reply).unwrap();
@@ -58,7 +58,7 @@ async fn conditions_are_enforced(gateway: &Gateway) {
 }
 
 async fn additions_count_once(gateway: &Gateway) {
-    let id: String = RequestId::new().to_string();
+    let id = RequestId::new().to_string();
     let add = json!({"op": "add", "key": "n", "by": "9007199254740993", "request_id": id});
     let changes = json!({"type": "hash", "add": {"apples": 2}});
     let edit = json!({"op": "edit", "key": "cart", "edit": changes, "request_id": id});
@@ -95,7 +95,7 @@ async fn an_ignored_header_is_reported(gateway: &Gateway) {
         ("POST /v1/keyspaces/shop/batch", "idempotency-key"),
         ("POST /v1/admin/repair/start", "idempotency-key"),
     ] {
-        let with_id: String = format!("{request}\nIdempotency-Key: {}", RequestId::new());
+        let with_id = format!("{request}\nIdempotency-Key: {}", RequestId::new());
         assert_eq!(gateway.send(&with_id, "").await.header("atoll-ignored"), expected, "{request}");
         assert_eq!(gateway.send(request, "").await.header("atoll-ignored"), "", "{request}");
     }

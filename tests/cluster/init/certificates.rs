@@ -52,8 +52,7 @@ async fn renewal_covers_expired_but_not_revoked_or_foreign_certificates() {
     desk.ok("cert renew --within 30d --offline").await.expect_words(&["renewed 1 certificate\n"]);
     desk.ok("cert renew --offline").await.expect_words(&["renewed 4 certificates"]);
     for (file, row) in list(&desk).await {
-        let is_kept: bool =
-            ["certs/ca.crt", "certs/stolen.crt", "certs/foreign.crt"].contains(&&*file);
+        let is_kept = ["certs/ca.crt", "certs/stolen.crt", "certs/foreign.crt"].contains(&&*file);
         assert_eq!(row["serial"] == before[&file]["serial"], is_kept, "{file}");
         assert_eq!(row["names"], before[&file]["names"]);
         assert_ne!(row["status"], "expired");
@@ -161,7 +160,7 @@ async fn an_ed25519_ca_gets_an_ecdsa_gateway_chain() {
         "openssl verify -x509_strict -CAfile shop/certs/gateway-ca.crt shop/eu-1/certs/gateway.crt",
     )
     .await;
-    let text: String = desk.bash("openssl x509 -text -in shop/eu-1/certs/gateway.crt").await;
+    let text = desk.bash("openssl x509 -text -in shop/eu-1/certs/gateway.crt").await;
     assert!(text.contains("P-256") && text.contains("ecdsa-with-SHA256"), "{text}");
 }
 
@@ -184,14 +183,14 @@ async fn the_ca_is_rotated_under_load() {
         let client: Client = connect(&profile, Role::Client).await;
         let load: Load = Load::start(&client);
         let offsets: Vec<usize> = nodes.iter().map(|node| node.output().len()).collect();
-        let said: String = desk.ok(&format!("cert rotate-ca {step}")).await.stderr;
+        let said = desk.ok(&format!("cert rotate-ca {step}")).await.stderr;
         assert_eq!(said.contains("admin is connected with"), step == "finish", "{said}");
         for (node, offset) in nodes.iter().zip(offsets) {
             until("the node uses the new files", async || {
-                let log: String = node.output().split_off(offset);
+                let log = node.output().split_off(offset);
                 let since: Option<&str> =
                     log.split_once("certificates loaded").map(|(_, since)| since);
-                let is_done: bool = since
+                let is_done = since
                     .is_some_and(|since| step != "switch" || since.contains("peer disconnected"));
                 if is_done { Ok(()) } else { Err(log) }
             })

@@ -11,7 +11,7 @@ async fn an_application_gets_only_its_grant_and_keeps_its_credentials() {
     let desk: Desk = Desk::new(2).await;
     let _nodes: Vec<Process> = desk.start(2).await;
     let first: Value = desk.ok("app create web --redis -o json").await.json();
-    let url: &str = first["ATOLL_REDIS"].as_str().unwrap();
+    let url = first["ATOLL_REDIS"].as_str().unwrap();
     assert!(url.starts_with("rediss://web:") && url.ends_with("/0"), "{url}");
     assert_eq!(desk.ok("app create web --redis -o json").await.json(), first);
     desk.ok("password revoke web").await;
@@ -23,7 +23,7 @@ async fn an_application_gets_only_its_grant_and_keeps_its_credentials() {
     desk.ok("set k v -k web").await;
     desk.ok("app create reports -k web --access read --sdk").await;
     desk.ok("app create reports -k web --sdk").await;
-    let reports: &str = "--profile shop/apps/reports/client.toml --deadline 20s";
+    let reports = "--profile shop/apps/reports/client.toml --deadline 20s";
     assert_eq!(desk.ok(&format!("get k -k web -o raw {reports}")).await.text(), "v");
     desk.run(&format!("set k w -k web {reports}")).await.expect_code(7);
     desk.ok("keyspace create payroll").await;
@@ -48,20 +48,19 @@ async fn java_and_chromium_verify_the_gateway_certificate() {
             "keytool -importcert -noprompt -file $ATOLL_CA -keystore atoll.p12 -storepass changeit",
         )
         .await;
-        let trust: &str =
+        let trust =
             "-Djavax.net.ssl.trustStore=atoll.p12 -Djavax.net.ssl.trustStorePassword=changeit";
-        let replies: String =
-            run(&format!("java {trust} '{ROOT}/tests/cluster/init/Connect.java'")).await;
+        let replies = run(&format!("java {trust} '{ROOT}/tests/cluster/init/Connect.java'")).await;
         assert_eq!(replies, "TLSv1.2 +OK\nTLSv1.3 +OK\nHTTP 200\n");
     }
     if is_available("type chromium certutil timeout", "Chromium as a TLS client") {
-        let open: &str = "timeout 90 chromium --headless --no-sandbox --no-proxy-server --disable-background-networking \
+        let open = "timeout 90 chromium --headless --no-sandbox --no-proxy-server --disable-background-networking \
             --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --dump-dom $ATOLL_HTTP/console/";
         run("mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -N --empty-password").await;
-        let untrusted: String = run(&format!("{open} 2>&1 || true")).await;
+        let untrusted = run(&format!("{open} 2>&1 || true")).await;
         assert!(untrusted.contains("ERR_CERT_AUTHORITY_INVALID"), "{untrusted}");
         run("certutil -d sql:.pki/nssdb -A -n atoll -t C,, -i $ATOLL_CA").await;
-        let page: String = run(open).await;
+        let page = run(open).await;
         assert!(page.contains("app.js") && !page.contains("ERR_"), "{page}");
     }
 }

@@ -14,15 +14,15 @@ async fn a_second_run_adds_nodes_and_overwrites_nothing() {
     let node = |n: u8| {
         format!("[[node]]\nid = 'eu-{n}'\ndc = 'eu'\nrack = 'a'\naddress = 'db.test:740{n}'\n")
     };
-    let topology: String = format!("\u{feff}cluster = 'shop'\r\n[[dc]]\nname = 'eu'\n{}", node(1));
+    let topology = format!("\u{feff}cluster = 'shop'\r\n[[dc]]\nname = 'eu'\n{}", node(1));
     desk.write("t.toml", &topology);
     desk.ok("init --topology t.toml --out shop --gateways http").await;
-    let before: String = desk.bash(CHECKSUMS).await;
+    let before = desk.bash(CHECKSUMS).await;
     desk.write("t.toml", &(topology + &node(2)));
     let second: Outcome = desk.ok("init --topology t.toml --out shop --offline").await;
     assert!(second.text().contains("atoll topology add eu/a/eu-2 db.test:7402"), "{second}");
     assert!(second.text().contains("topology replace OLD eu/a/eu-2 db.test:7402"), "{second}");
-    let config: String = desk.ok("config print shop/eu-2/atoll.toml").await.text().to_owned();
+    let config = desk.ok("config print shop/eu-2/atoll.toml").await.text().to_owned();
     for setting in ["join = true", "http = \"[::]:7481\"", "session_bytes_max = 3000"] {
         assert!(config.contains(setting), "{config}");
     }
@@ -65,7 +65,7 @@ async fn a_node_of_a_second_run_joins() {
 #[tokio::test]
 async fn install_keeps_edits_and_refuses_the_wrong_folder() {
     let desk: Desk = Desk::new(2).await;
-    let install: &str = "install shop/eu-1 --config-dir etc";
+    let install = "install shop/eu-1 --config-dir etc";
     desk.refused(install, "install the atoll package").await;
     desk.bash("mkdir -p etc/certs shop/eu-1/data/store; cp shop/certs/ca.key shop/eu-1/certs")
         .await;
@@ -75,10 +75,10 @@ async fn install_keeps_edits_and_refuses_the_wrong_folder() {
     assert_eq!(desk.bash("find etc -type f; rm shop/eu-1/certs/ca.key").await, "");
     desk.ok(install).await;
     desk.ok("config check etc/atoll.toml").await;
-    let config: String = desk.read("etc/atoll.toml");
+    let config = desk.read("etc/atoll.toml");
     assert!(config.contains("data_dir = \"/var/lib/atoll\""), "{config}");
 
-    let moved: String = config.replace("/var/lib/atoll", "/srv/atoll");
+    let moved = config.replace("/var/lib/atoll", "/srv/atoll");
     desk.write("etc/atoll.toml", &format!("{moved}lua = false\n"));
     desk.ok(install).await;
     assert!(desk.read("etc/atoll.toml").contains("lua = false"));

@@ -56,7 +56,7 @@ impl Desk {
     }
 
     async fn run(&self, line: &str) -> Outcome {
-        self.cli.run(&Vec::from_iter(line.split_whitespace())).await
+        self.cli.run(&line.split_whitespace().collect::<Vec<_>>()).await
     }
 
     async fn ok(&self, line: &str) -> Outcome {

@@ -27,8 +27,8 @@ ssh() (
 
 /// The `sh` blocks of `page` between two headings.
 fn blocks(page: &str, from: &str, to: &str) -> String {
-    let text: String = fs::read_to_string(format!("{ROOT}/docs/{page}")).unwrap();
-    let section: &str = text.split_once(from).unwrap().1.split_once(to).unwrap().0;
+    let text = fs::read_to_string(format!("{ROOT}/docs/{page}")).unwrap();
+    let section = text.split_once(from).unwrap().1.split_once(to).unwrap().0;
     let blocks: String =
         section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
     blocks.replace("\\\n", "")
@@ -37,10 +37,10 @@ fn blocks(page: &str, from: &str, to: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_set_up_page_leads_to_a_first_write_over_tls() {
-    let mut steps: String = blocks("deploy/machines.md", "## 2.", "## 5.");
+    let mut steps = blocks("deploy/machines.md", "## 2.", "## 5.");
     let commands: Vec<&str> =
         steps.lines().filter(|line| !line.starts_with("for node") && *line != "done").collect();
-    let per_node: usize = commands.iter().filter(|line| line.contains("$node")).count();
+    let per_node = commands.iter().filter(|line| line.contains("$node")).count();
     assert!(per_node <= 3 && commands.len() - per_node <= 5, "{steps}");
     assert!(!steps.contains(['>', '&', '|']), "no edited files or chained commands: {steps}");
     if !is_available("curl --fail-with-body --version", "the set-up page") {

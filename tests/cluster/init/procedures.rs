@@ -34,7 +34,7 @@ impl Operator {
 
     /// Runs a script that must succeed.
     async fn run(&mut self, script: &str) {
-        let mut script: String = script.replace("http,redis", "http=0,redis=0 --partitions 16");
+        let mut script = script.replace("http,redis", "http=0,redis=0 --partitions 16");
         for (host, address) in &self.addresses {
             script = script
                 .replace(&format!("{host}:7400"), &address.to_string())
@@ -65,14 +65,14 @@ impl Operator {
     }
 
     async fn manage_access(&mut self) {
-        let page: &str = "operate/applications";
+        let page = "operate/applications";
         self.follow(page, &["Add an application", "Retire an application", "Add an operator"])
             .await;
         let old = self.desk.ok("password list web -o json").await.json();
         self.run(&format!("OLD_ID={}\n{}", old[0]["id"], commands(page, "Rotate a password")))
             .await;
         self.follow("operate/rate-limits", &["Limit a client's request rate"]).await;
-        let before: String = self.desk.read("shop/apps/web/env");
+        let before = self.desk.read("shop/apps/web/env");
         self.follow("recover/credentials", &["Replace a password"]).await;
         assert_ne!(self.desk.read("shop/apps/web/env"), before);
     }
@@ -80,7 +80,7 @@ impl Operator {
     async fn undo_mistakes(&mut self) {
         self.run("atoll set user/1 Ada -k web; atoll backup keygen backup.key").await;
         let backup = self.desk.ok("backup create backups --key-file backup.key -o json").await;
-        let id: String = backup.json()["backup"]["id"].to_string();
+        let id = backup.json()["backup"]["id"].to_string();
         for (mistake, heading) in [
             ("delete --prefix user/ -k web --yes", "Undo a mistaken delete"),
             ("set user/1 wrong -k web", "Undo overwritten values"),
@@ -95,9 +95,9 @@ impl Operator {
 
 /// The `sh` blocks between `heading` and the next heading.
 fn commands(page: &str, heading: &str) -> String {
-    let text: String = fs::read_to_string(format!("{ROOT}/docs/{page}.md")).unwrap();
-    let rest: &str = text.split_once(&format!("## {heading}\n")).expect(heading).1;
-    let section: &str = rest.split("\n##").next().unwrap();
+    let text = fs::read_to_string(format!("{ROOT}/docs/{page}.md")).unwrap();
+    let rest = text.split_once(&format!("## {heading}\n")).expect(heading).1;
+    let section = rest.split("\n##").next().unwrap();
     let blocks: String =
         section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
     assert!(!blocks.is_empty(), "{page}: {heading}");
@@ -114,7 +114,7 @@ async fn the_procedures_for_one_datacenter_keep_the_data() {
     operator.manage_access().await;
     operator.undo_mistakes().await;
 
-    let nodes: &str = "operate/nodes";
+    let nodes = "operate/nodes";
     operator.follow(nodes, &["Restart a node", "Add a node", "Replace a node"]).await;
     operator.run("sed -i.old s/10.0.0.5:7400/10.0.0.7:7400/ machines/eu-5/etc/atoll.toml").await;
     operator.follow(nodes, &["Change an address", "Remove a node", "Plan several changes"]).await;

@@ -63,7 +63,7 @@ async fn a_rebuild_loses_nothing_and_can_be_repeated() {
     desk.write("shop/eu-1/atoll.toml", &config);
     let keys = |folders: [&str; 3]| {
         let read = |(n, folder)| desk.read(&format!("shop/{folder}/certs/eu-{n}.key"));
-        Vec::from_iter((1..).zip(folders).map(read))
+        (1..).zip(folders).map(read).collect::<Vec<_>>()
     };
     let before = keys(["eu-1", "eu-2", "eu-3"]);
     let (moved, other) = (format!("127.0.0.2:{}", free_address().port()), free_address());

@@ -74,11 +74,11 @@ async fn compare((cluster, gateways): (Cluster, Gateways), rules: &[&str], count
 impl Side {
     async fn text(&mut self, command: &str) -> String {
         let reply = self.connection.cache(&command.replace("CAS", &self.cas.to_string())).await;
-        Vec::from_iter(reply.split(" / ").map(|line| self.normalize(line))).join(" / ")
+        reply.split(" / ").map(|line| self.normalize(line)).collect::<Vec<_>>().join(" / ")
     }
 
     fn normalize(&mut self, line: &str) -> String {
-        let mut words = Vec::from_iter(line.split(' ').map(str::to_owned));
+        let mut words: Vec<_> = line.split(' ').map(str::to_owned).collect();
         match words[0].as_str() {
             "CLIENT_ERROR" => words.truncate(1),
             "VALUE" if words.len() == 5 => words[4].insert(0, 'c'),
@@ -98,8 +98,8 @@ impl Side {
     async fn binary(&mut self, command: &str) -> String {
         let field = |index| command.split(',').nth(index).unwrap_or_default();
         let byte = |hex| u8::from_str_radix(hex, 16).unwrap();
-        let extras =
-            Vec::from_iter((0..field(2).len()).step_by(2).map(|at| byte(&field(2)[at..at + 2])));
+        let extras: Vec<_> =
+            (0..field(2).len()).step_by(2).map(|at| byte(&field(2)[at..at + 2])).collect();
         let cas = if field(4).is_empty() { 0 } else { self.cas };
         let request = packet(byte(field(0)), field(1), &extras, field(3), cas);
         self.connection.send([request, packet(NOOP, "", &[], "", 0)].concat()).await;

@@ -64,7 +64,7 @@ async fn data_types_have_the_replies_of_redis() {
     // The commands of a pipeline share a round, while separate commands read what the previous one has stored.
     for is_pipelined in [false, true] {
         for line in cases("data-types.txt") {
-            let commands = Vec::from_iter(line.split(" ; ").chain(["DEL k"]).map(str::to_owned));
+            let commands: Vec<_> = line.split(" ; ").chain(["DEL k"]).map(str::to_owned).collect();
             let sequence = Sequence { commands, is_pipelined };
             differences.extend(own.compare_sequence(&mut other, sequence).await);
         }
@@ -237,7 +237,7 @@ impl Pair {
         let within = |span| time(ours).zip(time(theirs)).is_some_and(|(a, b)| a.abs_diff(b) < span);
         match name {
             _ if ours == theirs => true,
-            "exec" => items_agree(&Vec::from_iter(self.queued.iter().map(String::as_str))),
+            "exec" => items_agree(&self.queued.iter().map(String::as_str).collect::<Vec<_>>()),
             "hscan" => items_agree(&["cursor", "hgetall"]),
             "sscan" => items_agree(&["cursor", "smembers"]),
             "hgetall" => unordered(2),

@@ -32,7 +32,7 @@ async fn while_writing<T>(
 }
 
 async fn number(redis: &mut Connection, command: &str) -> u64 {
-    let reply: String = redis.call(command).await.to_string();
+    let reply = redis.call(command).await.to_string();
     reply.trim_start_matches(':').parse().expect(&reply)
 }
 
@@ -61,7 +61,7 @@ async fn a_rename_neither_loses_nor_repeats_a_write() {
             sum
         };
         let (collected, written) = while_writing(&mut writer, write, collect).await;
-        let left: u64 = number(&mut job, &read.replace("done", "hits")).await;
+        let left = number(&mut job, &read.replace("done", "hits")).await;
         assert_eq!(collected + left, written, "{options}");
     }
 }

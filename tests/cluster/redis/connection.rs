@@ -190,7 +190,7 @@ impl Packet {
 
 impl Display for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let items = Vec::from_iter(self.items.iter().map(Self::to_string));
+        let items: Vec<_> = self.items.iter().map(Self::to_string).collect();
         if items.is_empty() {
             f.write_str(&self.head)
         } else {

@@ -29,7 +29,7 @@ async fn only_a_new_siblings_keyspace_gets_data_types() {
         client.alter_keyspace(&AlterKeyspace::new(Name::new(name).unwrap(), settings)).await
     };
     for (name, is_set) in [("app", true), ("default", false)] {
-        let refusal: String = alter(name, !is_set).await.unwrap_err().to_string();
+        let refusal = alter(name, !is_set).await.unwrap_err().to_string();
         assert!(refusal.contains("cannot be changed"), "{refusal}");
         alter(name, is_set).await.unwrap();
     }

@@ -69,7 +69,7 @@ async fn scripts_and_cursors_work_at_every_node() {
     for node in &mut nodes {
         node.becomes("SELECT 1", "+OK").await;
     }
-    let keys = Vec::from_iter((0..3_000).map(|number| format!("key{number:04}")));
+    let keys: Vec<_> = (0..3_000).map(|number| format!("key{number:04}")).collect();
     for some in keys.chunks(100) {
         nodes[0].becomes(&format!("MSET {} v", some.join(" v ")), "+OK").await;
     }

@@ -49,8 +49,8 @@ async fn memcached_writes_without_replies_become_visible_in_order() {
     let reads = async {
         for _ in 0..200 {
             let replies = redis.pipeline(&["GET b", "GET a", "GET b"]).await;
-            let seen =
-                Vec::from_iter(replies.iter().map(|reply| reply[1..].parse::<u32>().unwrap()));
+            let seen: Vec<_> =
+                replies.iter().map(|reply| reply[1..].parse::<u32>().unwrap()).collect();
             assert!(seen[0] <= seen[1] && seen[1] <= seen[2] + 1, "{seen:?}");
         }
     };

@@ -150,11 +150,12 @@ impl Client for Mixer<'_> {
 /// Reads all pairs and checks each; returns how many there are.
 pub(crate) fn scan_pairs(engine: &dyn Engine, population: Population) -> Outcome<u64> {
     let (mut sound, mut damaged) = (0, 0);
-    engine.scan_pairs(&mut |found, value| match index_of(value, population.value_bytes)
-        .is_some_and(|index| key(index) == found)
-    {
-        true => sound += 1,
-        false => damaged += 1,
+    engine.scan_pairs(&mut |found, value| {
+        if index_of(value, population.value_bytes).is_some_and(|index| key(index) == found) {
+            sound += 1
+        } else {
+            damaged += 1
+        }
     })?;
     expect_all(population, sound, damaged)
 }

@@ -78,9 +78,10 @@ pub(crate) fn report(args: &ReportArgs) -> Outcome<String> {
 
 /// All runs, in order.
 fn plan(args: &CompareArgs) -> Vec<Run> {
-    let usual = match args.values.contains(&VALUE_BYTES_USUAL) {
-        true => Some(VALUE_BYTES_USUAL),
-        false => args.values.first().copied(),
+    let usual = if args.values.contains(&VALUE_BYTES_USUAL) {
+        Some(VALUE_BYTES_USUAL)
+    } else {
+        args.values.first().copied()
     };
     let mut runs = Vec::new();
     for value_bytes in args.values.iter().copied() {

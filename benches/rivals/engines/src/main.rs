@@ -82,9 +82,10 @@ fn run(command: Command) -> Outcome<String> {
         Command::Compare(args) => compare::compare(&args),
         Command::RunOne(args) => {
             let report = run_one::run(&args)?;
-            match args.json {
-                true => Ok(serde_json::to_string(&report)?),
-                false => Ok(tables::render(&[report])),
+            if args.json {
+                Ok(serde_json::to_string(&report)?)
+            } else {
+                Ok(tables::render(&[report]))
             }
         }
         Command::Report(args) => compare::report(&args),

@@ -100,10 +100,12 @@ impl TopologyDocument {
                 address: node.address.clone(),
                 local_address: topology.local_address(index).map(str::to_owned),
                 capacity: f64::from(node.capacity) / 100.0,
-                data: match topology.holds_data(index) {
-                    _ if topology.is_lost(index) => MemberData::Lost,
-                    true => MemberData::Some,
-                    false => MemberData::None,
+                data: if topology.is_lost(index) {
+                    MemberData::Lost
+                } else if topology.holds_data(index) {
+                    MemberData::Some
+                } else {
+                    MemberData::None
                 },
                 voter: topology.voters().contains(&index),
                 added: topology.member(index).added.map(|epoch| epoch.0),

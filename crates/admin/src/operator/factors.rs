@@ -57,9 +57,10 @@ pub async fn pending_factors(client: &Client, topology: &Topology) -> Vec<Pendin
         PendingFactors {
             keyspace: name.unwrap_or_else(|| format!("{:016x}", id.0)),
             replication_factor: factors.collect(),
-            stage: match topology.is_paused() && next.joint.is_none() {
-                true => "paused until `atoll topology resume`",
-                false => stage(next),
+            stage: if topology.is_paused() && next.joint.is_none() {
+                "paused until `atoll topology resume`"
+            } else {
+                stage(next)
             },
         }
     });

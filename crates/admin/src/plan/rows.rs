@@ -90,9 +90,10 @@ fn present(
 pub(super) fn include_row(worst: &mut Option<Survives>, topology: &Topology, row: &[NodeIndex]) {
     let Some(others) = row.len().checked_sub(1) else { return };
     let spare = others / 2;
-    let mut racks = Vec::from_iter(row.iter().filter_map(|node| Some(&topology.node(*node)?.rack)));
+    let mut racks: Vec<_> =
+        row.iter().filter_map(|node| Some(&topology.node(*node)?.rack)).collect();
     racks.sort_unstable();
-    let mut sizes = Vec::from_iter(racks.chunk_by(|one, next| one == next).map(<[_]>::len));
+    let mut sizes: Vec<_> = racks.chunk_by(|one, next| one == next).map(<[_]>::len).collect();
     sizes.sort_unstable();
     let mut lost = 0;
     let racks = sizes.into_iter().rev().take_while(|count| {

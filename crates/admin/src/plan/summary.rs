@@ -18,11 +18,10 @@ impl Plan {
         )];
         if *moves > 0 {
             let took = span(Duration::from_secs(self.seconds));
-            lines.push(match self.speed_is_known {
-                true => format!("it takes about {took}, if nodes copy as fast as they did before"),
-                false => {
-                    format!("it takes about {took}, by a guess: no node has copied any data yet")
-                }
+            lines.push(if self.speed_is_known {
+                format!("it takes about {took}, if nodes copy as fast as they did before")
+            } else {
+                format!("it takes about {took}, by a guess: no node has copied any data yet")
             });
         }
         if *bytes_between_dcs > 0 {

@@ -140,7 +140,7 @@ impl ClusterReport {
         let observer =
             topology.node(own).expect("a node keeps its index even after removal").name.clone();
         let nodes = nodes(&topology);
-        let access = access_by_index(&topology, &Vec::from_iter(&nodes));
+        let access = access_by_index(&topology, &nodes.iter().collect::<Vec<_>>());
         let upgrade = Some(host.upgrade_status(&topology));
         Self {
             upgrade,
@@ -182,7 +182,7 @@ impl ClusterReport {
     /// The datacenters that have nodes, in topology order.
     pub fn dcs(&self) -> Vec<DcHealth<'_>> {
         let dcs = self.topology.dcs().iter().map(|dc| {
-            let nodes = Vec::from_iter(self.nodes.iter().filter(|node| node.dc == dc.name));
+            let nodes: Vec<_> = self.nodes.iter().filter(|node| node.dc == dc.name).collect();
             let up = nodes.iter().filter(|node| node.liveness != Liveness::Down).count();
             DcHealth { name: &dc.name, nodes, up }
         });
@@ -197,8 +197,8 @@ impl DcHealth<'_> {
             to.nodes.iter().map(|node| (&node.name, node.connections.is_some())),
         );
         let running = targets.values().filter(|is_running| **is_running).count();
-        let sources =
-            Vec::from_iter(self.nodes.iter().filter_map(|node| node.connections.as_ref()));
+        let sources: Vec<_> =
+            self.nodes.iter().filter_map(|node| node.connections.as_ref()).collect();
         let reaches_none = |source: &&Connections| match source {
             Connections::Missing(peers) => {
                 peers.iter().filter(|peer| targets.contains_key(peer)).count() == targets.len()

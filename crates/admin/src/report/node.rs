@@ -131,6 +131,7 @@ pub(crate) fn access_by_index(
     running: &[&NodeHealth],
 ) -> impl Fn(NodeIndex) -> ReplicaAccess + use<> {
     let by_name = BTreeMap::from_iter(running.iter().map(|node| (&node.name, node.access())));
-    let all = Vec::from_iter(topology.nodes().iter().map(|node| by_name.get(&node.name).copied()));
+    let all: Vec<_> =
+        topology.nodes().iter().map(|node| by_name.get(&node.name).copied()).collect();
     move |node| all.get(usize::from(node.0)).copied().flatten().unwrap_or(ReplicaAccess::None)
 }

@@ -73,7 +73,7 @@ impl ClusterReport {
         target: &DcHealth<'_>,
     ) -> DcReplication {
         let to = target.name;
-        let links = Vec::from_iter(from.nodes.iter().filter_map(|node| link_of(node, to)));
+        let links: Vec<_> = from.nodes.iter().filter_map(|node| link_of(node, to)).collect();
         let sum = |figure: fn(&ReplicationLink) -> u64| {
             links.iter().copied().map(figure).reduce(u64::saturating_add)
         };

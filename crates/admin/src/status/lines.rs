@@ -25,8 +25,8 @@ impl Status {
 
     /// Like [`degraded`](Self::degraded), without the problems that have one of these codes.
     pub fn degraded_except(&self, codes: &[String]) -> Vec<String> {
-        let mut problems =
-            Vec::from_iter(self.problems.iter().filter(|problem| problem.is_degraded()));
+        let mut problems: Vec<_> =
+            self.problems.iter().filter(|problem| problem.is_degraded()).collect();
         problems.retain(|problem| !codes.contains(&problem.code));
         let positions =
             BTreeMap::from_iter(self.report.nodes.iter().map(|node| &node.name).zip(0..));
@@ -95,7 +95,8 @@ impl Status {
                     .push(format!("{dc} {extent}unreachable from {}", report.unreachable_from(dc)));
             }
         }
-        let serial = Vec::from_iter(self.problems.iter().filter_map(ClusterProblem::serial_outage));
+        let serial: Vec<_> =
+            self.problems.iter().filter_map(ClusterProblem::serial_outage).collect();
         if !lost.is_empty() {
             parts.push(format!("quorum lost in {}", lost.join(" ")));
         } else if self.problems.iter().any(|problem| matches!(problem.cause, Cause::Link(..))) {

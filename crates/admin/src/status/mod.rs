@@ -92,11 +92,11 @@ impl Status {
     pub fn new(view: &ClusterView, topology: &Topology, answers: Answers) -> Self {
         let states = answers.states();
         let states = view.topology.nodes().iter().map(|node| states.get(&node.name));
-        let up = Vec::from_iter(states.map(|state| matches!(state, Some(NodeState::Up(_)))));
+        let up: Vec<_> = states.map(|state| matches!(state, Some(NodeState::Up(_)))).collect();
         let is_up = |node: NodeIndex| up.get(usize::from(node.0)) == Some(&true);
         let nodes = answers.nodes(topology);
         let cut_off = cut_off_nodes(&nodes, &view.answered_by);
-        let mut running = Vec::from_iter(&nodes);
+        let mut running: Vec<_> = nodes.iter().collect();
         running.retain(|node| node.liveness != Liveness::Down || cut_off.contains(&node.name));
         let access = access_by_index(&view.topology, &running);
         let report = ClusterReport::with_serial(
@@ -142,8 +142,8 @@ impl Status {
     ) -> Vec<Answers> {
         let observer = self.report.nodes.iter().find(|node| node.name == self.report.observer);
         let remote = self.dcs.iter().filter(|dc| observer.is_none_or(|node| node.dc != dc.dc));
-        let mut unreachable =
-            Vec::from_iter(remote.filter(|dc| dc.without_quorum > 0 || dc.up * 2 < dc.nodes));
+        let mut unreachable: Vec<_> =
+            remote.filter(|dc| dc.without_quorum > 0 || dc.up * 2 < dc.nodes).collect();
         if is_large(self.report.nodes.len()) {
             unreachable.sort_by_key(|dc| dc.up * 1_000 / dc.nodes);
             unreachable.truncate(DIRECT_QUERIES_MAX);

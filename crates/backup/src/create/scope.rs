@@ -33,7 +33,7 @@ pub(crate) async fn describe(
     id: String,
     started: WallTime,
 ) -> Result<Manifest, Error> {
-    let selection = Vec::from_iter(BTreeSet::from_iter(keyspaces.iter().cloned()));
+    let selection: Vec<_> = BTreeSet::from_iter(keyspaces.iter().cloned()).into_iter().collect();
     let Catalogs { found, refused, level } = Catalogs::read(cluster, &selection).await?;
     let Some(latest) = found.last() else {
         return Err(refused.into_iter().next().map_or_else(Error::bad_reply, |(_, error)| error));
@@ -113,7 +113,8 @@ pub(super) async fn remove_failed(
         }
     }
     if manifest.partial.is_some() {
-        manifest.selection = Vec::from_iter(BTreeSet::from_iter(manifest.names().cloned()));
+        manifest.selection =
+            BTreeSet::from_iter(manifest.names().cloned()).into_iter().collect::<Vec<_>>();
     }
     Ok(())
 }

@@ -103,13 +103,12 @@ async fn copy_changes(
                 continue;
             };
             if fetched.len() == 0 {
-                let keys = Vec::from_iter(
-                    differences
-                        .iter()
-                        .skip(index)
-                        .filter_map(|next| next.listed.map(|_| next.key.clone()))
-                        .take(fetch_keys),
-                );
+                let keys: Vec<_> = differences
+                    .iter()
+                    .skip(index)
+                    .filter_map(|next| next.listed.map(|_| next.key.clone()))
+                    .take(fetch_keys)
+                    .collect();
                 let records = reader.fetch(&keys).await?;
                 (fetch_keys, fetched) = (reader.page_keys(&records), records.into_iter());
             }

@@ -50,7 +50,7 @@ impl Follower<'_> {
         let repository = self.repository;
         // Before the listings, which must therefore include all of it.
         let stored = self.log.lock().as_ref().and_then(|log| {
-            let bases = Vec::from_iter(log.bases.iter().map(|base| base.id.clone()));
+            let bases: Vec<_> = log.bases.iter().map(|base| base.id.clone()).collect();
             Some((log.stored.as_ref()?.0.clone(), bases))
         });
         let Some((head, bases)) = stored else { return Ok(()) };

@@ -176,7 +176,7 @@ impl<'a> Follower<'a> {
         let mut branches = Timeline::read(self.repository).await?.branches;
         let now = self.now();
         branches.retain(|branch| branch.header.catalog.cluster == catalog.cluster);
-        let mut ends = Vec::from_iter(self.log.lock().as_ref().map(Log::end));
+        let mut ends: Vec<_> = self.log.lock().as_ref().map(Log::end).into_iter().collect();
         ends.extend(branches.iter().map(|branch| (branch.head.chain.clone(), branch.head.time)));
         branches.retain(|branch| branch.head.time < now);
         let resumed = branches.into_iter().map(Log::resume).find(|log| log.accepts(&catalog, now));

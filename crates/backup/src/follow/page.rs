@@ -47,7 +47,7 @@ pub(super) async fn read(
         .replication_factor
         .iter()
         .filter(|(_, factor)| **factor > 0 && !keyspace.id.is_serial());
-    let mut uncovered = Vec::from_iter(factors.map(|(dc, _)| dc.clone()));
+    let mut uncovered: Vec<_> = factors.map(|(dc, _)| dc.clone()).collect();
     uncovered.retain(|dc| page.mark.as_ref().is_some_and(|mark| !mark.datacenters.contains(dc)));
     Ok(Received {
         asked,

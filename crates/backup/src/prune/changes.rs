@@ -41,12 +41,11 @@ impl Plan {
         let mut plan = Self::default();
         let confirmed = history.backups.first().map(earliest_start).unwrap_or_default().min(now);
         for chain in chains.values() {
-            let bases = Vec::from_iter(
-                history
-                    .backups
-                    .iter()
-                    .filter_map(|backup| Some((chain.base(&backup.manifest)?, backup))),
-            );
+            let bases: Vec<_> = history
+                .backups
+                .iter()
+                .filter_map(|backup| Some((chain.base(&backup.manifest)?, backup)))
+                .collect();
             let ends = bases.iter().map(|(base, _)| base.finished);
             let end = ends.chain(chain.0.keys().next_back().copied()).max().unwrap_or_default();
             let Some((_, newest)) = bases.first() else {
@@ -55,10 +54,14 @@ impl Plan {
                 }
                 continue;
             };
-            let series = Vec::from_iter(history.backups.iter().filter(|other| {
-                other.cluster == newest.cluster
-                    && other.manifest.series() == newest.manifest.series()
-            }));
+            let series: Vec<_> = history
+                .backups
+                .iter()
+                .filter(|other| {
+                    other.cluster == newest.cluster
+                        && other.manifest.series() == newest.manifest.series()
+                })
+                .collect();
             if own.is_some_and(|own| series.iter().all(|backup| backup.manifest.id != own)) {
                 continue;
             }

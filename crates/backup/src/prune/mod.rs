@@ -112,7 +112,7 @@ pub fn prune<'a>(
         for link in chains.values().flat_map(Chain::links) {
             gone.remove(&link.name());
         }
-        let mut obsolete = Vec::from_iter(gone.iter().filter_map(|name| damage_marker(name)));
+        let mut obsolete: Vec<_> = gone.iter().filter_map(|name| damage_marker(name)).collect();
         let mut job = Job {
             repository,
             options,
@@ -221,9 +221,10 @@ impl Job<'_> {
                     && manifest.started >= checkpoint.started
                     && !manifest.is_in_future(now)
             });
-            match is_superseded || now >= object.modified.after(CHECKPOINT_TTL) {
-                true => obsolete.push(object.name.clone()),
-                false => self.keep_objects(&checkpoint),
+            if is_superseded || now >= object.modified.after(CHECKPOINT_TTL) {
+                obsolete.push(object.name.clone())
+            } else {
+                self.keep_objects(&checkpoint)
             }
             self.seen.insert(object.name);
         }

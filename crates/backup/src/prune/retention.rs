@@ -45,7 +45,7 @@ impl Retention {
                 (cluster, manifest.requested(), manifest.keys() == 0, manifest.is_in_future(now));
             all_series.entry(key).or_default().push(backup);
         }
-        let mut well_dated = Vec::from_iter(all_series.values().cloned());
+        let mut well_dated: Vec<_> = all_series.values().cloned().collect();
         for series in &mut well_dated {
             series.retain(|backup| backup.manifest.clock_doubt(CLOCK_TOLERANCE).is_none());
         }
@@ -146,7 +146,7 @@ mod tests {
         };
         let kept = |retention| {
             let mut selector = Selector::new(retention);
-            Vec::from_iter((0..times.len()).filter(|at| selector.keeps(wall(times[*at]))))
+            (0..times.len()).filter(|at| selector.keeps(wall(times[*at]))).collect::<Vec<_>>()
         };
         let none = Retention::default();
         assert_eq!(kept(none), [0]);

@@ -222,7 +222,7 @@ fn select<'a>(
     let is_selected = |backup: &&KeyspaceBackup| {
         options.keyspaces.is_empty() || options.keyspaces.contains(&backup.definition.name)
     };
-    let selected = Vec::from_iter(manifest.keyspaces.iter().filter(is_selected));
+    let selected: Vec<_> = manifest.keyspaces.iter().filter(is_selected).collect();
     if selected.len() > 1 && options.rename.is_some() {
         return Err(Error::invalid(
             format!("--as gives one name to {} keyspaces", selected.len()),
@@ -264,9 +264,10 @@ impl Job<'_> {
     ) -> Result<(), Error> {
         let mut admitted = Vec::new();
         for backup in selected {
-            match self.admit(backup, catalog).await? {
-                true => admitted.push(*backup),
-                false => report.skipped.push(backup.definition.name.clone()),
+            if self.admit(backup, catalog).await? {
+                admitted.push(*backup)
+            } else {
+                report.skipped.push(backup.definition.name.clone())
             }
         }
         if self.options.on_damage == OnDamage::Fail {

@@ -84,5 +84,5 @@ impl Job<'_> {
 
 /// Such as `eu=3,us=2`.
 pub(super) fn describe(factors: &BTreeMap<Name, u8>) -> String {
-    Vec::from_iter(factors.iter().map(|(dc, factor)| format!("{dc}={factor}"))).join(",")
+    factors.iter().map(|(dc, factor)| format!("{dc}={factor}")).collect::<Vec<_>>().join(",")
 }

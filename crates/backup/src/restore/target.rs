@@ -47,12 +47,13 @@ impl Job<'_> {
             keyspace: target.keyspace.id,
             ..database
         }));
-        let reason = match *name == target.backup.definition.name {
-            false => "it is restored under another name".to_owned(),
-            true => match self.cluster.send(Request::Change(change), Bytes::new()).await {
+        let reason = if *name == target.backup.definition.name {
+            match self.cluster.send(Request::Change(change), Bytes::new()).await {
                 Err(SendError::Failed(Failure::Invalid(refusal))) => refusal.to_string(),
                 result => return Ok(result.map(|_| None)?),
-            },
+            }
+        } else {
+            "it is restored under another name".to_owned()
         };
         Ok(Some(format!(
             "keyspace `{name}` did not get Redis database number {number} ({reason}); to serve it: atoll redis create NUMBER {name} --across-keys {} --if-absent {} --pipelines {}",

@@ -112,7 +112,7 @@ impl Job<'_> {
             level: self.cluster.level,
             items: items.collect(),
         };
-        let payload = Vec::from_iter(values().map(|value| &value.bytes[..])).concat();
+        let payload = values().map(|value| &value.bytes[..]).collect::<Vec<_>>().concat();
         let mut results = match self.cluster.send(Request::Puts(batch), payload.into()).await {
             Ok((Reply::Puts(results), _)) => results.into_iter(),
             Ok(_) => return Err(Error::bad_reply()),

@@ -61,6 +61,6 @@ impl Store for TemporaryStore {
         let listed = within.map(|(name, (_, length))| {
             Ok(Listed { name: name.clone(), bytes: *length as u64, modified: WallTime::default() })
         });
-        stream::iter(Vec::from_iter(listed)).boxed()
+        stream::iter(listed.collect::<Vec<_>>()).boxed()
     }
 }

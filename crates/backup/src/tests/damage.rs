@@ -30,9 +30,9 @@ async fn salvage_continues_a_failed_restore_with_every_key_of_the_other_objects(
     assert_eq!(objects.len(), 5);
     for object in objects {
         let mut content = lab.repository.read_data(object).await.unwrap();
-        let lost = Vec::from_iter(
-            std::iter::from_fn(|| Entry::decode(Part::Values, &mut content)).map(|entry| entry.key),
-        );
+        let lost: Vec<_> = std::iter::from_fn(|| Entry::decode(Part::Values, &mut content))
+            .map(|entry| entry.key)
+            .collect();
         let mut expected = lab.data();
         expected.retain(|key, _| !lost.contains(key));
         lab.flip(object).await;

@@ -101,7 +101,7 @@ impl Fake {
                 let ((first, last), all) = (segment.tokens().unwrap(), self.keys());
                 let mut range =
                     all.range(cursor.as_deref().and_then(Cursor::token_in).unwrap_or(first)..=last);
-                let keys = Vec::from_iter(range.by_ref().take(20).map(|(_, key)| key.clone()));
+                let keys: Vec<_> = range.by_ref().take(20).map(|(_, key)| key.clone()).collect();
                 let next = range.next().map(|(token, _)| {
                     Cursor::new(
                         (ID, &KeyFilter::default(), segment),
@@ -118,7 +118,8 @@ impl Fake {
             let sent = value
                 .filter(|_| detail == RecordDetail::Values)
                 .inspect(|value| payload.extend_from_slice(value));
-            let values = Vec::from_iter(sent.map(|value| (value.len().try_into().unwrap(), None)));
+            let values: Vec<_> =
+                sent.map(|value| (value.len().try_into().unwrap(), None)).collect();
             RecordItem {
                 key,
                 digest: value.map_or(0, |value| xxh3_64(value)),

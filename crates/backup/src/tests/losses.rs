@@ -251,7 +251,7 @@ async fn a_follower_withdraws_its_mark_and_replaces_a_broken_base() {
         follower.audit().await.unwrap();
         assert!(follower.mark().is_some());
         let base = repository.latest(&[]).await.unwrap();
-        let mut objects = Vec::from_iter(followed.links().await.iter().map(|link| link.name()));
+        let mut objects: Vec<_> = followed.links().await.iter().map(|link| link.name()).collect();
         objects.push(Folder::Backups.name(&base.id));
         objects.extend(base.objects().map(|object| object.name.clone()));
         let object = &objects[index];

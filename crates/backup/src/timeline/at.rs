@@ -25,8 +25,8 @@ impl Timeline {
         time: WallTime,
         wanted: &[Name],
     ) -> Result<Option<RestorePoint>, Error> {
-        let mut branches =
-            Vec::from_iter(self.branches.iter().filter(|branch| !branch.bases.is_empty()));
+        let mut branches: Vec<_> =
+            self.branches.iter().filter(|branch| !branch.bases.is_empty()).collect();
         if wanted.is_empty() && branches.iter().any(|branch| branch.has_all_keyspaces()) {
             branches.retain(|branch| branch.has_all_keyspaces());
         }
@@ -167,8 +167,8 @@ impl Position<'_> {
     fn point(&self, wanted: &[Name]) -> Option<RestorePoint> {
         let catalog = self.catalog();
         let mut point = RestorePoint::new(catalog);
-        let mut unavailable =
-            Vec::from_iter(catalog.missing().iter().map(|missing| missing.name.clone()));
+        let mut unavailable: Vec<_> =
+            catalog.missing().iter().map(|missing| missing.name.clone()).collect();
         let mut spans = self.branch.spans();
         spans.retain(|span| span.restores(self.time));
         for span in &spans {

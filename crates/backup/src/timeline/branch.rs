@@ -63,9 +63,8 @@ impl Branch {
         for header in links.iter().filter_map(|link| headers.get(&link.time)) {
             feeds.extend(header.feeds.iter().map(|feed| (feed.id, feed)));
         }
-        let mut bases = Vec::from_iter(
-            history.backups.iter().filter_map(|backup| chain.base(&backup.manifest)),
-        );
+        let mut bases: Vec<_> =
+            history.backups.iter().filter_map(|backup| chain.base(&backup.manifest)).collect();
         bases.retain(|base| links.binary_search_by_key(&base.anchor, |link| link.time).is_ok());
         Some(Self {
             links,

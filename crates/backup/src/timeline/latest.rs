@@ -89,7 +89,7 @@ impl<'a> Recording<'a> {
             .rfind(|span| ids.contains(&span.feed.keyspace) && span.period().is_some())?
             .branch;
         let is_own = |branch: &Branch| branch.header.catalog.is_of_cluster_of(&last.header.catalog);
-        let branches = Vec::from_iter(timeline.branches.iter().filter(|branch| is_own(branch)));
+        let branches: Vec<_> = timeline.branches.iter().filter(|branch| is_own(branch)).collect();
         spans.retain(|span| branches.iter().any(|branch| branch.head == span.branch.head));
         let complete = branches.iter().copied().find(|branch| branch.has_all_keyspaces());
         Some(Self { timeline, branches, spans, catalog: &complete.unwrap_or(last).header.catalog })

@@ -77,8 +77,8 @@ impl Timeline {
                 branches.extend(Branch::new(&chain, head, &headers, &history));
             }
         }
-        let overlaps =
-            Vec::from_iter(branches.iter().flat_map(|branch| branch.header.follows.clone()));
+        let overlaps: Vec<_> =
+            branches.iter().flat_map(|branch| branch.header.follows.clone()).collect();
         let now = repository.host.wall();
         branches.iter_mut().for_each(|branch| branch.note_successors(&overlaps, now));
         branches.sort_by_key(|branch| Reverse(branch.rank(branch.head.time)));
@@ -90,7 +90,7 @@ impl Timeline {
     }
 
     fn windows(&self) -> Vec<Window> {
-        let mut windows = Vec::from_iter(self.spans().iter().filter_map(Window::of));
+        let mut windows: Vec<_> = self.spans().iter().filter_map(Window::of).collect();
         windows.sort();
         windows.dedup_by(|next, kept| {
             let overlaps = next.cluster == kept.cluster
@@ -117,7 +117,7 @@ async fn read_headers(
     let mut headers = BTreeMap::new();
     let is_notable = |link: &Link| link.ends_feed || marked.contains(&link.name());
     loop {
-        let mut unread = Vec::from_iter(chain.heads().into_iter().cloned());
+        let mut unread: Vec<_> = chain.heads().into_iter().cloned().collect();
         unread.retain(|link| !is_notable(link));
         unread.extend(chain.links().filter(|link| is_notable(link)).cloned());
         unread.retain(|link| !headers.contains_key(&link.time));

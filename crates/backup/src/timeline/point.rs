@@ -198,7 +198,7 @@ impl RestorePoint {
     pub(super) fn trim_links(&mut self) {
         for (branch, links) in &mut self.links {
             let own = self.keyspaces.iter().filter(|keyspace| keyspace.branch == *branch);
-            let ranges = Vec::from_iter(own.map(|keyspace| &keyspace.pages));
+            let ranges: Vec<_> = own.map(|keyspace| &keyspace.pages).collect();
             links.retain(|link| {
                 ranges
                     .iter()

@@ -31,7 +31,7 @@ pub(super) async fn verify(
         return Ok(());
     }
     let listed = needed(repository, anchors).await?;
-    let mut sample = Vec::from_iter(listed.values());
+    let mut sample: Vec<_> = listed.values().collect();
     sample.sort_by_cached_key(|_| repository.host.random());
     sample.truncate((listed.len() * usize::from(percent)).div_ceil(100));
     let bytes: u64 = sample.iter().map(|object| object.bytes).sum();
@@ -65,7 +65,7 @@ pub(super) async fn verify(
             report.add(name, error, Vec::new())?;
         }
     }
-    let sampled = Vec::from_iter(sample.iter().map(|object| object.link.name()));
+    let sampled: Vec<_> = sample.iter().map(|object| object.link.name()).collect();
     if let Err(error) = mark_damage(repository, &sampled, &damaged).await {
         let notice = format!("the result was not recorded for the follower: {error}");
         repository.host.report(Event::Notice(&notice));

@@ -83,8 +83,8 @@ pub fn verify<'a>(
         (report.objects, report.read_objects) = (needed.len(), sample);
         report.read_bytes = needed.iter().take(sample).map(|needed| needed.object.bytes).sum();
         host.report(Event::Begin(report.read_bytes));
-        let sampled =
-            Vec::from_iter(needed.iter().take(sample).map(|needed| needed.object.name.clone()));
+        let sampled: Vec<_> =
+            needed.iter().take(sample).map(|needed| needed.object.name.clone()).collect();
         let inventory = &repository.inventory().await?;
         let checks =
             stream::iter(needed.into_iter().enumerate()).map(|(index, needed)| async move {

@@ -238,7 +238,7 @@ impl ClientBuilder {
         let (loaded, renewal, path) = match source {
             Source::Files(paths) => {
                 let renewal = Renewal::new(paths.clone(), Stamp::of(&paths));
-                let path: String = paths.certificate.display().to_string();
+                let path = paths.certificate.display().to_string();
                 (Credentials::load(&paths, runtime::wall()), Some(renewal), path)
             }
             Source::Memory(pem) => {

@@ -121,7 +121,7 @@ pub(super) fn read(link: &Link, job: &Job, frame: Frame) -> Result<Answer, Box<U
                 Some(code) => failure.with_code(code),
                 None => failure,
             };
-            let is_impaired: bool = extensions.is_impaired;
+            let is_impaired = extensions.is_impaired;
             Err(Unanswered::Failed { failure, is_impaired }.into())
         }
         Ok(Extended { message: reply, ref extensions, .. }) => {

@@ -32,9 +32,9 @@ impl<F: Future> Dials<F> {
     /// which spreads clients over the nodes.
     pub(super) fn new(dials: Vec<F>) -> Self {
         let third = dials.len().div_ceil(AT_ONCE).max(1);
-        let mut rounds = Vec::from_iter(0..third);
+        let mut rounds: Vec<_> = (0..third).collect();
         runtime::shuffle(&mut rounds);
-        let mut waiting = Vec::from_iter(dials.into_iter().enumerate());
+        let mut waiting: Vec<_> = dials.into_iter().enumerate().collect();
         waiting.sort_by_cached_key(|(position, _)| rounds.get(position % third).copied());
         let double_at = (runtime::now() + STEP).into();
         Self { waiting: waiting.into(), running: FuturesUnordered::new(), doublings: 0, double_at }
@@ -66,9 +66,10 @@ impl<F: Future> Dials<F> {
     /// Starts the dials whose position `is_wanted`, regardless of the limit.
     pub(super) fn start(&mut self, mut is_wanted: impl FnMut(usize) -> bool) {
         for (position, dial) in std::mem::take(&mut self.waiting) {
-            match is_wanted(position) {
-                true => self.running.push(dial),
-                false => self.waiting.push_back((position, dial)),
+            if is_wanted(position) {
+                self.running.push(dial)
+            } else {
+                self.waiting.push_back((position, dial))
             }
         }
     }
@@ -87,7 +88,7 @@ mod tests {
     #[tokio::test]
     async fn three_start_and_come_from_all_thirds() {
         let mut dials = Dials::new((0..999).map(|position| ready(position / 333)).collect());
-        let mut thirds = Vec::from_iter(dials.next().await);
+        let mut thirds: Vec<_> = dials.next().await.into_iter().collect();
         while let Some(third) = dials.next_started().await {
             thirds.push(third);
         }

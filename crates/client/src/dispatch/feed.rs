@@ -57,9 +57,10 @@ impl Dispatcher {
 
     fn aim_of_feed(&self, request: &ReadFeed) -> Aim {
         // Datacenter failover does not apply: any other datacenter would refuse a local cursor.
-        let reach = match self.snapshot().is_serial(&request.keyspace) {
-            true => Reach::AllDcs,
-            false => Reach::of(request.level.unwrap_or(Level::LocalQuorum)),
+        let reach = if self.snapshot().is_serial(&request.keyspace) {
+            Reach::AllDcs
+        } else {
+            Reach::of(request.level.unwrap_or(Level::LocalQuorum))
         };
         let key = request.keys.prefix.clone();
         // Feeds of whole keyspaces are spread over all nodes.

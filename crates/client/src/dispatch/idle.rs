@@ -19,7 +19,7 @@ impl Dispatcher {
     pub(crate) fn close_idle_links(&self, now: Instant, kept: usize) {
         let snapshot = self.snapshot();
         let open = snapshot.peers().iter().filter_map(|peer| Some((peer, peer.usable_link(now)?)));
-        let mut open = Vec::from_iter(open);
+        let mut open: Vec<_> = open.collect();
         // A node that was removed and added again is listed twice.
         open.sort_by_key(|(peer, _)| Arc::as_ptr(peer));
         open.dedup_by_key(|(peer, _)| Arc::as_ptr(peer));

@@ -46,9 +46,10 @@ impl Dispatcher {
         let link = member.or_else(|| survey.successor(&known));
         let link = link.ok_or_else(|| Error::from_dials(survey.errors, None))?;
         let Discovery { link, view, claim } = Discovery::fetch(link).await?;
-        match is_rebuilt {
-            true => self.move_to(view.clone(), claim).await,
-            false => self.install(view.clone(), claim).await?,
+        if is_rebuilt {
+            self.move_to(view.clone(), claim).await
+        } else {
+            self.install(view.clone(), claim).await?
         }
         self.snapshot().adopt(&link);
         Ok(view)

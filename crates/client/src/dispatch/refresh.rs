@@ -104,9 +104,10 @@ impl Dispatcher {
     ) -> Result<(), Error> {
         let _gate = self.gate.lock().await;
         let known = self.snapshot();
-        let verdict = match view.topology.cluster() == known.topology().cluster() {
-            true => known.claim().check(&claim),
-            false => Err(ClusterMismatch::OtherCluster),
+        let verdict = if view.topology.cluster() == known.topology().cluster() {
+            known.claim().check(&claim)
+        } else {
+            Err(ClusterMismatch::OtherCluster)
         };
         verdict.map_err(|mismatch| Error::unreachable(view.answered_by.as_str(), &mismatch))?;
         let (previous, own) = (Arc::clone(&known), self.own_dc.clone());

@@ -92,7 +92,8 @@ pub(super) async fn discover(
             !answer.claim.is_established(),
         )
     });
-    let chosen = chosen.ok_or_else(|| Error::from_dials(Vec::from_iter(failure), None))?;
+    let chosen =
+        chosen.ok_or_else(|| Error::from_dials(failure.into_iter().collect::<Vec<_>>(), None))?;
     let conflicts = |other: &Discovery| chosen.claim.ancestry.conflicts_with(other.claim.ancestry);
     if !is_authoritative(chosen, seeds) && answers.iter().any(conflicts) {
         return Err(ambiguous(&answers));

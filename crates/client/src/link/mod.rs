@@ -170,7 +170,7 @@ impl Link {
 
     /// Reserves without waiting. The semaphores are fair, so this cannot overtake a waiter.
     pub(crate) fn try_slot(&self, length: usize) -> Option<RequestSlot<'_>> {
-        let wanted: u32 = byte_permits(length);
+        let wanted = byte_permits(length);
         let request = self.requests.try_acquire().ok()?;
         let bytes = (wanted > 0).then(|| self.bytes.try_acquire_many(wanted)).transpose().ok()?;
         Some(RequestSlot { _request: request, _bytes: bytes })

@@ -80,7 +80,7 @@ impl Pending {
     pub(super) fn end(&self) {
         let mut table = self.table.lock();
         table.has_ended = true;
-        let wakers = Vec::from_iter(table.slots.iter_mut().filter_map(|slot| slot.waker.take()));
+        let wakers: Vec<_> = table.slots.iter_mut().filter_map(|slot| slot.waker.take()).collect();
         drop(table);
         wakers.into_iter().for_each(Waker::wake);
     }

@@ -156,9 +156,10 @@ impl Keyspace {
     pub fn window_bytes(&self, bytes: usize, level: Option<Level>) -> usize {
         let (snapshot, level) =
             (self.dispatcher.snapshot(), level.unwrap_or(self.profile.write_level));
-        match bytes > 0 && snapshot.is_nearby(crate::runtime::now()) {
-            true => Window::weigh(bytes, level, snapshot.topology().dcs().len()),
-            false => bytes,
+        if bytes > 0 && snapshot.is_nearby(crate::runtime::now()) {
+            Window::weigh(bytes, level, snapshot.topology().dcs().len())
+        } else {
+            bytes
         }
     }
 

@@ -110,7 +110,7 @@ impl Set {
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
         let was_sent = AtomicBool::new(false);
         let put = || async {
-            let is_retry: bool = was_sent.swap(true, Ordering::Relaxed);
+            let is_retry = was_sent.swap(true, Ordering::Relaxed);
             match self.target.put(write.clone(), limits).await {
                 Err(stale) if is_retry && stale.is_stale_context() => {
                     Box::pin(self.put_over_equal(limits)).await.unwrap_or(Err(stale))

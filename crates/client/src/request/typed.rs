@@ -176,7 +176,7 @@ impl<C: Codec> Typed<C> {
 
     fn decode_one(&self, value: &Value) -> Result<C::Value, Error> {
         if value.value_type().is_collection() {
-            let problem: String = format!("the key holds a {}", value.value_type().name());
+            let problem = format!("the key holds a {}", value.value_type().name());
             return Err(Error::codec(problem.into()));
         }
         self.codec.decode(value.bytes()).map_err(Error::codec)

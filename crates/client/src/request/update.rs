@@ -283,7 +283,7 @@ impl Plan {
         loop {
             rounds += 1;
             let decision: Result<Decision, Error> = decide(found.values());
-            let may_be_stale: bool =
+            let may_be_stale =
                 rounds == 1 && matches!(self.read_level, Level::One | Level::LocalOne);
             if may_be_stale && matches!(decision, Ok(Decision::Keep) | Err(_)) {
                 let current: Versions = self.read(Level::Quorum, limits).await?;

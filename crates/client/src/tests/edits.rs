@@ -63,7 +63,7 @@ async fn an_unknown_outcome_is_retried_only_with_a_request_id() {
     cluster.script([Act::Fail(UNKNOWN), Act::Fail(UNKNOWN)]);
     assert!(shop.edit_map("k").add("f", 1).await.unwrap_err().may_have_applied());
     assert_eq!(shop.add("k", 1).once(id).await.unwrap().sum(), 7);
-    let sent = Vec::from_iter(cluster.shared.edits.lock().iter().map(|edit| edit.request));
+    let sent: Vec<_> = cluster.shared.edits.lock().iter().map(|edit| edit.request).collect();
     assert_eq!(sent, [None, Some(id.0), Some(id.0)]);
 
     cluster.script([Act::Fail(UNKNOWN), refuse(ErrorCode::RequestExpired)]);

@@ -51,7 +51,7 @@ async fn writers(cluster: &FakeCluster, client: &Client) -> Vec<String> {
         client.keyspace("default").put(format!("k{number}"), "v").await.unwrap();
     }
     let nodes = cluster.data_requests().into_iter().map(|(node, _)| node.to_string());
-    Vec::from_iter(BTreeSet::from_iter(nodes))
+    BTreeSet::from_iter(nodes).into_iter().collect()
 }
 
 #[tokio::test]

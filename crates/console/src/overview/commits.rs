@@ -15,7 +15,7 @@ impl Commits {
     /// Adds the commits to `sample`. The nodes are queried only if one of them has a new process.
     pub(super) async fn add_to(&mut self, sample: &mut Sample, client: &Client) {
         let process = |node: &NodeHealth| Some((node.name.clone(), sample.summary(node)?.boot));
-        let processes = Vec::from_iter(sample.report.nodes.iter().map(process));
+        let processes: Vec<_> = sample.report.nodes.iter().map(process).collect();
         let has_new = processes.iter().flatten().any(|process| !self.0.contains_key(process));
         // A silent node would delay the sample a second time.
         let has_silent = sample.report.nodes.iter().any(|node| node.liveness == Liveness::Silent);

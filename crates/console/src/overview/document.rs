@@ -173,7 +173,7 @@ fn verdict(
         1 => format!("1 of {total} nodes is not answering"),
         missing => format!("{missing} of {total} nodes are not answering"),
     };
-    let serial = Vec::from_iter(problems.iter().filter_map(ClusterProblem::serial_outage));
+    let serial: Vec<_> = problems.iter().filter_map(ClusterProblem::serial_outage).collect();
     let serial = match serial.as_slice() {
         [] => String::new(),
         dcs => format!(" Serial keyspaces fail in {}.", listed(dcs)),
@@ -216,7 +216,7 @@ fn listed(names: &[&str]) -> String {
 }
 
 fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) -> Option<Requests> {
-    let rates = Vec::from_iter(nodes.filter_map(|node| sample.rates.get(&node.name)));
+    let rates: Vec<_> = nodes.filter_map(|node| sample.rates.get(&node.name)).collect();
     (!rates.is_empty()).then(|| Requests {
         reads: Rate::sum(rates.iter().map(|rate| &rate.reads)),
         writes: Rate::sum(rates.iter().map(|rate| &rate.writes)),

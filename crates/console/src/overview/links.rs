@@ -24,10 +24,12 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn between(sample: &Sample, from: &DcHealth<'_>, to: &DcHealth<'_>) -> Self {
-        let ends = Vec::from_iter(from.nodes.iter().filter_map(|node| {
-            sample.summary(node)?.links.iter().find(|link| link.dc == *to.name)
-        }));
-        let mut rtts = Vec::from_iter(ends.iter().filter_map(|end| end.rtt));
+        let ends: Vec<_> = from
+            .nodes
+            .iter()
+            .filter_map(|node| sample.summary(node)?.links.iter().find(|link| link.dc == *to.name))
+            .collect();
+        let mut rtts: Vec<_> = ends.iter().filter_map(|end| end.rtt).collect();
         rtts.sort_unstable();
         let traffic = from
             .nodes

@@ -51,17 +51,18 @@ fn topology() -> Topology {
 fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
     let topology = topology();
     let answers = |seconds| {
-        Vec::from_iter((0..300).map(|index| {
-            let mut answer = SummaryAnswer::Summary(summary(seconds).into());
-            change(index, &mut answer);
-            (name(&format!("n{index}")), answer)
-        }))
+        (0..300)
+            .map(|index| {
+                let mut answer = SummaryAnswer::Summary(summary(seconds).into());
+                change(index, &mut answer);
+                (name(&format!("n{index}")), answer)
+            })
+            .collect::<Vec<_>>()
     };
-    let nodes = Vec::from_iter(
-        answers(12)
-            .iter()
-            .map(|(node, answer)| NodeHealth::from_summary(&topology, node, answer).unwrap()),
-    );
+    let nodes: Vec<_> = answers(12)
+        .iter()
+        .map(|(node, answer)| NodeHealth::from_summary(&topology, node, answer).unwrap())
+        .collect();
     let available = |dc: &[NodeHealth]| Availability {
         dc: dc[0].dc.clone(),
         level: Level::LocalQuorum,
@@ -133,7 +134,10 @@ fn problems_are_bounded_and_the_worst_come_first() {
     assert_eq!(codes, ["dc-cut-off", "link-down", "node-silent", "node-down", "older-release"]);
     assert_eq!(all["problems_omitted"], 13);
     let groups = all["problem_groups"].as_array().unwrap();
-    assert_eq!(Vec::from_iter(groups.iter().map(|group| group["code"].as_str().unwrap())), codes);
+    assert_eq!(
+        groups.iter().map(|group| group["code"].as_str().unwrap()).collect::<Vec<_>>(),
+        codes
+    );
     assert_eq!(groups[4]["subject"], "59 nodes");
     assert!(groups[4]["detail"].as_str().unwrap().contains("59 of 100 nodes in rack eu/a"));
 }

@@ -72,7 +72,7 @@ impl Served {
                 "this needs an admin; log in with `atoll console`, or use an admin certificate",
             ));
         }
-        let query: &str = head.uri.query().unwrap_or_default();
+        let query = head.uri.query().unwrap_or_default();
         let (params, checked_query, body_bytes_max): (&[Param], _, _) = match route.input {
             Input::Nothing => (&[], query, 0),
             Input::Key => (&[Param::Key], query, 0),

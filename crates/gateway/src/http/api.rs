@@ -124,7 +124,7 @@ impl Api {
             }
             ConsoleCredential::Certificate(chain) => self
                 .logins
-                .check_chain(&Vec::from_iter(chain.iter().map(|der| der.as_slice().into())))
+                .check_chain(&chain.iter().map(|der| der.as_slice().into()).collect::<Vec<_>>())
                 .ok(),
             _ => None,
         }

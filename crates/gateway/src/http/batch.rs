@@ -258,12 +258,13 @@ async fn run(
             options.timeout = Some(left);
             async move { execute(keyspace, operation, &options, value).await }
         };
-        let outcome = match env.mono() < deadline {
-            true => slot.send(timeout, attempt, feedback_of).await,
-            false => Err(Problem::new(
+        let outcome = if env.mono() < deadline {
+            slot.send(timeout, attempt, feedback_of).await
+        } else {
+            Err(Problem::new(
                 Code::Timeout,
                 format!("not started: the batch has run for {} s", TIMEOUT_MAX.as_secs()),
-            )),
+            ))
         };
         let mut collected = collected.lock();
         let added = outcome.and_then(|outcome| {
@@ -332,8 +333,8 @@ impl BatchOperation {
 
     /// Refuses the members of other operations, except those that are parameters.
     fn check_members(&self, operation: Operation) -> Result<(), Problem> {
-        let has_value: bool = self.value.is_some() || self.value_base64.is_some();
-        let takes_condition: bool = matches!(operation, Operation::Put | Operation::Delete);
+        let has_value = self.value.is_some() || self.value_base64.is_some();
+        let takes_condition = matches!(operation, Operation::Put | Operation::Delete);
         for (member, is_given, is_taken) in [
             ("value", has_value, operation == Operation::Put),
             ("edit", self.edit.is_some(), operation == Operation::Edit),
@@ -386,7 +387,7 @@ impl Integer {
 impl Collected<'_> {
     /// Fails only for reads, if their values do not fit.
     fn add(&mut self, index: usize, outcome: Outcome) -> Result<(), Problem> {
-        let is_read: bool = matches!(outcome, Outcome::Found(_));
+        let is_read = matches!(outcome, Outcome::Found(_));
         let result = BatchResult::of(outcome).encode();
         if is_read {
             let bytes = result.get().len();

@@ -54,7 +54,7 @@ impl LineBatch {
         let mut lines: Vec<Line> = Vec::new();
         let mut keys: BTreeMap<Option<Vec<u8>>, usize> = BTreeMap::new();
         for (number, text) in (1_usize..).zip(input.split(|byte| *byte == b'\n')) {
-            let text: &[u8] = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+            let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
             if text.trim_ascii().is_empty() {
                 continue;
             }
@@ -112,9 +112,8 @@ fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Probl
         ));
     }
     let operation: BatchOperation = serde_json::from_slice(text).map_err(|error| {
-        let cause: String = error.to_string().replace(" at line 1 column ", " at column ");
-        let fix: &str =
-            if error.is_data() { "" } else { "; write one JSON object per line, in UTF-8" };
+        let cause = error.to_string().replace(" at line 1 column ", " at column ");
+        let fix = if error.is_data() { "" } else { "; write one JSON object per line, in UTF-8" };
         Problem::invalid(format!("{cause}{fix}"))
     })?;
     let step: Step = operation.validate(index, options)?;

@@ -148,11 +148,15 @@ fn evaluate(host: &GatewayHost, answers: &Answers, role: &Role, dc: String) -> S
         version: node.version.clone(),
         commit: node.commit.clone(),
         disconnected_from: node.disconnected_from().iter().map(Name::to_string).collect(),
-        conditions: Vec::from_iter(node.conditions.iter().map(|condition| Condition {
-            code: condition.code.clone(),
-            degraded: condition.severity == Severity::Degraded,
-            detail: condition.detail.clone(),
-        })),
+        conditions: node
+            .conditions
+            .iter()
+            .map(|condition| Condition {
+                code: condition.code.clone(),
+                degraded: condition.severity == Severity::Degraded,
+                detail: condition.detail.clone(),
+            })
+            .collect(),
     };
     Status {
         cluster: report.topology.cluster().to_string(),

@@ -78,7 +78,7 @@ pub(super) fn router(web: &WebConsole) -> Router<Arc<Api>> {
 
 /// Sends a browser from `/` to the console.
 pub(super) fn redirect_from_root(request: &Request) -> Option<Response> {
-    let wants_page: bool = request.headers().get(ACCEPT)?.to_str().ok()?.contains("text/html");
+    let wants_page = request.headers().get(ACCEPT)?.to_str().ok()?.contains("text/html");
     (wants_page && request.method() == Method::GET && request.uri().path() == "/")
         .then(|| Redirect::temporary(INDEX_PATH).into_response())
 }

@@ -86,7 +86,7 @@ impl EditRequest {
             fields.push((self.decode(member)?, FieldEdit::Set(Bytes::new())));
         }
         for (field, value) in &self.set {
-            let text: String = scalar(field, value)?;
+            let text = scalar(field, value)?;
             let value: Bytes = if self.value_type() == ValueType::Hash {
                 self.decode(&text)?
             } else {
@@ -107,8 +107,8 @@ impl EditRequest {
 
     /// Refuses the members of other types, and more changes than a node would accept.
     fn check(&self) -> Result<(), Problem> {
-        let pairs: usize = self.set.len() + self.add.len();
-        let unexpected: usize =
+        let pairs = self.set.len() + self.add.len();
+        let unexpected =
             if self.value_type() == ValueType::Set { pairs } else { self.insert.len() };
         if unexpected > 0 {
             return Err(Problem::invalid(
@@ -136,7 +136,7 @@ impl EditRequest {
 
 /// The contents of a JSON string, or the digits of a JSON number.
 fn scalar(field: &str, value: &RawValue) -> Result<String, Problem> {
-    let json: &str = value.get();
+    let json = value.get();
     if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
         return Ok(json.to_owned());
     }

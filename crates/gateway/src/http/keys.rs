@@ -111,7 +111,7 @@ pub(super) fn prepare(
     options: &Options,
     value: Bytes,
 ) -> Result<(BatchRequest, Option<EditRequest>), Problem> {
-    let key: &[u8] = key_of(options)?;
+    let key = key_of(options)?;
     let request: BatchRequest = match (operation, &options.replaces) {
         (Operation::Put, Replaces::Current) => {
             configured!(keyspace.set(key, value), options, ttl, value_type; sloppy).into()
@@ -166,7 +166,7 @@ fn key_of(options: &Options) -> Result<&[u8], Problem> {
 }
 
 async fn lookup(keyspace: &Keyspace, options: &Options) -> Result<Reply, Problem> {
-    let key: &[u8] = key_of(options)?;
+    let key = key_of(options)?;
     let lookup = match (options.parts.as_slice(), options.order) {
         ([part], RankOrder::HighestFirst) => keyspace.lookup(key, part.clone()),
         ([part @ (Part::Rank(..) | Part::Top(..))], _) => {
@@ -190,7 +190,7 @@ impl Outcome {
         result: Result<BatchResult, Error>,
     ) -> Result<Self, Problem> {
         let result: BatchResult = result.map_err(|error| {
-            let is_refused: bool = matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied);
+            let is_refused = matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied);
             let problem = Problem::from(error);
             // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
             if operation == Operation::Touch && !is_refused {

@@ -124,7 +124,7 @@ fn of_route(
     schemas: &mut SchemaGenerator,
     replies: &mut SchemaGenerator,
 ) -> Described {
-    let mut parameters = Vec::from_iter(keyspace_parameter(route.path));
+    let mut parameters: Vec<_> = keyspace_parameter(route.path).into_iter().collect();
     let mut body: Option<Value> = None;
     match route.input {
         Input::Nothing => {}
@@ -177,7 +177,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             "schema": param.schema(),
         })
     };
-    let mut all = Vec::from_iter(keyspace_parameter(endpoint.path));
+    let mut all: Vec<_> = keyspace_parameter(endpoint.path).into_iter().collect();
     if endpoint.has_key_in_path() {
         all.push(describe(Param::Key, "path", ""));
     }
@@ -302,9 +302,9 @@ fn json_success(schema: Value) -> (u16, Value) {
 fn error_response(schemas: &mut SchemaGenerator) -> Value {
     let codes =
         Code::ALL.iter().map(|code| format!("{} ({})", code.name(), code.status().as_u16()));
-    let description: String = format!(
+    let description = format!(
         "An error. Codes and their statuses: {}. Status 431 has no body: the URL and headers exceed 32 KiB.",
-        Vec::from_iter(codes).join(", ")
+        codes.collect::<Vec<_>>().join(", ")
     );
     let content = json!({PROBLEM: {"schema": schemas.subschema_for::<Problem>()}});
     let headers = json!({"retry-after": header("Seconds to wait, if a retry can help.")});
@@ -345,7 +345,7 @@ mod tests {
             let tag = json!({"name": operation["tags"][0]});
             assert!(document["tags"].as_array().unwrap().contains(&tag), "{operation}");
             assert_eq!(operation["responses"].as_object().unwrap().len(), 2);
-            let error: &str = operation["responses"]["default"]["$ref"].as_str().unwrap();
+            let error = operation["responses"]["default"]["$ref"].as_str().unwrap();
             assert!(document.pointer(error.trim_start_matches('#')).is_some());
         }
         let schemas: &Value = &document["components"]["schemas"];

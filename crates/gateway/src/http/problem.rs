@@ -147,7 +147,7 @@ impl Problem {
     /// A read without `types=true` has found a collection.
     pub(super) fn needs_types(key: &[u8], type_name: &str) -> Self {
         let key = key.escape_ascii().to_string();
-        let detail: String = format!(
+        let detail = format!(
             "key `{key:.256}` holds a Redis {type_name}; add `types=true` to the query to read collections"
         );
         Self { reason: Some(Reason::WrongType), ..Self::invalid(detail) }

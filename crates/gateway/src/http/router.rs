@@ -89,9 +89,10 @@ impl Api {
             *ignored = ignored.or(undecided);
         }
         let mut memory = self.reserve(&role)?;
-        let body = match body.is_end_stream() {
-            true => Bytes::new(),
-            false => Box::pin(body::read(body, operation.body_bytes_max(), &mut memory)).await?,
+        let body = if body.is_end_stream() {
+            Bytes::new()
+        } else {
+            Box::pin(body::read(body, operation.body_bytes_max(), &mut memory)).await?
         };
         let _executing = peer.slot.execute();
         let login = Login { peer, client: self.logins.client(role.clone()).await?, role };

@@ -39,16 +39,17 @@ impl SessionTokens {
             return Ok(());
         }
         let token: SessionToken = session.token();
-        let growth: usize = match token.contains(keyspace, key) {
-            true => KNOWN_KEY_BYTES,
-            false => NEW_KEY_BYTES + keyspace.len() + key.len(),
+        let growth = if token.contains(keyspace, key) {
+            KNOWN_KEY_BYTES
+        } else {
+            NEW_KEY_BYTES + keyspace.len() + key.len()
         };
         self.check_length(self.encode(&token).len() + (growth * 4).div_ceil(3))
     }
 
     /// The value of the header. After [`check_space`](Self::check_space), it fails only for a key with unusually many writers.
     pub(super) fn header(&self, session: &Session) -> Result<String, Problem> {
-        let text: String = self.encode(&session.token());
+        let text = self.encode(&session.token());
         self.check_length(text.len()).map(|()| text)
     }
 

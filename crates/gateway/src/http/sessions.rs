@@ -14,7 +14,7 @@ pub(super) const SESSION_PREFIX: &str = "session.";
 /// Opens a session on this node, and returns its token.
 pub(super) fn open(host: &GatewayHost, role: Role, credential: ConsoleCredential) -> String {
     let (_, NodeIndex(own)) = host.topology();
-    let token: String = format!("{SESSION_PREFIX}{own}.{}", Password::generate().as_str());
+    let token = format!("{SESSION_PREFIX}{own}.{}", Password::generate().as_str());
     host.console_logins().open(Password::hash_of(token.as_bytes()), role, credential);
     token
 }

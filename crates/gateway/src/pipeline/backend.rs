@@ -116,7 +116,7 @@ pub(crate) fn failure_reply(failure: &Failure) -> Reply {
 
 /// The error for a command of which one part has failed with `cause`. It omits that part's advice to try again.
 pub(crate) fn partly_applied(effect: &str, cause: &str) -> Reply {
-    let cause: &str = cause.trim_start_matches("TRYAGAIN ").trim_start_matches("UNKNOWN ");
+    let cause = cause.trim_start_matches("TRYAGAIN ").trim_start_matches("UNKNOWN ");
     Reply::Error(format!("UNKNOWN {effect}; one part failed: {cause}"))
 }
 

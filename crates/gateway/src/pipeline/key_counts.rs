@@ -118,8 +118,8 @@ async fn sample(
         .into_iter()
         .take(TTL_SAMPLES)
         .map(|key| ttl_millis(service, client, &open, key, deadline));
-    let sampled = Vec::from_iter(join_all(reads).await.into_iter().flatten());
-    let ttls = Vec::from_iter(sampled.iter().filter_map(|ttl| u64::try_from(*ttl).ok()));
+    let sampled: Vec<_> = join_all(reads).await.into_iter().flatten().collect();
+    let ttls: Vec<_> = sampled.iter().filter_map(|ttl| u64::try_from(*ttl).ok()).collect();
     Some(KeyCount {
         keys,
         is_estimate: page.cursor != 0,

@@ -219,9 +219,10 @@ impl Lanes {
             {
                 drop(sender.send(reply));
             }
-            match lane.waiting.is_empty() {
-                true => drop(entry.remove()),
-                false => self.due.push_back((database, entry.key().clone())),
+            if lane.waiting.is_empty() {
+                drop(entry.remove())
+            } else {
+                self.due.push_back((database, entry.key().clone()))
             }
         }
         self.running.len() < before

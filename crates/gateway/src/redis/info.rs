@@ -55,9 +55,12 @@ impl Fields {
 
 pub(super) fn info(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let is_named = |name: &str| args.iter().any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
-    let wanted = Vec::from_iter(SECTIONS.into_iter().filter(|(name, _)| {
-        args.is_empty() || [name, "all", "default", "everything"].into_iter().any(is_named)
-    }));
+    let wanted: Vec<_> = SECTIONS
+        .into_iter()
+        .filter(|(name, _)| {
+            args.is_empty() || [name, "all", "default", "everything"].into_iter().any(is_named)
+        })
+        .collect();
     let needs_counts = wanted.iter().any(|(name, _)| *name == "Keyspace");
     let mut figures = Figures {
         backend: context.backend.clone(),
@@ -76,7 +79,7 @@ pub(super) fn info(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
             section(&figures, &mut fields);
             fields.0
         });
-        Ok(Reply::text(Vec::from_iter(sections).join("\r\n")))
+        Ok(Reply::text(sections.collect::<Vec<_>>().join("\r\n")))
     })
 }
 
@@ -137,11 +140,10 @@ fn stats(Figures { backend, slot, databases, .. }: &Figures, fields: &mut Fields
     fields.add("rejected_connections", connections.rejected);
     fields.add("evicted_clients", connections.evicted);
     fields.add("evicted_keys", 0);
-    let topics = Vec::from_iter(
-        databases
-            .iter()
-            .flat_map(|database| backend.service.subscriptions(&database.open).into_keys()),
-    );
+    let topics: Vec<_> = databases
+        .iter()
+        .flat_map(|database| backend.service.subscriptions(&database.open).into_keys())
+        .collect();
     let channels = topics.iter().filter(|topic| matches!(topic, Topic::Channel(_))).count();
     fields.add("pubsub_channels", channels);
     fields.add("pubsub_patterns", topics.len() - channels);

@@ -49,14 +49,14 @@ pub fn command_table() -> String {
         (builtin.group, builtin.name, requirement)
     });
     let (mut commands, mut table) = (
-        Vec::from_iter(keyed.chain(builtins)),
+        keyed.chain(builtins).collect::<Vec<_>>(),
         String::from(
             "| group | serial and available | available only with `--if-absent local` | serial and merged | serial only |\n|---|---|---|---|---|\n",
         ),
     );
     while let Some(&(group, ..)) = commands.first() {
-        let row =
-            Vec::from_iter(commands.extract_if(.., |(command_group, ..)| *command_group == group));
+        let row: Vec<_> =
+            commands.extract_if(.., |(command_group, ..)| *command_group == group).collect();
         let cell = |wanted: &[Requirement]| {
             let names = row.iter().filter(|(.., requirement)| wanted.contains(requirement));
             code(names.map(|(_, name, _)| *name))

@@ -169,9 +169,9 @@ pub(super) fn subscribe(
     let shared = redis.subscriptions.shared(context);
     let command = if kind == TopicKind::Channel { "subscribe" } else { "psubscribe" };
     // A copy frees the input buffer.
-    let names = Vec::from_iter(args.iter().map(|name| Bytes::copy_from_slice(name)));
+    let names: Vec<_> = args.iter().map(|name| Bytes::copy_from_slice(name)).collect();
     Ok(Plan::Pushes(Pending::lazy(async move {
-        let topics = Vec::from_iter(names.iter().map(|name| kind.topic(name)));
+        let topics: Vec<_> = names.iter().map(|name| kind.topic(name)).collect();
         shared.confirmed.lock().is_subscribing = true;
         let result =
             shared.subscriber.subscribe_all(&database.identity, &database.open, &topics).await;

@@ -43,7 +43,7 @@ impl Selection {
 
     /// The database for commands on keys.
     pub(super) fn open(self, context: &mut Context) -> Result<Arc<Database>, Reply> {
-        let number: u16 = self.confirm(context)?;
+        let number = self.confirm(context)?;
         context.database(number)
     }
 

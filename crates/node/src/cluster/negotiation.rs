@@ -83,7 +83,7 @@ impl Negotiation {
             let topology = cluster.view().topology.clone();
             let mut pause = ASK_ALL_EVERY;
             if cluster.features.has_unknown_member() {
-                let mut peers = Vec::from_iter(topology.node_indices());
+                let mut peers: Vec<_> = topology.node_indices().collect();
                 peers.retain(|node| self.peers.is_connected(*node));
                 if env.thresholds().is_large(&topology) {
                     peers.sort_by_cached_key(|_| env.random_u64());

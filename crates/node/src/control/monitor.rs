@@ -60,9 +60,12 @@ fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
         return false;
     }
     others().filter(|node| !is_heard(*node)).for_each(|node| peers.probe(node));
-    let is_unresponsive = |node| match cluster.health.has(Impairment::Isolated) {
-        true => peers.is_still_unresponsive(node, now),
-        false => peers.is_unresponsive(node, now),
+    let is_unresponsive = |node| {
+        if cluster.health.has(Impairment::Isolated) {
+            peers.is_still_unresponsive(node, now)
+        } else {
+            peers.is_unresponsive(node, now)
+        }
     };
     let responsive = BTreeSet::from_iter(others().filter(|node| !is_unresponsive(*node)));
     let contact = |node| {
@@ -77,7 +80,7 @@ fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
         }
     };
     let contacts = others().filter_map(|node| Some((view.topology.node(node)?.dc, contact(node))));
-    is_isolated(cluster.own_dc(), &Vec::from_iter(contacts))
+    is_isolated(cluster.own_dc(), &contacts.collect::<Vec<_>>())
 }
 
 /// Returns whether this node has lost several nodes of its datacenter that its other peers still hear. It probes them first.
@@ -91,11 +94,11 @@ fn check_partial_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) ->
     let are_too_many = |lost: &[NodeIndex]| {
         is_partly_isolated(
             &rack(&cluster.own()),
-            &Vec::from_iter(lost.iter().map(rack)),
+            &lost.iter().map(rack).collect::<Vec<_>>(),
             neighbours,
         )
     };
-    let mut lost = Vec::from_iter(met.filter(|node| !is_heard(*node)));
+    let mut lost: Vec<_> = met.filter(|node| !is_heard(*node)).collect();
     if !are_too_many(&lost) || seeded_bug(Mutant::OnePeerHidesIsolation) {
         return false;
     }
@@ -103,9 +106,12 @@ fn check_partial_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) ->
     lost.retain(|node| peers.has_relay(*node, |relay| relays.contains(&relay)));
     lost.iter().for_each(|node| peers.probe(*node));
     let was_isolated = cluster.health.has(Impairment::PartlyIsolated);
-    lost.retain(|node| match was_isolated {
-        true => peers.is_still_unresponsive(*node, now),
-        false => peers.is_unresponsive(*node, now),
+    lost.retain(|node| {
+        if was_isolated {
+            peers.is_still_unresponsive(*node, now)
+        } else {
+            peers.is_unresponsive(*node, now)
+        }
     });
     are_too_many(&lost)
 }

@@ -63,9 +63,10 @@ pub(super) fn sample_overload(deps: &Deps, detector: &mut BottleneckDetector, du
     let found: Option<Resource> =
         detector.sample(now, &sample).filter(|_| !deps.conditions.has(ConditionKind::DiskStalled));
     for Bottleneck { resource, condition, detail, .. } in BOTTLENECKS {
-        match found == Some(resource) {
-            true => deps.conditions.raise(condition, "", detail),
-            false => deps.conditions.clear(condition, ""),
+        if found == Some(resource) {
+            deps.conditions.raise(condition, "", detail)
+        } else {
+            deps.conditions.clear(condition, "")
         }
     }
 }

@@ -40,7 +40,7 @@ pub struct Durations {
 
 impl Default for DurationHistogram {
     fn default() -> Self {
-        let count: usize = Sizing::new(runtime_threads(), None).histogram_stripes();
+        let count = Sizing::new(runtime_threads(), None).histogram_stripes();
         Self { stripes: (0..count).map(|_| Stripe::default()).collect() }
     }
 }

@@ -129,7 +129,7 @@ pub fn cost(operations: usize, bytes: usize) -> u32 {
 /// moments of an overload.
 pub fn fits_queue(queued: usize, width: usize, round: Duration, left: Duration) -> bool {
     // Add two rounds: the one in progress, and the one that serves the new job.
-    let rounds: u32 = u32::try_from(queued / width + 2).unwrap_or(u32::MAX);
+    let rounds = u32::try_from(queued / width + 2).unwrap_or(u32::MAX);
     queued < width
         || round.saturating_mul(rounds) < left
         || seeded_bug(Mutant::QueueingDelayIgnored)
@@ -159,7 +159,7 @@ impl Gate {
         if self.queue.is_some() || self.shedding.is_some() {
             ticket = self.admit_to_queue(ticket, key, priority)?;
         }
-        let nanos: u64 =
+        let nanos =
             deadline.min(now.after(TIMEOUT_DEFAULT)).as_nanos().saturating_sub(now.as_nanos());
         self.usual_timeout = Some((self.usual_timeout.unwrap_or(nanos) * 31 + nanos) / 32);
         self.in_flight += u64::from(cost);
@@ -189,8 +189,8 @@ impl Gate {
         {
             let latency: Duration = now.since(ticket.admitted);
             let tolerance: Duration = ticket.timeout().min(TIMEOUT_DEFAULT) / 10;
-            let is_delayed: bool = latency > *self.base.get_or_insert(latency) + tolerance;
-            let served_meanwhile: u64 = self.served.saturating_sub(ticket.served_before);
+            let is_delayed = latency > *self.base.get_or_insert(latency) + tolerance;
+            let served_meanwhile = self.served.saturating_sub(ticket.served_before);
             self.period.add(
                 now,
                 &Sample {
@@ -263,19 +263,20 @@ impl Gate {
 
     #[cold]
     fn end_period(&mut self, now: MonoTime, period: Summary) {
-        let is_confirmed: bool = self
+        let is_confirmed = self
             .standing_since
             .is_some_and(|since| period.previous_rate > 0.0 || now.since(since) >= STALL_TIME);
         // Above 1.5 times the known throughput, start shedding without waiting for a second period to confirm the queue, which
         // would grow much longer in that time.
-        let sudden_from: f64 = 1.5 * self.peak.per_second.max(1.0 / period.mean_unit_time());
-        let is_sudden: bool =
-            period.is_queued() && !period.has_timeouts() && self.peak.per_second > 0.0;
-        self.queue = match period.is_standing() && is_confirmed {
-            true if period.is_failing() => Some((period, 0.0)),
+        let sudden_from = 1.5 * self.peak.per_second.max(1.0 / period.mean_unit_time());
+        let is_sudden = period.is_queued() && !period.has_timeouts() && self.peak.per_second > 0.0;
+        self.queue = if !(period.is_standing() && is_confirmed) {
+            is_sudden.then_some((period, sudden_from))
+        } else if period.is_failing() {
+            Some((period, 0.0))
+        } else {
             // Use the peak throughput, because a stall of the machine lowers the measured rate but not the capacity.
-            true => Some((period, self.peak.per_second)),
-            false => is_sudden.then_some((period, sudden_from)),
+            Some((period, self.peak.per_second))
         };
         self.standing_since = period.is_standing().then(|| self.standing_since.unwrap_or(now));
         let base: Duration = self.base.map_or(period.mean, |base| base.min(period.mean));

@@ -101,9 +101,9 @@ impl Period {
 
     fn summary(&self) -> Summary {
         debug_assert!(self.samples > 0, "an empty period does not end");
-        let samples: f64 = f64::from(self.samples);
-        let mean: f64 = self.seconds / samples;
-        let variance: f64 = (self.squared_seconds / samples - mean * mean).max(0.0);
+        let samples = f64::from(self.samples);
+        let mean = self.seconds / samples;
+        let variance = (self.squared_seconds / samples - mean * mean).max(0.0);
         Summary {
             mean: Duration::from_secs_f64(mean),
             tail: mean + 2.0 * variance.sqrt(),
@@ -131,7 +131,7 @@ impl Summary {
     /// The tail latency in seconds, divided by the peak cost in flight, which exceeds the mean when requests are batched. If
     /// requests timed out, the mean served queue is used instead, so that they do not count as throughput.
     pub(super) fn tail_unit_time(&self) -> f64 {
-        let peak: f64 = if self.has_timeouts() { self.queue } else { self.ahead_max };
+        let peak = if self.has_timeouts() { self.queue } else { self.ahead_max };
         self.tail / peak.clamp(self.queue, self.queue * 1.5)
     }
 
@@ -167,7 +167,7 @@ impl Summary {
     /// Whether a new request would miss its `timeout` behind requests with a total cost of `in_flight`. If requests are already
     /// failing, a predicted wait of half the timeout counts as a miss.
     pub(super) fn predicts_miss(&self, in_flight: u64, timeout: Duration) -> bool {
-        let is_failing: bool = self.is_failing();
+        let is_failing = self.is_failing();
         if !is_failing && self.mean < (self.previous_mean + LENGTH / 10).max(timeout / 8) {
             // The queue is not growing, or is still too short for a prediction.
             return false;

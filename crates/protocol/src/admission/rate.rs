@@ -21,8 +21,8 @@ pub(super) struct PeakRate {
 impl PeakRate {
     pub(super) fn add(&mut self, now: MonoTime, cost: u32) {
         if now >= self.began.after(WINDOW) {
-            let seconds: f64 = now.since(self.began).as_secs_f64();
-            let faded: f64 = self.per_second * (1.0 - (1.0 - FADE) * seconds);
+            let seconds = now.since(self.began).as_secs_f64();
+            let faded = self.per_second * (1.0 - (1.0 - FADE) * seconds);
             *self =
                 Self { began: now, served: 0, per_second: faded.max(self.served as f64 / seconds) };
         }

@@ -87,8 +87,8 @@ impl Shedding {
         base: Duration,
     ) -> Option<Ticket> {
         let (key, timeout) = (HotKeys::bucket(key), ticket.timeout());
-        let shared: f64 = timeout.min(self.timeout_max.max(base * 2)).as_secs_f64();
-        let base: f64 = base.as_secs_f64();
+        let shared = timeout.min(self.timeout_max.max(base * 2)).as_secs_f64();
+        let base = base.as_secs_f64();
         let (share, timeout_used): (f64, f64) = match priority {
             Priority::Exempt => return Some(ticket),
             Priority::Light if !seeded_bug(Mutant::LightClientsShed) => {
@@ -98,16 +98,16 @@ impl Shedding {
             _ if key.is_some_and(|key| self.keys.is_hot(key)) => (HOT_KEY_SHARE, shared),
             _ => (NORMAL_SHARE, shared),
         };
-        let allowed: f64 = base + share * (timeout_used - base);
-        let probes: f64 = if self.tail > allowed { 0.0 } else { PROBE_COST };
-        let ahead: f64 = ticket.ahead as f64;
+        let allowed = base + share * (timeout_used - base);
+        let probes = if self.tail > allowed { 0.0 } else { PROBE_COST };
+        let ahead = ticket.ahead as f64;
         // While a higher rate is on trial, requests above normal priority get 1.5 times the trial's limit.
         let lead: f64 = if share > NORMAL_SHARE { 1.5 } else { 1.0 };
-        let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
-        let predicted: f64 = (ahead - probes) * self.unit_time;
+        let is_on_trial = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
+        let predicted = (ahead - probes) * self.unit_time;
         // After the limit falls, the prediction is too high until the queue has shrunk. So also admit a client that sends little
         // if the measured latency is still acceptable.
-        let is_in_time: bool = priority == Priority::Light
+        let is_in_time = priority == Priority::Light
             && self.tail < 0.85 * allowed
             && predicted < 2.0 * allowed
             && !seeded_bug(Mutant::LightClientsShed);
@@ -124,28 +124,29 @@ impl Shedding {
     }
 
     pub(super) fn end_period(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
-        let measured: f64 = period.tail_unit_time();
+        let measured = period.tail_unit_time();
         self.tail = period.tail;
         if period.times_out_in_queue() {
             // Keep shedding even if this gate refused nothing: the SDKs may hold back all requests for a moment, then resume.
             self.last_refusal = now;
         }
-        self.unit_time = match period.is_queued() {
-            true if period.timed_out > 0.5 => self.unit_time.max(measured),
-            // Average the old and the measured rate (not the times), so that one slow period at most halves the limit.
-            true => 2.0 / (1.0 / self.unit_time + 1.0 / measured),
+        self.unit_time = if !period.is_queued() {
             // The queue has drained, so most of the earlier rate is admitted at once.
-            false => self.unit_time.min(measured).min(1.5 / peak.per_second),
+            self.unit_time.min(measured).min(1.5 / peak.per_second)
+        } else if period.timed_out > 0.5 {
+            self.unit_time.max(measured)
+        } else {
+            // Average the old and the measured rate (not the times), so that one slow period at most halves the limit.
+            2.0 / (1.0 / self.unit_time + 1.0 / measured)
         };
         self.update_trial(now, period, peak);
     }
 
     fn update_trial(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
-        let is_failing: bool = period.times_out_in_queue();
-        let rate: f64 = 1.0 / period.mean_unit_time();
+        let is_failing = period.times_out_in_queue();
+        let rate = 1.0 / period.mean_unit_time();
         if let Some(trial) = self.trial {
-            let has_queued: bool =
-                period.mean > trial.mean.mul_f64(if is_failing { 1.2 } else { 1.6 });
+            let has_queued = period.mean > trial.mean.mul_f64(if is_failing { 1.2 } else { 1.6 });
             if has_queued {
                 peak.per_second = rate.clamp(peak.per_second * LOW_THROUGHPUT, peak.per_second);
             }
@@ -154,15 +155,15 @@ impl Shedding {
             }
             return;
         }
-        let is_low: bool = rate < peak.per_second * LOW_THROUGHPUT || period.queue <= PROBE_COST;
+        let is_low = rate < peak.per_second * LOW_THROUGHPUT || period.queue <= PROBE_COST;
         // A trial of a higher rate is needed only if the latency is near its target. Well below it, the limit rises by itself.
-        let is_held_down: bool = period.tail > 0.8 * self.target;
+        let is_held_down = period.tail > 0.8 * self.target;
         self.low_since =
             (is_low && is_held_down && !is_failing).then(|| self.low_since.unwrap_or(now));
         if self.low_since.take_if(|since| now.since(*since) >= LOW_TIME).is_some() {
             // By Little's law, the peak throughput needs throughput × latency in flight. Add 30% for bursts.
-            let latency: f64 = period.tail.min(1.2 * period.mean.as_secs_f64());
-            let limit: f64 = 1.3 * peak.per_second * latency + PROBE_COST;
+            let latency = period.tail.min(1.2 * period.mean.as_secs_f64());
+            let limit = 1.3 * peak.per_second * latency + PROBE_COST;
             self.trial = Some(Trial { until: now.after(TRIAL_TIME), limit, mean: period.mean });
         }
     }

@@ -12,7 +12,7 @@ pub(crate) struct Trend(Option<f64>);
 impl Trend {
     /// Adds the `length` that the queue has `elapsed` after the previous sample.
     pub(crate) fn add(&mut self, length: u64, elapsed: Duration) {
-        let kept: f64 = AVERAGE_SECONDS / (AVERAGE_SECONDS + elapsed.as_secs_f64());
+        let kept = AVERAGE_SECONDS / (AVERAGE_SECONDS + elapsed.as_secs_f64());
         let length = length as f64;
         self.0 = Some(length + kept * (self.0.unwrap_or(length) - length));
     }

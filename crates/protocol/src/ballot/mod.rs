@@ -198,9 +198,10 @@ impl Proposal {
             }
             BallotReply::Accepted if self.is_prepared => {
                 self.votes.insert(from);
-                match self.votes.len() >= self.needed {
-                    true => Step::Decided(self.edits.clone()),
-                    false => Step::Wait,
+                if self.votes.len() >= self.needed {
+                    Step::Decided(self.edits.clone())
+                } else {
+                    Step::Wait
                 }
             }
             BallotReply::Outbid { promised } if promised > self.ballot => Step::Outbid(promised),

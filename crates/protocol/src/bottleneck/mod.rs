@@ -151,7 +151,7 @@ impl Window {
     /// builds queues for the disk and the links.
     fn attribute(&self, now: MonoTime, usage: &Usage, cpus: u32) -> Option<Resource> {
         let added = |count: fn(&Usage) -> u64| count(usage).saturating_sub(count(&self.before));
-        let shed: u64 = added(|totals| totals.shed);
+        let shed = added(|totals| totals.shed);
         let storage_time: Duration = usage.storage_time.saturating_sub(self.before.storage_time);
         if !self.has_shed(usage) {
             None
@@ -181,9 +181,9 @@ impl Window {
             usage.disk_operations.saturating_sub(self.before.disk_operations),
         );
         // Very late timers indicate a small CPU quota, under which a process can be starved at a lower utilization.
-        let idle_percent: u32 =
+        let idle_percent =
             if delay >= STARVED_DELAY * 2 { CPU_IDLE_PERCENT / 3 } else { CPU_IDLE_PERCENT };
-        let is_starved: bool = used * 100 >= span * idle_percent
+        let is_starved = used * 100 >= span * idle_percent
             && delay >= STARVED_DELAY
             && self.link_delay / self.samples <= LINK_QUEUED + delay * DELAYS_PER_DISK_OPERATION
             && disk_operation <= delay * DELAYS_PER_DISK_OPERATION;

@@ -179,7 +179,7 @@ pub fn describe_loss(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) 
     let parts = parts.iter().filter(|(_, counts)| !counts.is_empty());
     let parts = parts
         .map(|(what, counts)| describe_replicas(what, counts, &loss.nodes, topology, keyspaces));
-    Vec::from_iter(parts).join("; ")
+    parts.collect::<Vec<_>>().join("; ")
 }
 
 /// A human-readable description of one of [`Topology::lost_majorities`].
@@ -253,13 +253,14 @@ fn depart(
     {
         let node = name.clone();
         if *capacity > 0 || (topology.holds_data(index) && topology.is_lost(index) != is_lost) {
-            let (edit, code, what) = match is_lost {
-                true => (
+            let (edit, code, what) = if is_lost {
+                (
                     Edit::Lose { node },
                     "node-lost",
                     "is declared lost; its data is copied from the other replicas",
-                ),
-                false => (Edit::Weigh { node, capacity: 0 }, "node-leaving", "hands its data over"),
+                )
+            } else {
+                (Edit::Weigh { node, capacity: 0 }, "node-leaving", "hands its data over")
             };
             plan.edits.push(edit);
             plan.actions.push(Action::new(code, format!("`{name}` {what}")));
@@ -324,9 +325,8 @@ fn record_loss(
     let (serial, mut plain): (Vec<_>, Vec<_>) =
         affected(|lost, all| lost > all / 2).into_iter().partition(|(id, _)| id.is_serial());
     plain.retain(|count| !without_replica.contains(count));
-    let nodes = Vec::from_iter(
-        plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone())),
-    );
+    let nodes: Vec<_> =
+        plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone())).collect();
     assert!(!nodes.is_empty(), "a loss names its nodes");
     let reminder = "`atoll status` reports this until `atoll topology acknowledge-loss`";
     if !without_replica.is_empty() {

@@ -112,9 +112,12 @@ pub(super) fn check_enough_nodes(
             continue;
         }
         // In a shrinking datacenter the current factors are being lowered, so only the target factors must fit.
-        let replicas = |keyspace: &Keyspace| match after.is_shrinking(index) {
-            true => target(keyspace, after).get(&index).map_or(0, |factor| usize::from(*factor)),
-            false => most_in(keyspace, before, index).max(most_in(keyspace, after, index)),
+        let replicas = |keyspace: &Keyspace| {
+            if after.is_shrinking(index) {
+                target(keyspace, after).get(&index).map_or(0, |factor| usize::from(*factor))
+            } else {
+                most_in(keyspace, before, index).max(most_in(keyspace, after, index))
+            }
         };
         let Some(keyspace) = keyspaces.iter().find(|keyspace| replicas(keyspace) > left) else {
             continue;

@@ -320,12 +320,12 @@ impl ClockAnchor {
 
     /// The time on which most clocks agree, according to each peer's latest reading, however old it is.
     fn majority(&self) -> Option<i64> {
-        agreed(&Vec::from_iter(self.clocks()))
+        agreed(&self.clocks().into_iter().collect::<Vec<_>>())
     }
 
     fn count_votes(&mut self, machine: i64, now: MonoTime) {
         let votes = self.readings.values().map(|reading| self.vote(reading, machine, now));
-        let clocks = Vec::from_iter(votes.chain([machine]));
+        let clocks: Vec<_> = votes.chain([machine]).collect();
         (self.base, self.status) = match (agreed(&clocks), &clocks[..]) {
             (Some(majority), _) => (majority, Status::Confirmed),
             (None, &[peer, _]) if are_close(peer, machine) => (peer, Status::Confirmed),

@@ -182,7 +182,7 @@ impl Dispatch {
             return false;
         }
         let mut cause: Cause = cause_of(error);
-        let is_too_late: bool = cause == Cause::Slow && left < self.deadline / 10;
+        let is_too_late = cause == Cause::Slow && left < self.deadline / 10;
         if is_too_late || self.hedged > 0 && !self.has_other_node(nodes) {
             return false;
         }

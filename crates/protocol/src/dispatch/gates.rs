@@ -106,7 +106,7 @@ impl LinkGates {
 
     fn gate(&mut self, access: Access, path: Path) -> &mut Gate {
         let found: Option<usize> = self.gates.iter().position(|(gate, _)| *gate == (access, path));
-        let index: usize = found.unwrap_or_else(|| {
+        let index = found.unwrap_or_else(|| {
             self.gates.push(((access, path), Gate::default()));
             self.gates.len() - 1
         });

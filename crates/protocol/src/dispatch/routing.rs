@@ -220,7 +220,7 @@ pub(super) fn connected_neighbours(nodes: &impl Nodes) -> Vec<Candidate> {
 /// Every node that may be asked, in index order. Cost: reads all of them; the shortcuts are [`own_replicas`] and
 /// [`connected_neighbours`].
 pub(super) fn all_candidates(nodes: &impl Nodes) -> Vec<Candidate> {
-    let mut all = Vec::from_iter(reachable_dcs(nodes).flat_map(|dc| candidates_in(nodes, dc)));
+    let mut all: Vec<_> = reachable_dcs(nodes).flat_map(|dc| candidates_in(nodes, dc)).collect();
     all.sort_by_key(|candidate| candidate.node);
     all
 }
@@ -233,7 +233,7 @@ pub(super) fn reachable_dcs(nodes: &impl Nodes) -> impl Iterator<Item = DcIndex>
 
 fn candidates_in(nodes: &impl Nodes, dc: DcIndex) -> Vec<Candidate> {
     let holders = nodes.topology().holders_in(dc);
-    let conditions = Vec::from_iter(holders.map(|node| (node, nodes.condition(node))));
+    let conditions: Vec<_> = holders.map(|node| (node, nodes.condition(node))).collect();
     let distance = (nodes.own_dc() != Some(dc)).then(|| distance(nodes, dc, &conditions));
     let replicas = nodes.replicas(dc);
     let candidate = |(node, condition): (NodeIndex, Condition)| {

@@ -134,7 +134,7 @@ impl Window {
 
     /// What `bytes` of values count for, if they are written at `level` from within one of `dcs` datacenters.
     pub fn weigh(bytes: usize, level: Level, dcs: usize) -> usize {
-        let is_local: bool = dcs == 1 || level.is_local() || level == Level::One;
+        let is_local = dcs == 1 || level.is_local() || level == Level::One;
         if is_local { bytes / LOCAL_DIVISOR } else { bytes }
     }
 
@@ -150,8 +150,8 @@ impl Window {
 
     /// Adds a request with `bytes` of values.
     pub fn enter(&mut self, bytes: usize) -> WindowEntry {
-        let request_bytes: usize = Self::KEY_BYTES + bytes;
-        let bytes: usize = request_bytes + self.reply_bytes;
+        let request_bytes = Self::KEY_BYTES + bytes;
+        let bytes = request_bytes + self.reply_bytes;
         self.entries += 1;
         self.bytes += bytes;
         WindowEntry { request_bytes, bytes, stage: Stage::Idle }
@@ -181,18 +181,19 @@ impl Window {
         match feedback {
             Feedback::Served(reply_bytes) => {
                 (self.reply_bytes, self.stalled_since) = (reply_bytes, None);
-                let served: usize = entry.request_bytes + reply_bytes;
+                let served = entry.request_bytes + reply_bytes;
                 if ahead - entry.bytes < BYTES_FLOOR && latency > self.target(latency, timeout) {
                     self.unqueued = latency.min(timeout.mul_f64(UNQUEUED_SHARE_MAX));
                 }
                 let target: Duration = self.target(latency, timeout);
                 // The requests ahead probably had replies of the same size.
-                let fitting: u128 = ahead as u128 * served as u128 * target.as_micros()
+                let fitting = ahead as u128 * served as u128 * target.as_micros()
                     / (entry.bytes as u128 * latency.as_micros());
-                let fitting: usize = usize::try_from(fitting).unwrap_or(usize::MAX);
-                match latency <= target || self.limit < BYTES_FLOOR {
-                    true => self.grow(fitting.max(BYTES_FLOOR), served, now),
-                    false => self.shrink(fitting, served),
+                let fitting = usize::try_from(fitting).unwrap_or(usize::MAX);
+                if latency <= target || self.limit < BYTES_FLOOR {
+                    self.grow(fitting.max(BYTES_FLOOR), served, now)
+                } else {
+                    self.shrink(fitting, served)
                 }
             }
             Feedback::Failed if latency > timeout / 2 => self.shrink(ahead / 2, entry.bytes),
@@ -242,15 +243,15 @@ impl Window {
     }
 
     fn grow(&mut self, fitting: usize, served: usize, now: MonoTime) {
-        let is_cautious: bool = self.halved_at.is_some_and(|at| now.since(at) < CAUTIOUS_TIME);
-        let step: usize = if is_cautious { served / CAUTIOUS_DIVISOR } else { served * GROWTH };
-        let grown: usize = (self.limit + step).min(fitting).min(CONNECTION_REQUEST_BYTES_MAX);
+        let is_cautious = self.halved_at.is_some_and(|at| now.since(at) < CAUTIOUS_TIME);
+        let step = if is_cautious { served / CAUTIOUS_DIVISOR } else { served * GROWTH };
+        let grown = (self.limit + step).min(fitting).min(CONNECTION_REQUEST_BYTES_MAX);
         self.limit = self.limit.max(grown);
     }
 
     /// Lowers the limit towards `fitting`, by at most half per round trip.
     fn shrink(&mut self, fitting: usize, served: usize) {
-        let lowest: usize = self.limit.min(self.bytes).saturating_sub(served / 2);
+        let lowest = self.limit.min(self.bytes).saturating_sub(served / 2);
         self.limit = self.limit.min(fitting.max(lowest).max(BYTES_FLOOR));
     }
 

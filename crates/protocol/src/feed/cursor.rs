@@ -172,9 +172,10 @@ impl Cursor {
     /// # Errors
     /// [`CodecError::TooLarge`] if it has far more positions than a cluster has nodes.
     pub fn encode(&self) -> Result<Bytes, CodecError> {
-        let (version, body) = match self.latest.is_empty() {
-            true => (1, codec::encode(self)?),
-            false => (2, codec::encode(&(self, &self.latest))?),
+        let (version, body) = if self.latest.is_empty() {
+            (1, codec::encode(self)?)
+        } else {
+            (2, codec::encode(&(self, &self.latest))?)
         };
         let mut bytes = [&[KIND, version][..], &body].concat();
         bytes.extend(xxh3_64(&bytes).to_le_bytes());

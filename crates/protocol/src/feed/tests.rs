@@ -107,7 +107,10 @@ fn a_page_ends_with_the_shortest_list_and_includes_writes_during_the_pass() {
     let lists =
         by_node([list(5, &[("a", 9, 1), ("d", 2, 1)], None), list(5, &[("b", 3, 1)], Some("c"))]);
     let (candidates, next) = merge(&lists, 9);
-    assert_eq!(Vec::from_iter(candidates.into_iter().map(|candidate| candidate.key)), ["a", "b"]);
+    assert_eq!(
+        candidates.into_iter().map(|candidate| candidate.key).collect::<Vec<_>>(),
+        ["a", "b"]
+    );
     assert_eq!(next.unwrap(), "c");
     assert_eq!(merge(&lists, 1).1.unwrap(), "b");
 }

@@ -36,9 +36,10 @@ impl GetMachine {
 
     /// Chooses the error when the session's version was not found. A skipped replica may have it, so overload takes precedence.
     pub(super) fn session_error(&self, answered: u16) -> GetError {
-        match self.states.contains(&ReplicaState::Full) {
-            true => GetError::Full,
-            false => GetError::Behind { answered },
+        if self.states.contains(&ReplicaState::Full) {
+            GetError::Full
+        } else {
+            GetError::Behind { answered }
         }
     }
 }

@@ -34,9 +34,8 @@ impl Hedge {
 /// How likely `replica` is to have failed together with the `overdue` ones: 2 in the same rack as one of them, 1 in the same
 /// datacenter, otherwise 0.
 pub fn nearness_to_overdue(replica: &Replica, overdue: &[Replica]) -> u8 {
-    let nearness = |other: &Replica| match other.dc == replica.dc {
-        true => 1 + u8::from(other.rack == replica.rack),
-        false => 0,
+    let nearness = |other: &Replica| {
+        if other.dc == replica.dc { 1 + u8::from(other.rack == replica.rack) } else { 0 }
     };
     overdue.iter().map(nearness).max().unwrap_or(0)
 }
@@ -92,9 +91,10 @@ impl GetMachine {
         for index in self.backups() {
             self.read(index, ReadReason::Speculative, out);
         }
-        match seeded_bug(Mutant::GetSpeculatesOnce) {
-            true => self.hedge.next = None,
-            false => self.hedge_in(self.plan.patience, self.plan.patience / 2, now, out),
+        if seeded_bug(Mutant::GetSpeculatesOnce) {
+            self.hedge.next = None
+        } else {
+            self.hedge_in(self.plan.patience, self.plan.patience / 2, now, out)
         }
     }
 

@@ -38,7 +38,7 @@ fn a_survivor_is_not_isolated() {
     let check = |peers: &[(u8, Contact)]| {
         is_isolated(
             DcIndex(0),
-            &Vec::from_iter(peers.iter().map(|(dc, contact)| (DcIndex(*dc), *contact))),
+            &peers.iter().map(|(dc, contact)| (DcIndex(*dc), *contact)).collect::<Vec<_>>(),
         )
     };
     assert!(check(&[(0, Silent), (0, Silent)]));

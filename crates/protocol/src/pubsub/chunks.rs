@@ -53,10 +53,15 @@ impl Chunks {
         if let [only] = numbers {
             return self.get(*only).payload.clone();
         }
-        encode(&Vec::from_iter(numbers.iter().flat_map(|number| {
-            codec::decode_payload::<Vec<Publication>>(&self.get(*number).payload)
-                .expect("this node encoded it")
-        })))
+        encode(
+            &numbers
+                .iter()
+                .flat_map(|number| {
+                    codec::decode_payload::<Vec<Publication>>(&self.get(*number).payload)
+                        .expect("this node encoded it")
+                })
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Records that one recipient no longer waits for a chunk.

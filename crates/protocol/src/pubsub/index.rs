@@ -33,7 +33,7 @@ impl InterestIndex {
     /// [Applies](Interest::apply) an update of `node`.
     pub fn apply(&mut self, node: NodeIndex, update: InterestUpdate, counts: Counts) -> bool {
         let Some(copy) = self.copies.get_mut(&node) else { return false };
-        let mut touched = Vec::from_iter(counts.keys().cloned());
+        let mut touched: Vec<_> = counts.keys().cloned().collect();
         if update.base.is_none() {
             touched.extend(copy.counts().keys().cloned());
         }

@@ -37,7 +37,7 @@ fn a_channel_matches_itself_and_the_patterns_of_its_keyspace() {
         ((KeyspaceId(6), Topic::Pattern("*".into())), 5),
     ]);
     let news = Bytes::from("news");
-    assert_eq!(Vec::from_iter(matching(&topics, KEYSPACE, &news).map(|(_, n)| *n)), [1, 3]);
+    assert_eq!(matching(&topics, KEYSPACE, &news).map(|(_, n)| *n).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(topics_in(&topics, KEYSPACE).count(), 4);
 }
 

@@ -60,9 +60,10 @@ impl PutMachine {
         }
         let spec = &self.plan.spec;
         let is_local = spec.level().is_local() && Some(spec.local()) == here;
-        match self.stage == Stage::Pending && !is_local && spec.shortfall(&local).is_some() {
-            true => Class::Request,
-            false => Class::Replication,
+        if self.stage == Stage::Pending && !is_local && spec.shortfall(&local).is_some() {
+            Class::Request
+        } else {
+            Class::Replication
         }
     }
 
@@ -110,7 +111,7 @@ impl PutMachine {
         let overdue =
             self.relays.iter().filter(is_overdue).filter(|relay| self.client_waits_for(relay.dc));
         let replicas = overdue
-            .map(|relay| Vec::from_iter(self.waiting_in(relay.dc).map(|replica| replica.node)));
+            .map(|relay| self.waiting_in(relay.dc).map(|replica| replica.node).collect::<Vec<_>>());
         replicas.filter(|nodes| nodes.len() > 1).flatten().collect()
     }
 
@@ -222,7 +223,7 @@ impl PutMachine {
         let waiting = dcs.iter().flat_map(|dc| self.waiting_in(*dc));
         let needed =
             waiting.filter(|replica| self.is_needed(replica) && !self.has_relayed(replica.node));
-        for Replica { dc, node, .. } in Vec::from_iter(needed.copied()) {
+        for Replica { dc, node, .. } in needed.copied().collect::<Vec<_>>() {
             debug_assert!(
                 self.coordinator_dc() != Some(dc),
                 "local copies were direct from the start"

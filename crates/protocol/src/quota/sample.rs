@@ -95,7 +95,7 @@ impl Sample {
         }
         let (level, revision) = (self.level, self.revision + 1);
         let mut entry = Entry { bytes, live_until, level, revision, unverified: None };
-        let is_kept: bool = entry.is_selected(key) || (unverified.is_some() && self.contains(key));
+        let is_kept = entry.is_selected(key) || (unverified.is_some() && self.contains(key));
         if !is_kept {
             return self.remove(key);
         }
@@ -122,8 +122,8 @@ impl Sample {
     /// The next `count` entries for [`verify`](Self::verify), with their revisions and stored keys. Those of unknown life come first,
     /// in token order, and then those that have waited longest.
     pub fn unverified(&self, count: usize) -> Vec<(u64, SampleKey, Vec<u8>)> {
-        let mut all =
-            Vec::from_iter(self.entries.iter().filter(|(_, entry)| entry.unverified.is_some()));
+        let mut all: Vec<_> =
+            self.entries.iter().filter(|(_, entry)| entry.unverified.is_some()).collect();
         let rank =
             |(key, entry): &(&SampleKey, &Entry)| (entry.live_until.map(|_| entry.revision), **key);
         if all.len() > count {
@@ -182,7 +182,7 @@ impl Sample {
         let (mut bytes, mut keys): (u64, u64) = (0, 0);
         for (key, entry) in &self.entries {
             if entry.is_selected(*key) && counts(key.0, entry.live_until) {
-                let weight: u64 = entry.weight();
+                let weight = entry.weight();
                 bytes = bytes.saturating_add(weight * u64::from(entry.bytes));
                 keys += weight;
             }
@@ -232,7 +232,7 @@ impl Sample {
     fn thin(&mut self, count: usize) {
         while self.entries.len() > count && self.level < LEVEL_MAX {
             self.level += 1;
-            let level: u8 = self.level;
+            let level = self.level;
             self.entries.retain(|key, entry| {
                 entry.level = entry.level.max(level);
                 entry.is_selected(*key)

@@ -92,7 +92,7 @@ impl SizeTable {
 
     /// The sizes that changed after `known`, or all sizes if that is a cursor of another table.
     pub fn since(&self, known: SizeCursor) -> SizeUpdate {
-        let since: u64 = if known.boot == self.cursor.boot { known.revision } else { 0 };
+        let since = if known.boot == self.cursor.boot { known.revision } else { 0 };
         let changed = self.rows.iter().filter(|(_, (revision, _))| *revision > since);
         SizeUpdate {
             cursor: self.cursor,
@@ -156,7 +156,7 @@ impl Collector {
             // group.
             let owned = u128::from(sum.partitions.max(partitions));
             let scale = |value: u64| {
-                let scaled: u128 = (u128::from(value) * u128::from(partitions)).div_ceil(owned);
+                let scaled = (u128::from(value) * u128::from(partitions)).div_ceil(owned);
                 u64::try_from(scaled).unwrap_or(value)
             };
             let [bytes, keys, dead_bytes, dead_keys] =

@@ -114,10 +114,12 @@ impl Record {
 
     /// The oldest version that can hold this record.
     fn format_version(&self) -> u8 {
-        match self.has_typed_body() {
-            false => RECORD_VERSION,
-            true if self.is_mergeable() => MERGEABLE_VERSION,
-            true => TYPED_VERSION,
+        if !self.has_typed_body() {
+            RECORD_VERSION
+        } else if self.is_mergeable() {
+            MERGEABLE_VERSION
+        } else {
+            TYPED_VERSION
         }
     }
 

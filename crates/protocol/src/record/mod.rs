@@ -320,9 +320,12 @@ impl Record {
     /// The time from which a reader gets no value: zero if the key is deleted, and [`WallTime::MAX`] if it is permanent.
     #[inline]
     pub fn live_until(&self) -> WallTime {
-        let end = |cell: &Cell| match cell.body.is_deletion() {
-            true => WallTime::default(),
-            false => cell.expires_at.unwrap_or(WallTime::MAX),
+        let end = |cell: &Cell| {
+            if cell.body.is_deletion() {
+                WallTime::default()
+            } else {
+                cell.expires_at.unwrap_or(WallTime::MAX)
+            }
         };
         let mut ends = self.cells().map(|(_, cell)| end(cell));
         let first: WallTime = ends.next().unwrap_or_default();

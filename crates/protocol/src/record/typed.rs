@@ -287,7 +287,7 @@ impl TypedBody {
         let length = body.lineage.try_get_u32_le().ok()? as usize;
         let ledger: Bytes =
             (length <= body.lineage.len()).then(|| body.lineage.split_to(length))?;
-        let is_valid: bool = body.value_type != Some(ValueType::List)
+        let is_valid = body.value_type != Some(ValueType::List)
             && Lineage::is_mergeable(&body.lineage)
             && Ledger::is_valid(&ledger);
         is_valid.then_some(Self { ledger: Some(ledger), ..body })

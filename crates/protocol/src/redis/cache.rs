@@ -162,7 +162,7 @@ fn count(
 ) -> Result<Bytes, ItemStatus> {
     assert_eq!(old.is_some(), key.exists(), "the type was checked");
     let written = if let Some(old) = old {
-        let old: u64 = number::parse(old.trim_ascii()).ok_or(ItemStatus::NotNumeric)?;
+        let old = number::parse::<u64>(old.trim_ascii()).ok_or(ItemStatus::NotNumeric)?;
         let sum = Bytes::from((delta.saturating_add(old.into()).max(0) % (1 << 64)).to_string());
         key.add(Field::STRING, sum.clone(), Range::Unsigned).map(|()| sum)
     } else {
@@ -181,7 +181,7 @@ fn create_counter(key: &mut Key, first: u64, delta: i128, exptime: i64) -> Outco
     }
     // With data types, assign the value before this request and then add to it. If several regions create the counter, the
     // assignment applies once, and each request counts. The draft keeps a failed addition from leaving the assignment behind.
-    let base: i128 = i128::from(first).saturating_sub(delta).clamp(0, i128::from(u64::MAX));
+    let base = i128::from(first).saturating_sub(delta).clamp(0, i128::from(u64::MAX));
     let mut draft: Key = key.clone();
     if base > 0 {
         draft.replace_bytes(base.to_string())?;

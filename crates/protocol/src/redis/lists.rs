@@ -159,7 +159,7 @@ fn splice(key: &mut Key, positions: Range<usize>, items: Vec<Bytes>) -> Outcome 
 
 fn take(key: &mut Key, end: End, count: usize) -> Outcome<Vec<Reply>> {
     let list = key.read(List)?;
-    let positions = Vec::from_iter(starting_at(end, 0..list.len()).take(count));
+    let positions: Vec<_> = starting_at(end, 0..list.len()).take(count).collect();
     let items = Reply::bulks(positions.iter().map(|position| list.name(*position)));
     key.remove(List, positions).map(|_| items)
 }

@@ -60,7 +60,7 @@ impl Part {
         Ok(match (self, reply) {
             (Self::Contains(_), Reply::Integer(0)) => Vec::new(),
             (_, Reply::Pairs(pairs)) => pairs.into_iter().filter_map(text_of).collect(),
-            (_, reply) => Vec::from_iter(text_of(reply)),
+            (_, reply) => text_of(reply).into_iter().collect::<Vec<_>>(),
         })
     }
 

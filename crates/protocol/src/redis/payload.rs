@@ -32,7 +32,7 @@ fn slice_commands(payload: &Bytes) -> Option<Vec<Operation>> {
         rest = rest.strip_prefix(&SINGLE_COMMAND)?;
         let mut words: Vec<Bytes> = Vec::new();
         for _ in 0..take_length(&mut rest)? {
-            let length: usize = take_length(&mut rest)?;
+            let length = take_length(&mut rest)?;
             words.push(payload.slice_ref(rest.split_off(..length)?));
         }
         operations.push(Operation::Single(Step::Command(words)));

@@ -175,8 +175,9 @@ pub(super) fn zrange(key: &Key, args: &[Bytes], fixed: Option<(By, End)>) -> Out
             start..start.saturating_add(usize::try_from(count).unwrap_or(usize::MAX)),
         )
         .into_iter();
-    Ok(match has_scores {
-        true => Reply::Pairs(page.flat_map(|position| with_score(set, position)).collect()),
-        false => Reply::Array(Reply::bulks(page.map(|position| set.name(position)))),
+    Ok(if has_scores {
+        Reply::Pairs(page.flat_map(|position| with_score(set, position)).collect())
+    } else {
+        Reply::Array(Reply::bulks(page.map(|position| set.name(position))))
     })
 }

@@ -154,7 +154,7 @@ impl Script {
                 "the script uses an undeclared key, and had no effect; keys are on different nodes, so a script can use only one, KEYS[1]",
             ));
         }
-        let existed: bool = key.exists();
+        let existed = key.exists();
         let reply = Command::run(key, words).unwrap_or_else(|error| error);
         if !existed && key.exists() {
             // A new key takes space even if its value is empty, so `Rules::without_growth` must refuse it.

@@ -188,7 +188,7 @@ pub(super) fn add(key: &mut Key, args: &[Bytes], sign: i64) -> Outcome {
 
 pub(super) fn incrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
     let ([amount], _) = split(args)?;
-    let sum: String = number::add_floats(key.string()?.map_or(b"0", |old| old), amount)?;
+    let sum = number::add_floats(key.string()?.map_or(b"0", |old| old), amount)?;
     key.add(Field::STRING, sum.into(), record::Range::Decimal)?;
     get(key, &[])
 }

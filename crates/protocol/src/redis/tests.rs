@@ -41,7 +41,7 @@ fn the_words_of_commands_are_not_copied() {
 #[test]
 fn a_lookup_returns_only_its_part() {
     use RankOrder::{HighestFirst, LowestFirst};
-    let words = |line: &'static str| Vec::from_iter(line.split_whitespace().map(Bytes::from));
+    let words = |line: &'static str| line.split_whitespace().map(Bytes::from).collect::<Vec<_>>();
     for (value_type, part, expected) in [
         (Hash, Part::Field("a".into()), "9"),
         (Hash, Part::Field("z".into()), ""),

@@ -79,10 +79,7 @@ impl History {
 
     /// The minimum demand in the last `span`, which is at most five minutes; 0 if the history is shorter than `span`.
     pub fn least(&self, now: MonoTime, span: Duration) -> u64 {
-        match self.covers(now, span) {
-            true => self.within(now, span).min().unwrap_or(0),
-            false => 0,
-        }
+        if self.covers(now, span) { self.within(now, span).min().unwrap_or(0) } else { 0 }
     }
 
     /// Extrapolates the last five minutes of demand by `ahead`. Never less than the mean of the last minute.

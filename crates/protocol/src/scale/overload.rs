@@ -53,13 +53,13 @@ impl Overloads {
         // Ignore nodes that serve no requests: their disks have failed, and say nothing about saturation.
         let rates: Vec<u64> =
             at_disk.map(|(_, signals)| signals.served).filter(|rate| *rate > 0).collect();
-        let is_saturated: bool = rates.len() > (servers / 2).max(1)
+        let is_saturated = rates.len() > (servers / 2).max(1)
             || !rates.is_empty() && seeded_bug(Mutant::OneDiskScalesOut);
         self.saturated_since = is_saturated.then_some(self.saturated_since.unwrap_or(now));
         if self.saturated_since.is_some_and(|since| now.since(since) >= SUSTAINED_WINDOW) {
             self.saturation = Some((now, rates.iter().sum::<u64>() / rates.len() as u64));
         } else if !self.is_overloaded {
-            let served: u64 = total_served(signals);
+            let served = total_served(signals);
             self.saturation.take_if(|(_, rate)| served > *rate * RECOVERY_FACTOR * servers as u64);
         }
         for (node, of) in signals {

@@ -57,10 +57,10 @@ pub fn merge_in(order: Order, listings: &[Listing<'_>]) -> (Vec<Listed>, Option<
             *keys = behind;
             place += usize::from(index == 0);
         }
-        match is_same {
-            true => listed.push(Listed::Same(place - 1)),
-            false if seeded_bug(Mutant::LoneKeyLeftOut) => {}
-            false => listed.push(Listed::Different(Bytes::copy_from_slice(key))),
+        if is_same {
+            listed.push(Listed::Same(place - 1));
+        } else if !seeded_bug(Mutant::LoneKeyLeftOut) {
+            listed.push(Listed::Different(Bytes::copy_from_slice(key)));
         }
     }
     let is_left_for_later =

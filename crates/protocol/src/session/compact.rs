@@ -39,7 +39,7 @@ pub(super) fn encode(keys: &Keys) -> BytesMut {
         put_delta(&mut out, &mut timestamp, context.timestamp().0);
         put_varint(&mut out, context.entries().count() as u64);
         for (incarnation, counter) in context.entries() {
-            let unused: usize = actors.len();
+            let unused = actors.len();
             let (index, last) = actors.entry(incarnation).or_insert((unused, 0));
             put_varint(&mut out, *index as u64);
             if *index == unused {
@@ -53,8 +53,8 @@ pub(super) fn encode(keys: &Keys) -> BytesMut {
 
 /// Reads exactly what [`encode`] writes.
 pub(super) fn decode(token: &[u8]) -> Result<Keys, SessionTokenError> {
-    let mut body: &[u8] = token;
-    let version: &[u8] = take(&mut body, 1)?;
+    let mut body = token;
+    let version = take(&mut body, 1)?;
     assert_eq!(version, [VERSION], "the caller has checked the version");
     let mut keys = Keys::new();
     let mut timestamp: u64 = 0;
@@ -101,7 +101,7 @@ fn take_key(
         }
         _ => return Err(damaged("a key has an invalid prefix")),
     };
-    let length: usize = take_count(body, KEY_BYTES_MAX - prefix.len())?;
+    let length = take_count(body, KEY_BYTES_MAX - prefix.len())?;
     let key: Vec<u8> = [prefix, take(body, length)?].concat();
     if key.is_empty() { Err(damaged("a key is empty")) } else { Ok((keyspace, key.into())) }
 }
@@ -113,7 +113,7 @@ fn take_entries(
 ) -> Result<(), SessionTokenError> {
     let mut previous: Option<Incarnation> = None;
     for _ in 0..take_count(body, VERSION_ENTRIES_MAX)? {
-        let index: usize = take_count(body, actors.len())?;
+        let index = take_count(body, actors.len())?;
         if index == actors.len() {
             actors.push((Incarnation(take(body, 8)?.get_u64_le()), 0));
         }
@@ -129,12 +129,12 @@ fn take_entries(
 
 /// Writes the zigzag-encoded difference from `last`, and updates `last`.
 fn put_delta(out: &mut BytesMut, last: &mut u64, value: u64) {
-    let delta: i64 = value.wrapping_sub(std::mem::replace(last, value)).cast_signed();
+    let delta = value.wrapping_sub(std::mem::replace(last, value)).cast_signed();
     put_varint(out, ((delta << 1) ^ (delta >> 63)).cast_unsigned());
 }
 
 fn take_delta(body: &mut &[u8], last: &mut u64) -> Result<u64, SessionTokenError> {
-    let zigzag: u64 = take_varint(body)?;
+    let zigzag = take_varint(body)?;
     *last = last.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
     Ok(*last)
 }
@@ -156,7 +156,7 @@ fn put_varint(out: &mut BytesMut, mut value: u64) {
 fn take_varint(body: &mut &[u8]) -> Result<u64, SessionTokenError> {
     let mut value: u64 = 0;
     for shift in (0..u64::BITS).step_by(7) {
-        let byte: u8 = take(body, 1)?.get_u8();
+        let byte = take(body, 1)?.get_u8();
         value |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
             return Ok(value);

@@ -16,7 +16,7 @@ pub struct TokenBucket {
 impl TokenBucket {
     /// Takes `tokens`, which are refilled at `per_second`.
     pub fn charge(&mut self, now: MonoTime, tokens: u64, per_second: u64) {
-        let nanos: u64 = tokens.saturating_mul(1_000_000_000) / per_second.max(1);
+        let nanos = tokens.saturating_mul(1_000_000_000) / per_second.max(1);
         self.spent_until = self.spent_until.max(now).after(Duration::from_nanos(nanos));
     }
 

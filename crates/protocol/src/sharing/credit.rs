@@ -20,9 +20,9 @@ pub(super) struct Credit {
 impl Credit {
     /// Drops the credit that has expired by `now`.
     pub(super) fn expire(&mut self, now: MonoTime) {
-        let period: u64 = now.since(MonoTime::ZERO).as_secs() / PERIOD_SECONDS;
+        let period = now.since(MonoTime::ZERO).as_secs() / PERIOD_SECONDS;
         if period > self.period {
-            let previous: u32 = if period == self.period + 1 { self.current } else { 0 };
+            let previous = if period == self.period + 1 { self.current } else { 0 };
             *self = Self { period, current: 0, previous };
         }
     }
@@ -33,7 +33,7 @@ impl Credit {
 
     /// Grants `count` writes to a client that is limited to `rate`. At the cap, they replace the oldest credit.
     pub(super) fn grant(&mut self, count: u32, rate: u32) {
-        let excess: u32 = self.balance().saturating_sub(rate.saturating_mul(CAP_SECONDS));
+        let excess = self.balance().saturating_sub(rate.saturating_mul(CAP_SECONDS));
         self.spend(excess.min(count));
         self.current = self.current.saturating_add(count);
     }

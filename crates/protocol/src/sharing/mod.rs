@@ -99,13 +99,12 @@ impl RateLimiter {
     /// As for `admit`.
     pub fn admit_step(&mut self, step: Step, count: u32, now: MonoTime) -> Result<(), Duration> {
         assert!(count > 0, "no request is free");
-        let rate: u32 = self.per_second.get();
+        let rate = self.per_second.get();
         let wait: Duration = self.bucket.wait(now, rate.into(), BURST);
         self.credit.expire(now);
-        let has_credit: bool = step == Step::Overwrite && self.credit.balance() >= count;
+        let has_credit = step == Step::Overwrite && self.credit.balance() >= count;
         if !wait.is_zero() && !has_credit {
-            let millis: u64 =
-                u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+            let millis = u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
             return Err(Duration::from_millis(millis));
         }
         match step {
@@ -123,7 +122,7 @@ impl Share {
     pub fn cap(&self, now: MonoTime) -> usize {
         let Some((since, cap)) = self.lowered else { return usize::MAX };
         debug_assert!(cap >= SHARE_MIN, "a light client is never capped");
-        let doublings: u64 = now.since(since).as_secs() / DOUBLING_TIME.as_secs();
+        let doublings = now.since(since).as_secs() / DOUBLING_TIME.as_secs();
         cap.saturating_mul(2_usize.saturating_pow(u32::try_from(doublings).unwrap_or(u32::MAX)))
     }
 
@@ -134,8 +133,8 @@ impl Share {
             return;
         }
         let active: Vec<usize> = active();
-        let before: usize = self.cap(now);
-        let cap: usize = match active.iter().max() {
+        let before = self.cap(now);
+        let cap = match active.iter().max() {
             Some(largest) if active.len() > 1 => (largest / 2).clamp(SHARE_MIN, before),
             _ => usize::MAX,
         };

@@ -8,7 +8,7 @@ fn at(millis: u64) -> MonoTime {
 fn a_flood_gets_the_rate_and_one_burst() {
     for rate in [1, 10, 200] {
         let mut limiter = RateLimiter::new(NonZeroU32::new(rate).unwrap());
-        let admitted: usize = (0..=10_000).filter(|ms| limiter.admit(1, at(*ms)).is_ok()).count();
+        let admitted = (0..=10_000).filter(|ms| limiter.admit(1, at(*ms)).is_ok()).count();
         assert_eq!(admitted, 11 * rate as usize);
     }
 }

@@ -21,9 +21,10 @@ pub(super) enum Counting {
 
 impl Counting {
     pub(super) fn of(edits: &[Edit]) -> Self {
-        match edits.contains(&Edit::Internal(InternalEdit::IgnoreRemoved)) {
-            true => Self::Present,
-            false => Self::AllEver,
+        if edits.contains(&Edit::Internal(InternalEdit::IgnoreRemoved)) {
+            Self::Present
+        } else {
+            Self::AllEver
         }
     }
 }

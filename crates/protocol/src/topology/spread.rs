@@ -30,7 +30,7 @@ impl Topology {
         }
         let may_vote =
             |node: &&NodeIndex| self.stays(**node) && self.member(**node).directory.is_some();
-        let candidates = Vec::from_iter(alive.iter().filter(may_vote).map(|node| (0, *node)));
+        let candidates: Vec<_> = alive.iter().filter(may_vote).map(|node| (0, *node)).collect();
         // Also try just three voters. In datacenters of 3, 1 and 1 nodes, three voters survive the loss of any one, and five do
         // not.
         let counts = [self.voters().len().min(3), self.voters().len()];

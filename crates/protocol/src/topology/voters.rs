@@ -73,7 +73,7 @@ impl Topology {
         chance: u64,
     ) -> Result<Self, Refusal> {
         self.force(lost, directories, chance, |next, excluded| {
-            let mut left = Vec::from_iter(next.node_indices());
+            let mut left: Vec<_> = next.node_indices().collect();
             left.retain(|node| !excluded.contains(node) && next.stays(*node));
             if left.iter().any(|node| serving.contains(node))
                 && !seeded_bug(Mutant::ForcePicksFillingVoter)
@@ -117,12 +117,13 @@ impl Topology {
         // Exclude nodes that were added but never started: the next decision would need their vote.
         lost.extend(next.node_indices().filter(|node| next.member(*node).never_came()));
         next.membership.voters = choose(&next, &lost);
-        match next.voters().is_empty() {
-            true => Err(Refusal::new(
+        if next.voters().is_empty() {
+            Err(Refusal::new(
                 "no node would be left to vote",
                 "name only nodes that are gone for good",
-            )),
-            false => Ok(next),
+            ))
+        } else {
+            Ok(next)
         }
     }
 

@@ -97,7 +97,7 @@ impl Aims {
     /// Encodes this state in the format of cluster version 3 and later, which lists only nonzero capacities.
     pub(super) fn encode_sparse(&self) -> Result<Bytes, CodecError> {
         let earlier = self.earlier.iter().map(|aim| (aim.until, aim.indices, &aim.capacities));
-        codec::encode_payload(&(self.copying, Vec::from_iter(earlier)))
+        codec::encode_payload(&(self.copying, earlier.collect::<Vec<_>>()))
     }
 
     pub(super) fn decode_sparse(section: &[u8]) -> Result<Self, CodecError> {

@@ -193,8 +193,8 @@ impl Collection {
         positions: Range<usize>,
         entries: impl IntoIterator<Item = Entry>,
     ) {
-        let numbers = Vec::from_iter(entries.into_iter().map(|entry| self.allocate(entry)));
-        for number in Vec::from_iter(self.order.splice(positions, numbers)) {
+        let numbers: Vec<_> = entries.into_iter().map(|entry| self.allocate(entry)).collect();
+        for number in self.order.splice(positions, numbers).collect::<Vec<_>>() {
             self.release(number);
         }
     }

@@ -128,7 +128,7 @@ impl KeyEdit {
             let detail = "bounds need a serial keyspace; create one with `atoll keyspace create NAME --kind serial`";
             return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
         }
-        let detail: &str = match kind {
+        let detail = match kind {
             Kind::DataTypes => return Ok(()),
             Kind::Serial if self.request.is_none() => return Ok(()),
             Kind::Serial => {
@@ -159,7 +159,7 @@ impl KeyEdit {
 
     /// Why the edit is malformed.
     pub fn flaw(&self) -> Option<String> {
-        let only_adds: bool = self.may_grow()
+        let only_adds = self.may_grow()
             && self.fields().iter().all(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
         match &self.action {
             EditAction::Fields(_, fields) | EditAction::RenewingFields(_, fields, _)
@@ -186,15 +186,15 @@ impl KeyEdit {
     /// A nonzero hash of the additions, which is stored with the request ID. It ignores their order and the spelling of amounts.
     fn fingerprint(&self) -> u64 {
         let hash = |value_type: ValueType, name: &[u8], amount: &[u8]| {
-            let amount: i128 = number::scaled(amount).unwrap_or_default();
+            let amount = number::scaled(amount).unwrap_or_default();
             xxh3_64_with_seed(&amount.to_le_bytes(), xxh3_64(&value_type.tagged(name)))
         };
-        let sum: u64 = match &self.action {
+        let sum = match &self.action {
             EditAction::Add(amount) | EditAction::RenewingAdd(amount, ..) => {
                 hash(ValueType::PLAIN, &[], amount.to_string().as_bytes())
             }
             EditAction::Fields(of, fields) | EditAction::RenewingFields(of, fields, _) => {
-                fields.iter().fold(0, |sum, (name, edit)| match edit {
+                fields.iter().fold(0_u64, |sum, (name, edit)| match edit {
                     FieldEdit::Add(amount) => sum.wrapping_add(hash(*of, name, amount)),
                     FieldEdit::Set(_) | FieldEdit::Remove => sum,
                 })
@@ -206,7 +206,7 @@ impl KeyEdit {
 
     /// Applies the edit, unless an earlier attempt with the same request ID was applied.
     fn run_once(&self, key: &mut Key) -> Result<Edited, Failure> {
-        let fingerprint: u64 = self.request.map_or(0, |_| self.fingerprint());
+        let fingerprint = self.request.map_or(0, |_| self.fingerprint());
         if let (Some(id), Some(journal)) = (self.request, &mut key.journal) {
             if journal.is_repeat(id, fingerprint)? {
                 // Write again, because the first attempt may have reached too few replicas.
@@ -232,7 +232,7 @@ impl KeyEdit {
     }
 
     fn apply(&self, key: &mut Key) -> Result<Vec<Bytes>, Failure> {
-        let existed: bool = key.exists();
+        let existed = key.exists();
         let mut sums: Vec<Bytes> = Vec::new();
         match self.action {
             EditAction::Add(amount) | EditAction::RenewingAdd(amount, ..) => {
@@ -396,7 +396,7 @@ fn add(key: &mut Key, field: Field, amount: &[u8]) -> Result<Bytes, Failure> {
     let integers: Option<(i64, i64)> = number::parse(old).zip(number::parse(amount));
     let (sum, range): (Option<Bytes>, Range) = match (field.value_type, integers) {
         (ValueType::SortedSet, _) => {
-            let sum: f64 = number::stored_score(old) + number::stored_score(amount);
+            let sum = number::stored_score(old) + number::stored_score(amount);
             ((!sum.is_nan()).then(|| number::score_text(sum)), Range::Decimal)
         }
         (_, Some((old, amount))) => {

@@ -104,7 +104,7 @@ impl MergedFields {
         value_type: ValueType,
     ) -> Self {
         let layers: Vec<Layer> = layers_of(cells, value_type);
-        let has_sketches: bool = ledger.is_v2() && !value_type.is_collection();
+        let has_sketches = ledger.is_v2() && !value_type.is_collection();
         let survivors = surviving_copies(&layers, siblings, |version, copies| {
             let sketch: Option<Bytes> = has_sketches.then(|| united(version, copies)).flatten();
             // A sketch cannot be split, so an expired copy hides it only if that copy has all its elements.
@@ -246,7 +246,7 @@ fn surviving_copies<'a, T>(
     merge: impl Fn(Version<'a>, &[Version<'a>]) -> T,
 ) -> Vec<T> {
     let identity = |version: &Version<'a>| (version.entry[0], version.origin);
-    let mut all = Vec::from_iter(layers.iter().flat_map(Layer::versions));
+    let mut all: Vec<_> = layers.iter().flat_map(Layer::versions).collect();
     // Use the stable sort, because it merges the already sorted runs of the siblings in linear time.
     all.sort_by_key(identity);
     let survivor = |copies: &[Version<'a>]| {
@@ -317,7 +317,7 @@ fn encode(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigi
 /// Like [`encode`], for fields that later writes will change.
 fn encode_current(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigins) {
     let (data, origins) = encode(value_type, versions);
-    let is_dense: bool = UNSHARED_VALUES.contains(&versions.len())
+    let is_dense = UNSHARED_VALUES.contains(&versions.len())
         && versions.len() <= origins.writes.len() / ORIGIN_BYTES * UNSHARED_VALUES_PER_ORIGIN;
     (data, if is_dense { unshared(&origins) } else { origins })
 }
@@ -326,7 +326,7 @@ fn encode_current(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, Fi
 /// in field order, so one new write renumbers many of them. Those changes would make up most of the difference that is sent to
 /// other datacenters.
 fn unshared(shared: &FieldOrigins) -> FieldOrigins {
-    let fields: usize = shared.indices.len() / INDEX_BYTES;
+    let fields = shared.indices.len() / INDEX_BYTES;
     let mut writes: Vec<u8> = Vec::with_capacity((fields + shared.hidden.len()) * ORIGIN_BYTES);
     let mut copy = |index: u32| {
         let origin: Origin = shared.write(index).expect("a merge lists every origin");

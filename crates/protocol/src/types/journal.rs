@@ -125,9 +125,8 @@ impl Journal {
         old: Option<&Bytes>,
         new: &Bytes,
     ) -> Result<i128, Failure> {
-        let is_extension: bool =
-            self.request.is_none() && self.ledger.accounts.get(field).is_some();
-        let spare: usize = if is_extension { LEDGER_BYTES_MAX } else { self.removed_bytes };
+        let is_extension = self.request.is_none() && self.ledger.accounts.get(field).is_some();
+        let spare = if is_extension { LEDGER_BYTES_MAX } else { self.removed_bytes };
         if self.ledger_bytes >= LEDGER_BYTES_MAX + spare.min(LEDGER_BYTES_MAX) {
             let detail = "the key has too many counted fields or request IDs; split it over several keys, or retry after the next purges";
             return Err(Failure::coded(ErrorCode::TooManyTallies, detail));
@@ -139,7 +138,7 @@ impl Journal {
     }
 
     pub(crate) fn add(&mut self, field: Field, amount: i128, range: Range) {
-        let bytes: usize = ACCOUNT_BYTES + field.name.len();
+        let bytes = ACCOUNT_BYTES + field.name.len();
         let change: &mut Change = self.changes.entry(field).or_default();
         change.range = range;
         let total: &mut i128 = change.amounts.entry(self.request).or_insert_with(|| {
@@ -163,8 +162,7 @@ impl Journal {
             return Err(Invalid::Message { detail: detail.to_owned() }.into());
         }
         let deadline = Timestamp(id.deadline().as_micros());
-        let is_valid: bool =
-            self.horizon.remembers(deadline, &self.ledger, self.timestamp, self.now);
+        let is_valid = self.horizon.remembers(deadline, &self.ledger, self.timestamp, self.now);
         let (code, detail): (ErrorCode, &str) = if !is_valid
             && !seeded_bug(Mutant::LateRetryAccepted)
         {

@@ -190,7 +190,7 @@ impl Key {
     pub(crate) fn add(&mut self, field: Field, sum: Bytes, range: Range) -> Outcome<()> {
         let Some(journal) = &self.journal else { return self.assign(&field, sum) };
         let amount = journal.amount(&field, self.field(&field).as_ref(), &sum);
-        let amount: i128 = amount.map_err(|failure| {
+        let amount = amount.map_err(|failure| {
             self.exceeded = Some(Box::new(failure.clone()));
             self.refuse(failure)
         })?;
@@ -333,7 +333,7 @@ impl Key {
     /// Stores a HyperLogLog that includes the current one. With data types it keeps the origin of the current one, so that a
     /// concurrent deletion removes it too.
     pub(crate) fn grow_sketch(&mut self, bytes: Vec<u8>) -> Outcome<()> {
-        let exists: bool = self.exists();
+        let exists = self.exists();
         let journal: Option<Box<Journal>> = self.journal.take_if(|journal| {
             // The ledger has its own copy of a string that hides additions.
             let account = journal.ledger.accounts.get(&Field::STRING).filter(|_| exists);
@@ -412,7 +412,7 @@ impl Key {
     }
 
     pub(crate) fn check_size(&mut self, size: usize) -> Outcome<()> {
-        let limit: usize = self.rules.bytes_max;
+        let limit = self.rules.bytes_max;
         if size <= limit {
             return Ok(());
         }

@@ -87,7 +87,7 @@ impl RequestHorizon {
             return timestamp <= deadline;
         }
         let (end, newest) = (WallTime::from_micros(deadline.0), now.after(RequestId::LIFETIME));
-        let is_younger_than_frontier: bool = end.after(self.age) > newest
+        let is_younger_than_frontier = end.after(self.age) > newest
             && end <= newest.after(CORRECTED_SKEW_MAX)
             && ledger.line() <= self.frontier;
         now <= end
@@ -107,7 +107,7 @@ impl RequestId {
     /// The ID with this creation time and the low 74 bits of `random`.
     pub fn from_parts(created: WallTime, random: u128) -> Self {
         let millis = u128::from(created.as_micros() / 1_000);
-        let high: u128 = (random >> LOW_BITS) % (1 << HIGH_BITS);
+        let high = (random >> LOW_BITS) % (1 << HIGH_BITS);
         Self(millis << TIME_SHIFT | MARKER | high << u64::BITS | (random % (1 << LOW_BITS)))
     }
 
@@ -123,7 +123,7 @@ impl RequestId {
 
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text: String = format!("{:032x}", self.0);
+        let text = format!("{:032x}", self.0);
         let mut digits = text.chars();
         f.write_str(&GROUPS.map(|count| String::from_iter(digits.by_ref().take(count))).join("-"))
     }

@@ -59,7 +59,7 @@ impl Round {
         let Tallied { mut cell, fields, ledger } = Tallied::for_write(record, now);
         let carried_type = fields.expired.first().map(|expired| expired.value_type);
         let stored_type = type_of(&cell).or(carried_type).map(ValueType::without_flags);
-        let is_bare: bool = stored_type.is_none() && ledger.past_expiries().is_empty();
+        let is_bare = stored_type.is_none() && ledger.past_expiries().is_empty();
         if !cell.is_visible(now) {
             cell.body = CellBody::Tombstone;
         }
@@ -84,7 +84,7 @@ impl Round {
             let dots = cell.body.lineage().seen.into_iter().chain([dot]);
             dots.for_each(|dot| seen.observe(dot.incarnation, dot.counter));
         }
-        let is_deleted: bool = is_bare && record.cells().all(|(_, cell)| cell.body.is_deletion());
+        let is_deleted = is_bare && record.cells().all(|(_, cell)| cell.body.is_deletion());
         Self { key, fields, stored_type, seen, settled, is_deleted }
     }
 
@@ -127,9 +127,9 @@ impl Round {
     /// What must be stored: a new cell or nothing, never just a TTL extension.
     pub fn finish(self) -> Update {
         let journal: &Journal = self.journal();
-        let stays_deleted: bool = self.is_deleted && !self.key.exists() && journal.known.is_none();
+        let stays_deleted = self.is_deleted && !self.key.exists() && journal.known.is_none();
         // Write even if every operation was refused, or counter metadata at its size limit would never be compacted.
-        let must_fold: bool =
+        let must_fold =
             journal.is_full() && journal.ledger.is_era_over(self.settled) && self.awaits_settling();
         if must_fold || (journal.is_changed && !stays_deleted) {
             let expires_at: Option<WallTime> = self.key.expires_at();
@@ -189,7 +189,7 @@ impl Round {
         }
         let mut times: BTreeSet<WallTime> = ledger.past_expiries();
         times.extend(fields.iter().map(|expired| expired.expired_at));
-        let has_room: bool = ledger.is_v2() && journal.ledger_bytes < LEDGER_BYTES_MAX;
+        let has_room = ledger.is_v2() && journal.ledger_bytes < LEDGER_BYTES_MAX;
         let is_kept = |at: &WallTime| {
             has_room && *at <= ledger.created && journal.now < at.after(CARRY_TIME_MAX)
         };
@@ -212,7 +212,7 @@ impl Round {
         let mut value: Option<Value> = self.key.into_value();
         let value_type: ValueType = value.as_ref().map(Value::value_type).unwrap_or_default();
         let start: Start = std::mem::take(&mut journal.start);
-        let is_replaced: bool = matches!(start, Start::Replaced(_));
+        let is_replaced = matches!(start, Start::Replaced(_));
         let mut bases: Bases = match start {
             Start::Stored => Bases::decode(value_type, &self.fields.data),
             Start::Replaced(None) => Bases::decode(value_type, &Bytes::new()),
@@ -368,6 +368,6 @@ fn note_request(ledger: &mut Ledger, journal: &Journal, id: RequestId) -> Stored
         deadline.0 += journal.now.as_micros() % u64::from(u8::MAX);
     }
     let known = journal.known.as_ref().filter(|_| ledger.is_v2());
-    let fingerprint: u64 = known.and_then(|known| known.get(&id)?.first().copied()).unwrap_or(0);
+    let fingerprint = known.and_then(|known| known.get(&id)?.first().copied()).unwrap_or(0);
     StoredRequest { id: id.0, kept_until: deadline, fingerprint }
 }

@@ -161,7 +161,7 @@ impl Rules {
             Requirement::DataTypes => (NOT_ATOMIC, ", or one with --kind merged"),
             Requirement::Any | Requirement::Fields | Requirement::Existence => return Ok(()),
         };
-        let article: &str = if self.kind == Kind::DataTypes { "a" } else { "an" };
+        let article = if self.kind == Kind::DataTypes { "a" } else { "an" };
         Err(Reply::error(format_args!(
             "'{command}' is refused in {article} {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
             self.kind.database_label()

@@ -12,8 +12,8 @@ const AMOUNT_MAX: u128 = ONE.unsigned_abs() << u64::BITS;
 
 /// The amount that changes a field from `old` to `new`; `None` if it is beyond the limit.
 pub(super) fn difference(value_type: ValueType, old: Option<&Bytes>, new: &Bytes) -> Option<i128> {
-    let new: i128 = amount_of(value_type, Some(new))?;
-    let amount: i128 = new.checked_sub(amount_of(value_type, old)?)?;
+    let new = amount_of(value_type, Some(new))?;
+    let amount = new.checked_sub(amount_of(value_type, old)?)?;
     (amount.unsigned_abs().max(new.unsigned_abs()) <= AMOUNT_MAX).then_some(amount)
 }
 
@@ -24,7 +24,7 @@ impl Account {
         let Some((_, clamped)) = self.exact_and_clamped(value_type) else {
             return self.base.clone().unwrap_or_default();
         };
-        let text: String = number::decimal_text(clamped);
+        let text = number::decimal_text(clamped);
         match value_type {
             ValueType::SortedSet => number::score_text(number::stored_score(text.as_bytes())),
             _ => text.into(),
@@ -55,7 +55,7 @@ fn amount_of(value_type: ValueType, text: Option<&Bytes>) -> Option<i128> {
     if let Some(integer) = number::parse::<i32>(text) {
         return Some(i128::from(integer) * ONE);
     }
-    let float: f64 = number::float(text).ok()?;
+    let float = number::float(text).ok()?;
     match value_type {
         // Use the shortest decimal form of a score: 0.1 is stored as 0.10000000000000001.
         ValueType::SortedSet => number::scaled(float.to_string().as_bytes()),

@@ -172,7 +172,7 @@ impl Record {
     /// The newest write and the merged value, which may have expired. `None` unless the record is mergeable.
     pub(crate) fn merged_cell(&self) -> Option<(Dot, Cell)> {
         let (dot, latest) = self.is_mergeable().then(|| self.latest())??;
-        let is_alone: bool = self.sibling_count() == 1;
+        let is_alone = self.sibling_count() == 1;
         let cell: Cell = if is_alone { latest.clone() } else { Tallied::new(self).cell };
         Some((dot, Cell { body: cell.body.without_metadata(), ..cell }))
     }

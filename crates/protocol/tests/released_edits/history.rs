@@ -85,7 +85,7 @@ impl History {
         self.propose(Edit::Join(self.topology.moves().map(|(place, _)| place).collect()));
         let joint =
             self.topology.moves().filter_map(|(place, change)| Some((place, change.joint()?)));
-        let mut joint = Vec::from_iter(joint);
+        let mut joint: Vec<_> = joint.collect();
         if self.pick([true, false, false, false]) {
             self.propose(Edit::TakeBack(joint.split_off(joint.len() / 2)));
         }
@@ -248,7 +248,7 @@ impl History {
         let format = topology.to_document().unwrap()[0];
         let count =
             |dc| topology.nodes_in(dc).filter(|node| topology.voters().contains(node)).count();
-        let voters = Vec::from_iter(topology.dc_indices().map(count));
+        let voters: Vec<_> = topology.dc_indices().map(count).collect();
         format!(
             "{seed} {phase:9} {digest:016x} format={format} voters={voters:?} applied={applied} refused={refused}\n"
         )

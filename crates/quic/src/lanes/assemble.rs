@@ -115,7 +115,7 @@ impl Assembler {
 
 /// Takes the payload that `header` announces from the front of `chunk`.
 fn take_payload(header: FrameHeader, chunk: &mut Bytes) -> Bytes {
-    let length: usize = header.payload_length as usize;
+    let length = header.payload_length as usize;
     if length == 0 {
         return Bytes::new();
     }

@@ -122,7 +122,7 @@ fn a_writer_rarely_yields_until_its_senders_are_concurrent() {
     let mut yields = |senders: usize| {
         let mut count: usize = 0;
         for _ in 0..32 {
-            let has_yielded: bool = policy.should_yield(1);
+            let has_yielded = policy.should_yield(1);
             policy.on_burst(if has_yielded { senders } else { 1 });
             count += usize::from(has_yielded);
         }

@@ -53,7 +53,7 @@ impl YieldPolicy {
     /// Whether to let other tasks add frames before the `queued` ones are written. If at least half of `BURST_REQUESTS_MAX` are
     /// queued, they are sent immediately, so that the peer can process them while this side produces more.
     pub(super) fn should_yield(&self, queued: usize) -> bool {
-        let is_lone: bool = queued == 1
+        let is_lone = queued == 1
             && self.lone_bursts >= LONE_BURSTS_MIN
             && !self.lone_bursts.is_multiple_of(LONE_BURSTS_PER_YIELD);
         queued < BURST_REQUESTS_MAX / 2 && !is_lone
@@ -77,9 +77,9 @@ pub(crate) async fn write_lanes(
     let mut chunks = Vec::new();
     let mut turn = 0;
     let mut policy = YieldPolicy::default();
-    let is_lan: bool = profile_of(&link.quinn) == Profile::Lan;
+    let is_lan = profile_of(&link.quinn) == Profile::Lan;
     loop {
-        let queued: usize = tokio::select! {
+        let queued = tokio::select! {
             biased;
             queued = poll_fn(|context| outbox.poll_queued(context)) => queued,
             _ = &mut closed => break,

@@ -86,9 +86,10 @@ async fn who_sees_a_free_slot_can_send_a_small_frame() {
 fn a_second_client_gets_about_half_of_the_connections() {
     let clients = Clients::new(ClientLimits { applications: 100, from_one: 100, ..LIMITS });
     let fill = |identity: &str| {
-        Vec::from_iter(std::iter::from_fn(|| {
+        std::iter::from_fn(|| {
             clients.enter(&identity.parse().unwrap(), Ipv4Addr::LOCALHOST.into()).ok()
-        }))
+        })
+        .collect::<Vec<_>>()
     };
     let first = fill(CLIENT);
     let second = fill("atoll://reef/client/other");

@@ -45,9 +45,10 @@ pub(super) const LONG_AGO: WallTime = WallTime::from_micros(1_620_000_000 * 1_00
 impl Leaf {
     pub(super) fn new(uri: &str) -> Self {
         let client = ExtendedKeyUsagePurpose::ClientAuth;
-        let usages = match uri.contains("/node/") {
-            true => vec![ExtendedKeyUsagePurpose::ServerAuth, client],
-            false => vec![client],
+        let usages = if uri.contains("/node/") {
+            vec![ExtendedKeyUsagePurpose::ServerAuth, client]
+        } else {
+            vec![client]
         };
         Self { uris: vec![uri.to_owned()], usages, not_after_year: 2_100 }
     }

@@ -24,7 +24,7 @@ pub fn readable(value_type: ValueType, data: &Bytes) -> Bytes {
         String::from_utf8(bytes.to_vec())
             .map_or_else(|_| Element::Binary { base64: STANDARD.encode(bytes) }, Element::Text)
     };
-    serde_json::to_vec(&Vec::from_iter(elements.into_iter().map(element)))
+    serde_json::to_vec(&elements.into_iter().map(element).collect::<Vec<_>>())
         .expect("strings are valid JSON")
         .into()
 }

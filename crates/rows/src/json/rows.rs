@@ -90,7 +90,7 @@ impl<'a, 'b> Rows<'a, 'b> {
             return Err(format!("`{twice}` is there twice; keep one of them"));
         }
         let options: &LoadOptions = self.ledger.options;
-        let own_members: usize = members.0.len();
+        let own_members = members.0.len();
         options.key_names().chain(options.value_name()).for_each(|path| members.lift(path));
         let selection = options.select(members.names()).map_err(|(name, option)| {
             let names: Vec<&str> = members.names().take(LISTED_MAX).collect();

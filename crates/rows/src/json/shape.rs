@@ -104,11 +104,11 @@ pub(super) fn field_names(text: &[u8]) -> Vec<String> {
 }
 
 fn find_array(text: &[u8], levels: usize) -> Option<String> {
-    let levels: usize = levels.checked_sub(1)?;
-    let mut fields: &[u8] = text.trim_ascii_start().strip_prefix(b"{")?;
+    let levels = levels.checked_sub(1)?;
+    let mut fields = text.trim_ascii_start().strip_prefix(b"{")?;
     loop {
         let (name, rest) = split_value::<String>(fields)?;
-        let value: &[u8] = rest.strip_prefix(b":")?.trim_ascii_start();
+        let value = rest.strip_prefix(b":")?.trim_ascii_start();
         if value.strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{")) {
             return Some(name);
         }

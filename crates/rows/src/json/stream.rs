@@ -58,7 +58,7 @@ struct Container<'w, 'a, 'b>(&'w mut Walk<'a, 'b>, &'w str);
 pub(super) fn read(source: impl BufRead, shape: Shape, rows: Rows<'_, '_>) -> Result<(), Stop> {
     let (meter, bytes_max) = (&Meter::default(), rows.ledger.limits.text_bytes);
     let options: &LoadOptions = rows.ledger.options;
-    let path: &str = options.rows_at.as_deref().unwrap_or_default();
+    let path = options.rows_at.as_deref().unwrap_or_default();
     let mut source = Metered { source, meter, bytes_max };
     let mut walk = Walk { rows, meter, shape, maps: 0, has_next_page: false, stop: None };
     while let Some(first) = source.skip_whitespace()? {
@@ -176,7 +176,7 @@ impl Walk<'_, '_> {
         path: &str,
     ) -> Result<(), A::Error> {
         let mut others: Vec<String> = Vec::new();
-        let mut is_found: bool = false;
+        let mut is_found = false;
         self.has_next_page = false;
         while let Some(name) = fields.next_key::<String>()? {
             let inner: Option<&str> =

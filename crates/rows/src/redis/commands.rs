@@ -51,7 +51,7 @@ impl<R: BufRead> Commands<R> {
     }
 
     fn array(&mut self, line: u64, count: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
-        let count: usize =
+        let count =
             number(count).ok_or_else(|| Stop::syntax(line, "expected a number after `*`"))?;
         let cut_off = || Stop::syntax(line, "the command is cut off");
         let (mut words, mut room) = (Vec::new(), self.bytes_max);

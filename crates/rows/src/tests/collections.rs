@@ -65,14 +65,12 @@ impl Load {
             Options { rejects: Some(file.path().into()), extra: self.extra, ..Options::default() };
         let now = UNIX_EPOCH + Duration::from_secs(self.seconds);
         let source = Source::prepare_for(input, options, self.limits, self.target, now)?;
-        let mut rows = Vec::from_iter(
-            rows(&source).into_iter().filter_map(|row| row.unexpired(now)).map(show),
-        );
+        let mut rows: Vec<_> =
+            rows(&source).into_iter().filter_map(|row| row.unexpired(now)).map(show).collect();
         let entries = serde_json::Deserializer::from_reader(std::io::BufReader::new(file))
             .into_iter::<serde_json::Value>();
-        let mut rejected = Vec::from_iter(
-            entries.map(|entry| entry.unwrap()["text"].as_str().unwrap().to_owned()),
-        );
+        let mut rejected: Vec<_> =
+            entries.map(|entry| entry.unwrap()["text"].as_str().unwrap().to_owned()).collect();
         rows.sort();
         rejected.sort();
         Ok(Loaded { rows, rejected, remarks: source.remarks().concat() })
@@ -94,7 +92,7 @@ fn show(row: Row) -> String {
         "{} {}={}{}",
         value_type.name(),
         row.key.escape_ascii(),
-        Vec::from_iter(texts).join(","),
+        texts.collect::<Vec<_>>().join(","),
         expiry.unwrap_or_default()
     )
 }
@@ -140,7 +138,8 @@ fn the_target_decides_which_types_load() {
         (Target::Keyspace(Kind::Serial), "string"),
     ] {
         let loaded = Load { target, ..SERIAL }.bytes(VALKEY).unwrap();
-        let mut types = Vec::from_iter(loaded.rows.iter().filter_map(|row| row.split(' ').next()));
+        let mut types: Vec<_> =
+            loaded.rows.iter().filter_map(|row| row.split(' ').next()).collect();
         types.dedup();
         assert_eq!(types.join(" "), expected);
         assert_eq!(loaded.rows.len() + loaded.rejected.len(), 14);
@@ -184,13 +183,13 @@ fn a_directory_never_loads_a_collection_that_its_log_changed() {
     for server in ["redis-8.8", "valkey-9.1"] {
         let path = format!("{}/fixtures/{server}/appendonlydir", env!("CARGO_MANIFEST_DIR"));
         let rows = SERIAL.input(Input::begin(Path::new(&path)).unwrap()).unwrap().rows;
-        let strings = Vec::from_iter(rows.iter().filter_map(|row| row.strip_prefix("string ")));
+        let strings: Vec<_> = rows.iter().filter_map(|row| row.strip_prefix("string ")).collect();
         assert_eq!(
             strings.join(" "),
             "m1=1@4102444800 m2=2@4102444801 m3=3 n=1.5@4102444800 text=Grace"
         );
         let others = rows.iter().filter(|row| !row.starts_with("string"));
-        let keys = Vec::from_iter(others.filter_map(|row| row.split([' ', '=']).nth(1)));
+        let keys: Vec<_> = others.filter_map(|row| row.split([' ', '=']).nth(1)).collect();
         assert_eq!(keys.join(" "), "hash:table ttl:table list set:32 set:64 set:table zset:table");
     }
 }

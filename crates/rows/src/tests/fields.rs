@@ -27,7 +27,7 @@ fn a_compound_key_is_the_same_in_every_format() {
 
 #[test]
 fn a_compound_key_is_unambiguous_and_complete() {
-    let both: &str = "a,b,value\nx,y/z,1\nx/y,z,2\n";
+    let both = "a,b,value\nx,y/z,1\nx/y,z,2\n";
     rejects(both, &compound(&[]), "line 3: the key field `a` contains the separator `/`");
     check(both, &compound(&["--key-separator", ":"]), "x:y/z=1;x/y:z=2", "");
     rejects("a,b,c,value\nx,y/,z,1\n", &compound(&["--key-field", "c"]), "`b` contains");
@@ -39,8 +39,8 @@ fn a_compound_key_is_unambiguous_and_complete() {
 
 #[test]
 fn a_checkpoint_depends_on_key_fields_separator_and_path() {
-    let row: &str = r#"{"a":1,"b":2,"c":3,"value":4}"#;
-    let text: String = format!(r#"{{"x":[{row}],"y":[{row}]}}"#);
+    let row = r#"{"a":1,"b":2,"c":3,"value":4}"#;
+    let text = format!(r#"{{"x":[{row}],"y":[{row}]}}"#);
     let all: [Vec<&str>; 4] = [
         compound(&["--rows-at", "x"]),
         compound(&["--rows-at", "y"]),
@@ -65,7 +65,7 @@ fn geojson_names_its_option_and_loads_with_it() {
 
 #[test]
 fn nested_rows_are_read_from_every_page() {
-    let page: &str = r#"{"n":1,"data":{"items":[{"id":7}],"next":null}}"#;
+    let page = r#"{"n":1,"data":{"items":[{"id":7}],"next":null}}"#;
     let at = |path: &'static str| ["--whole-row", "--rows-at", path];
     rejects(page, &["--whole-row"], r#"--rows-at "data.items""#);
     for pages in [format!("{page}\n{page}"), format!("[{page},{page}]")] {

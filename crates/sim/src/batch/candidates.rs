@@ -20,9 +20,10 @@ pub(super) fn all() -> Vec<Candidate> {
 /// # Errors
 /// If the build has no mutants. The message explains how to include them.
 pub fn candidates() -> Result<Vec<Candidate>, String> {
-    match atoll_seeded_bug::ENABLED {
-        true => Ok(all()),
-        false => Err("no mutant is compiled in: use `cargo xtask sim mutants`".to_owned()),
+    if atoll_seeded_bug::ENABLED {
+        Ok(all())
+    } else {
+        Err("no mutant is compiled in: use `cargo xtask sim mutants`".to_owned())
     }
 }
 

@@ -147,7 +147,7 @@ pub(super) fn judge_answer(
     });
     let (field, verdict) = lost.chain(surplus).next()?;
     let lines: String = begun().map(|operation| format!("\n  {operation:?}")).collect();
-    let words: &str = match verdict {
+    let words = match verdict {
         Verdict::Lost => "is lost",
         Verdict::Unwritten => "was refused or never written",
         Verdict::Returned => "has returned",
@@ -170,7 +170,7 @@ mod tests {
                 effect,
                 found: Some(found.iter().copied().collect()),
             });
-            judge(&Vec::from_iter(history), Disks::Intact).is_none()
+            judge(&history.collect::<Vec<_>>(), Disks::Intact).is_none()
         };
         assert!(is_permitted(Effect::Add(1), Effect::Renew, Effect::Expire(9), &[]));
         assert!(!is_permitted(Effect::Add(1), Effect::Expire(9), Effect::Renew, &[]));

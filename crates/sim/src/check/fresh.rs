@@ -47,10 +47,13 @@ pub(super) fn stale_reads(view: &KeyView<'_>) -> Vec<Violation> {
             is_sure.then_some((shown.id, promise, detail))
         })
     };
-    let mut violations = Vec::from_iter(view.reads().filter_map(|read| {
-        let (id, promise, detail) = first_missed(&read)?;
-        Some(view.violation(promise, &[id, read.id], detail))
-    }));
+    let mut violations: Vec<_> = view
+        .reads()
+        .filter_map(|read| {
+            let (id, promise, detail) = first_missed(&read)?;
+            Some(view.violation(promise, &[id, read.id], detail))
+        })
+        .collect();
     violations.extend(view.feed_copies().find_map(|copy| {
         let (id, _, detail) = first_missed(&copy)?;
         let Op { client, level, start, .. } = copy.op;

@@ -143,8 +143,8 @@ impl MessageLog {
     fn may_cross_again(&self, id: usize, dc: &Name, times: &[MonoTime]) -> bool {
         let Some((message, last)) = self.messages.get(id).zip(times.last()) else { return false };
         let there = self.subscribers.iter().filter(|subscriber| subscriber.dc == *dc);
-        let nodes =
-            Vec::from_iter(there.map(|subscriber| subscriber.node).chain([message.publisher.0]));
+        let nodes: Vec<_> =
+            there.map(|subscriber| subscriber.node).chain([message.publisher.0]).collect();
         message.owed_to.is_empty() && is_affected(&self.outages, &nodes, message.at..*last, REJOIN)
     }
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     fn assert_reported(invariant: &str, log: &MessageLog) {
-        assert_eq!(Vec::from_iter(log.violations().into_keys()), [invariant]);
+        assert_eq!(log.violations().into_keys().collect::<Vec<_>>(), [invariant]);
     }
 
     #[test]

@@ -51,9 +51,10 @@ fn wrong_holders(view: &KeyView<'_>, write: &AckedWrite<'_>) -> Option<String> {
         let held = holds(view, write, dot, node);
         // Cap the count at the replication factor, because the old and new owner of a moving partition count as one replica.
         // There is no cap if the replication factor has changed, because each owner then counts.
-        let most = match view.key.earlier_counts.is_empty() {
-            true => view.key.counts.get(usize::from(dc.0)).copied().unwrap_or(0),
-            false => u8::MAX,
+        let most = if view.key.earlier_counts.is_empty() {
+            view.key.counts.get(usize::from(dc.0)).copied().unwrap_or(0)
+        } else {
+            u8::MAX
         };
         if let Some(here) = holders.get_mut(usize::from(dc.0)).filter(|_| held) {
             *here = (*here + 1).min(most);

@@ -138,6 +138,6 @@ mod tests {
             .map(Some)
             .chain([None])
             .filter(|found| snapshot.judge_serial(*found, &history).is_none());
-        assert_eq!(Vec::from_iter(possible), [Some(2), Some(3), Some(5)]);
+        assert_eq!(possible.collect::<Vec<_>>(), [Some(2), Some(3), Some(5)]);
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn was_given_ttl(history: &[Operation], disks: Disks) -> bool {
         return false;
     };
     history.iter().any(|operation| {
-        let has_existed: bool = operation.found.as_ref().is_some_and(|found| !found.is_empty());
+        let has_existed = operation.found.as_ref().is_some_and(|found| !found.is_empty());
         operation.effect == Effect::Renew && has_existed && operation.is_visible_to(last, disks)
     })
 }

@@ -66,7 +66,7 @@ pub fn start_scanner(mut client: Client, control: Control, draw: Draw, span: Dur
                 break;
             }
             client.env.sleep(client.env.jitter(span / (scans + 1))).await;
-            let is_reverse: bool = orders.per_mille(draw.workload.data.reverse_per_mille);
+            let is_reverse = orders.per_mille(draw.workload.data.reverse_per_mille);
             let order: Order = if is_reverse { Order::Reverse } else { Order::Forward };
             client.draw_scan(&draw, order, &control).await;
         }

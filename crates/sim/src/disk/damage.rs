@@ -34,7 +34,7 @@ impl State {
             let named = named.filter(|(name, file)| {
                 name.ends_with(suffix) && !name.contains('/') && self.length(**file) > 0
             });
-            let files = Vec::from_iter(named.map(|(_, file)| *file));
+            let files: Vec<_> = named.map(|(_, file)| *file).collect();
             // Prefer newer files, whose entries hide those of older ones.
             let file = *files.get(
                 self.prng.index(files.len().max(1)).max(self.prng.index(files.len().max(1))),

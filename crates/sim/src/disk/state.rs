@@ -269,9 +269,10 @@ impl State {
     /// Counts and returns a disk-full error. Every second error reports an exceeded quota, which callers must handle identically.
     pub(super) fn full(&mut self) -> io::Error {
         self.ledger.count("disk full");
-        match self.ledger.calls.is_multiple_of(2) {
-            true => io::ErrorKind::StorageFull.into(),
-            false => io::ErrorKind::QuotaExceeded.into(),
+        if self.ledger.calls.is_multiple_of(2) {
+            io::ErrorKind::StorageFull.into()
+        } else {
+            io::ErrorKind::QuotaExceeded.into()
         }
     }
 

@@ -30,7 +30,7 @@ impl SimEnv {
     pub(super) fn new(exec: Exec, owner: Owner, features: Features, cores: Option<u8>) -> Self {
         // Every third start has the usual size, so that data written with one core count is opened with another.
         let cores: Option<u8> = cores.filter(|_| owner.life % 3 != 2);
-        let threads: usize = cores.map_or(PARALLELISM, |cores| usize::from(cores.max(2)) - 1);
+        let threads = cores.map_or(PARALLELISM, |cores| usize::from(cores.max(2)) - 1);
         Self { exec, owner, features, threads }
     }
 }

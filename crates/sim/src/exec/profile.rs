@@ -30,10 +30,10 @@ impl Profile {
 
 impl Display for Profile {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let mut tasks = Vec::from_iter(&self.by_task);
+        let mut tasks: Vec<_> = self.by_task.iter().collect();
         tasks.sort_by_key(|(_, took)| Reverse(**took));
         let shown = tasks.iter().take(SHOWN).map(|(task, took)| format!("{task} {took:.1?}"));
-        let shown = Vec::from_iter(shown).join(", ");
+        let shown = shown.collect::<Vec<_>>().join(", ");
         let total: Duration = self.by_task.values().sum();
         let (longest, task) = self.longest_poll;
         write!(f, "{total:.1?} ({shown}); longest poll {longest:.1?} ({task})")

@@ -17,7 +17,7 @@ impl Plan {
     /// The `--with` names of the plan's features, in alphabetical order.
     pub fn features(&self) -> Vec<&'static str> {
         let set = self.workload_features().into_iter().chain(self.cluster_features());
-        let mut names = Vec::from_iter(set.filter_map(|(name, is_set)| is_set.then_some(name)));
+        let mut names: Vec<_> = set.filter_map(|(name, is_set)| is_set.then_some(name)).collect();
         names.extend(self.faults.iter().map(class_of));
         names.extend(self.workload.incident.map(|incident| match incident {
             Incident::LostNode => LOST_NODE,

@@ -60,7 +60,7 @@ impl Commands {
         let acknowledged: &mut usize = self.acknowledged.entry(object.clone()).or_default();
         *acknowledged += 1;
         recorder.reach("audit record checked");
-        let durable: usize = durable_outcomes(&disk, &object);
+        let durable = durable_outcomes(&disk, &object);
         if durable < *acknowledged {
             recorder.find(
                 INVARIANT,

@@ -124,7 +124,7 @@ impl Recorder {
 
     /// Checks that dropping damaged data has not uncovered a purged value at `node`.
     pub(crate) fn check_salvage(&self, node: NodeIndex) {
-        let keys = Vec::from_iter(self.state().history.purges.keys().copied());
+        let keys: Vec<_> = self.state().history.purges.keys().copied().collect();
         if let Some((key, dot)) =
             keys.into_iter().find_map(|key| Some((key, self.purged_value(key, node)?)))
         {

@@ -64,6 +64,6 @@ impl Meter {
 
 fn name_of(frame: &Frame) -> String {
     let variant = || describe(frame).chars().take_while(char::is_ascii_alphabetic).collect();
-    let name: String = method_of(frame).unwrap_or_else(variant);
+    let name = method_of(frame).unwrap_or_else(variant);
     if frame.kind == Kind::PeerReply.as_byte() { name + " reply" } else { name }
 }

@@ -50,8 +50,8 @@ impl Recorder {
         let state = self.state();
         let history = &state.history;
         let of = history.keys.get(key.0)?;
-        let replicas =
-            Vec::from_iter(of.all_owners().filter(|(_, its)| *its == dc).map(|(node, _)| node));
+        let replicas: Vec<_> =
+            of.all_owners().filter(|(_, its)| *its == dc).map(|(node, _)| node).collect();
         let timestamp = history.cells.get(&(key, dot)).map(|cell| cell.timestamp);
         if of.counts.get(usize::from(dc.0)).is_none_or(|count| *count == 0)
             || replicas.iter().chain([&coordinator]).any(|node| history.has_forgotten(*node))

@@ -124,7 +124,7 @@ impl Operator {
     }
 
     async fn call<M: Method>(&mut self, params: &M) -> Option<Result<M::Reply, Failure>> {
-        let node: usize = self.admin.prng.index(self.topology.nodes().len());
+        let node = self.admin.prng.index(self.topology.nodes().len());
         match self.admin.ask(node, &Request::Call(Call::new(params)), Bytes::new()).await?.0 {
             Reply::Call(json) => Some(Ok(from_json(&json).expect("a node encoded it"))),
             Reply::Failed(failure) => Some(Err(failure)),
@@ -187,7 +187,7 @@ impl Operator {
             Level::LocalQuorum | Level::LocalQuorumPlus(_) => op.local == self.source,
             level => matches!(level, Level::EachQuorum | Level::All),
         };
-        let needed: u16 =
+        let needed =
             key.all_counts().filter_map(|counts| fewest(counts, (op.level, op.local))).max()?;
         (has_majority && *acked >= needed && op.end? < began).then(|| context.clone())
     }

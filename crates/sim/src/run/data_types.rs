@@ -96,7 +96,7 @@ pub(super) fn stored(keyspace: KeyspaceId, key: &str) -> StoredKey {
 
 /// Creates a request ID that expires `left` after `now`. It is backdated, so that it can expire within a short run.
 pub(super) fn request_id(now: WallTime, left: Duration, number: u64) -> RequestId {
-    let age: u64 = u64::try_from(RequestId::LIFETIME.saturating_sub(left).as_micros()).unwrap_or(0);
+    let age = u64::try_from(RequestId::LIFETIME.saturating_sub(left).as_micros()).unwrap_or(0);
     RequestId::from_parts(WallTime::from_micros(now.as_micros().saturating_sub(age)), number.into())
 }
 

@@ -226,9 +226,10 @@ impl Admin {
             _ => None,
         });
         let named: Vec<Name> = named.collect();
-        let request = match edits.iter().any(Edit::scales) {
-            true => Request::EditTopologyWithScaling(edits),
-            false => Request::EditTopology(edits),
+        let request = if edits.iter().any(Edit::scales) {
+            Request::EditTopologyWithScaling(edits)
+        } else {
+            Request::EditTopology(edits)
         };
         match self.ask(node, &request, Bytes::new()).await {
             Some((Reply::Topology, document)) => {

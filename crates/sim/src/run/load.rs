@@ -84,7 +84,7 @@ impl Load {
             }
             let (mut due, mut millionths): (MonoTime, u64) = (env.mono(), 0);
             loop {
-                let pause: u64 = prng.between(PAUSE_MICROS.0, PAUSE_MICROS.1);
+                let pause = prng.between(PAUSE_MICROS.0, PAUSE_MICROS.1);
                 due = due.after(Duration::from_micros(pause));
                 env.sleep_until(due).await;
                 millionths += pause * this.state.lock().per_second;

@@ -124,7 +124,7 @@ fn waiting_for_damaged_peer(status: &Status) -> Vec<Name> {
 }
 
 fn nodes_with(status: &Status, is_meant: impl Fn(&Condition) -> bool) -> Vec<Name> {
-    let mut nodes = Vec::from_iter(&status.report.nodes);
+    let mut nodes: Vec<_> = status.report.nodes.iter().collect();
     nodes.retain(|node| node.conditions.iter().any(&is_meant));
     nodes.into_iter().map(|node| node.name.clone()).collect()
 }

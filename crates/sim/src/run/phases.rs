@@ -271,10 +271,12 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         clients::start_scanner(client, control.clone(), draw, span, world.plan().seed);
     }
     let altered = alter_keyspaces(world, span);
-    let typed = Vec::from_iter(
-        serial.keyspace().into_iter().chain(counters.as_ref().map(|_| data_types::keyspace())),
-    );
-    let mut backups = Vec::from_iter(take_backups(world, span));
+    let typed: Vec<_> = serial
+        .keyspace()
+        .into_iter()
+        .chain(counters.as_ref().map(|_| data_types::keyspace()))
+        .collect();
+    let mut backups: Vec<_> = take_backups(world, span).into_iter().collect();
     backups.extend(typed.iter().filter_map(|name| read_typed(world, name.clone(), span)));
     if let Some(tenant) = &tenant {
         tenant.clone().start(world, span);

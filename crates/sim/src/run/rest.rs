@@ -117,8 +117,8 @@ pub(super) fn settle_key_index(world: &mut World, repaired: MonoTime) {
 /// Checks for leaked tasks, by comparison with the idle counts from before the first operation (I13).
 pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>]) {
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {
-        let links: usize = now.get("peer-link").copied().unwrap_or(0);
-        let usual_links: usize = before.get("peer-link").copied().unwrap_or(0);
+        let links = now.get("peer-link").copied().unwrap_or(0);
+        let usual_links = before.get("peer-link").copied().unwrap_or(0);
         let cores = usize::from(world.plan().knobs.cores.unwrap_or(0));
         for (name, count) in now {
             let usual = before.get(name).copied().unwrap_or(0);

@@ -185,7 +185,7 @@ impl Operator {
         for (dc, mut service) in services {
             let began = self.admin.env.mono();
             let seats = running.iter().filter(|node| node.dc == dc).map(|node| node.process.0);
-            let seats = Vec::from_iter(seats);
+            let seats: Vec<_> = seats.collect();
             for &seat in seats.iter().cycle() {
                 match service.is_available(&status, &dc) {
                     Some(true) => {}

@@ -28,11 +28,13 @@ impl World {
         let Some(topology) = self.newest_topology() else { return Vec::new() };
         let members = self.nodes.iter().enumerate();
         let members = members.filter(|(_, member)| member.is_up() && topology.has(member.own.0));
-        Vec::from_iter(members.filter_map(|(number, member)| {
-            let (node, dc) = (topology.node(member.own.0)?, topology.dc(member.own.1)?);
-            let (name, dc) = (node.name.clone(), dc.name.clone());
-            Some(Running { number, process: member.process, name, dc })
-        }))
+        members
+            .filter_map(|(number, member)| {
+                let (node, dc) = (topology.node(member.own.0)?, topology.dc(member.own.1)?);
+                let (name, dc) = (node.name.clone(), dc.name.clone());
+                Some(Running { number, process: member.process, name, dc })
+            })
+            .collect()
     }
 
     /// Whether a node is refilling its data directory.
@@ -45,7 +47,7 @@ impl World {
     pub(crate) fn switch_off_removed(&mut self) {
         let Some(topology) = self.newest_topology() else { return };
         let removed = self.present().filter(|member| !topology.has(member.own.0));
-        for process in Vec::from_iter(removed.map(|member| member.process)) {
+        for process in removed.map(|member| member.process).collect::<Vec<_>>() {
             self.on_retire(process);
         }
     }

@@ -289,7 +289,7 @@ impl World {
             let peers = self.peers_of(member);
             let state = member.life.as_ref().map_or("down".to_owned(), |(_, node)| {
                 let (standing, topology) = (node.replica().standing(), node.topology());
-                let voters = Vec::from_iter(topology.voters().iter().map(|voter| voter.0));
+                let voters: Vec<_> = topology.voters().iter().map(|voter| voter.0).collect();
                 format!("{standing:?} in epoch {} with voters {voters:?}", topology.epoch())
             });
             let (number, starts, damaged) =

@@ -153,7 +153,8 @@ impl World {
     /// until each node uses its system clock, because a node keeps its old time until its peers confirm a step.
     pub(crate) fn align_clocks(&mut self, skew_max: Duration) {
         let running = (0..).zip(&self.nodes).filter(|(_, member)| member.life.is_some());
-        let running = Vec::from_iter(running.map(|(node, member): (u16, _)| (node, member.own.0)));
+        let running: Vec<_> =
+            running.map(|(node, member): (u16, _)| (node, member.own.0)).collect();
         let times = running.iter().map(|(_, index)| self.recorder.wall(*index));
         let Some(latest) = times.max() else { return };
         let correction_ms = |world: &Self, node: u16, to: WallTime| {

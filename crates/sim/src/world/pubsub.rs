@@ -85,7 +85,8 @@ impl World {
             vec![TRANSIENT_CHANNEL.to_owned()],
             client.env.jitter(left / 2),
         );
-        let mut channels = Vec::from_iter(self.topology.dcs().iter().map(|dc| dc.name.to_string()));
+        let mut channels: Vec<_> =
+            self.topology.dcs().iter().map(|dc| dc.name.to_string()).collect();
         channels.extend([SHARED_CHANNEL, TRANSIENT_CHANNEL, "unused"].map(str::to_owned));
         let count = self.plan.workload.data.publish_burst;
         let end = client.env.mono().after(left);
@@ -108,7 +109,7 @@ impl World {
 
     /// The subscribers of `channel` at the members of the cluster, once all are acknowledged.
     pub(crate) fn acknowledged_subscribers(&self, channel: &str) -> Option<Vec<usize>> {
-        let owners = Vec::from_iter(self.channel_clients().map(|client| client.owner));
+        let owners: Vec<_> = self.channel_clients().map(|client| client.owner).collect();
         let state = self.recorder.state();
         let has_channel =
             |index: usize| {
@@ -166,10 +167,13 @@ impl World {
 
     fn start_subscriber(&self, client: Client, channels: Vec<String>, span: Duration) {
         let owner = client.owner;
-        let topics = Vec::from_iter(channels.iter().map(|name| match client.node.0 % 2 {
-            0 => Topic::Channel(name.clone().into()),
-            _ => Topic::Pattern(format!("*{name}").into()),
-        }));
+        let topics: Vec<_> = channels
+            .iter()
+            .map(|name| match client.node.0 % 2 {
+                0 => Topic::Channel(name.clone().into()),
+                _ => Topic::Pattern(format!("*{name}").into()),
+            })
+            .collect();
         let subscription = Subscription {
             node: client.node,
             dc: client.dc.clone(),

@@ -182,7 +182,7 @@ fn open_meta(disk: &SimDisk, name: &str) -> Result<Meta, MetaError> {
 /// Hints are unlimited in plans without anti-entropy or with rate-limited WAN links. They are also unlimited in a single large
 /// datacenter, where purges skip dead nodes: a bug there can resurrect a key only if a hint outlives the purge.
 fn hint_limits(Plan { knobs, shape, .. }: &Plan) -> HandoffLimits {
-    let skips_dead_nodes: bool =
+    let skips_dead_nodes =
         knobs.purge_after_ms.is_some() && shape.dcs.len() == 1 && shape.nodes() > 7;
     match knobs.healers {
         Healers::All if knobs.wan.is_none() && !skips_dead_nodes => {

@@ -172,7 +172,7 @@ impl Cache {
 
     /// Like [`new`](Cache::new), with about one shard for each of `readers`. Entries larger than a shard are not cached.
     pub(crate) fn for_readers(bytes: u64, readers: usize) -> Cache {
-        let mut count: usize = SHARDS_MIN;
+        let mut count = SHARDS_MIN;
         while count < readers && bytes / (2 * count as u64) >= SHARD_BYTES_MIN {
             count *= 2;
         }
@@ -266,9 +266,8 @@ impl Cache {
 
     /// Caches the result of a join, with the same admission policy as [`offer`](Cache::offer).
     pub(crate) fn offer_join(&self, losses: u64, join: &Join) {
-        self.offer_cached(CacheKey::of_join(losses, join.sequence), || match join.is_newest {
-            true => Cached::NewestOperand,
-            false => Cached::Bytes(join.value.clone()),
+        self.offer_cached(CacheKey::of_join(losses, join.sequence), || {
+            if join.is_newest { Cached::NewestOperand } else { Cached::Bytes(join.value.clone()) }
         });
     }
 

@@ -63,7 +63,7 @@ struct Bucket {
 
 impl Bucket {
     fn observe(&mut self, written_bytes: u64) {
-        let added: u64 = written_bytes.saturating_sub(self.written_bytes);
+        let added = written_bytes.saturating_sub(self.written_bytes);
         self.written_bytes += added;
         self.level_bytes = (self.level_bytes + added).saturating_sub(LEAK_BYTES).min(BUCKET_BYTES);
     }

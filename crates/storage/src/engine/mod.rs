@@ -481,7 +481,7 @@ impl Engine {
         self.store.health.check_writable()?;
         self.store.sweep();
         self.writer.prepare_spare()?;
-        let written_bytes: u64 = self.store.counters.written_bytes.value();
+        let written_bytes = self.store.counters.written_bytes.value();
         let demand = self.demand.observe(self.store.tree.sequence_visible(), written_bytes);
         let is_worth_flushing = self.store.tree.load().active.bytes()
             > self.store.options.memtable_bytes_max / IDLE_FLUSH_FRACTION;

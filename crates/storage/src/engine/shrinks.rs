@@ -65,10 +65,10 @@ impl Shrinks {
     /// Adds those `written` keys whose values have become much shorter, and returns how much the garbage estimate grew. `sizes`
     /// returns the sizes of a key's entries, newest first.
     pub(super) fn add(&mut self, written: WrittenKeys, sizes: impl Fn(&[u8]) -> Vec<u64>) -> u64 {
-        let before: u64 = self.bytes();
+        let before = self.bytes();
         for key in written.keys.into_iter().filter(|key| level_of(key) >= self.level) {
             let sample = Sample { level: written.level, bytes: 0 };
-            let bytes: u64 = hidden_bytes(&sizes(&key));
+            let bytes = hidden_bytes(&sizes(&key));
             self.samples.entry(key).or_insert(sample).bytes = bytes;
         }
         self.samples.retain(|_, sample| sample.bytes > 0);
@@ -81,7 +81,7 @@ impl Shrinks {
 
     /// Looks every key up again; returns the new estimate.
     pub(super) fn refresh(&mut self, sizes: impl Fn(&[u8]) -> Vec<u64>) -> u64 {
-        let level: u32 = std::mem::take(&mut self.level);
+        let level = std::mem::take(&mut self.level);
         self.samples.retain(|key, sample| {
             *sample = Sample { level: sample.level.max(level), bytes: hidden_bytes(&sizes(key)) };
             sample.bytes > 0
@@ -97,7 +97,7 @@ fn level_of(key: &[u8]) -> u32 {
 /// Given the sizes of a key's entries, newest first, returns the largest if it far exceeds the newest, or else 0. The sizes are
 /// not summed, because one hot key of varying size, multiplied by its sample weight, would start passes that free little.
 fn hidden_bytes(sizes: &[u64]) -> u64 {
-    let limit: u64 = sizes.first().map_or(0, |newest| newest.saturating_mul(SHRINK_FACTOR));
+    let limit = sizes.first().map_or(0, |newest| newest.saturating_mul(SHRINK_FACTOR));
     sizes.iter().copied().filter(|bytes| *bytes > limit).max().unwrap_or(0)
 }
 

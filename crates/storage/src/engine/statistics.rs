@@ -151,8 +151,8 @@ impl Statistics {
 
     /// Bytes of tables and value files per live byte, as far as it is known or estimated. 0 for an empty store.
     pub fn space_amplification(&self) -> f64 {
-        let referenced: u64 = self.table_bytes + self.value_live_bytes;
-        let live: u64 = referenced
+        let referenced = self.table_bytes + self.value_live_bytes;
+        let live = referenced
             .saturating_sub(self.hidden_bytes)
             .max(referenced.div_ceil(LIVE_FRACTION_MIN));
         ratio(self.table_bytes + self.value_file_bytes, live)

@@ -190,7 +190,7 @@ impl View<'_> {
         };
         if self.direction == Direction::Reverse {
             // One more key shows whether another page follows.
-            let step: usize = limit.entries_max.saturating_add(1).min(STEP_KEYS_MAX);
+            let step = limit.entries_max.saturating_add(1).min(STEP_KEYS_MAX);
             return self.walk_back(range, step, page, find);
         }
         let mut merged = self.merged_runs(range.clone())?;
@@ -232,7 +232,7 @@ impl View<'_> {
         };
         page.examined += tail.len();
         page.end_before(next.as_deref());
-        let reached: &[u8] = next.as_deref().unwrap_or(range.start);
+        let reached = next.as_deref().unwrap_or(range.start);
         self.tree.version.check_range(reached..range.end, self.wants)?;
         Ok(page)
     }

@@ -98,7 +98,7 @@ fn dissect_edit(offset: u64, edit: &Edit, bytes: u64, sink: &mut Sink<'_>) -> Co
     }
     sink(item)?;
     for record in &edit.quarantines {
-        let tags = Vec::from_iter(record.tags.values.iter().map(|tag| format!("{tag:016x}")));
+        let tags: Vec<_> = record.tags.values.iter().map(|tag| format!("{tag:016x}")).collect();
         sink(
             Item::new(offset, "quarantine")
                 .number("file_id", record.file_id)

@@ -88,7 +88,7 @@ impl Shard {
                 (*slot.get(), Some(item(chains, *slot.get()).newest))
             }
             hash_table::Entry::Vacant(slot) => {
-                let position: u32 = *slot.insert(length_u32(chains.len())).get();
+                let position = *slot.insert(length_u32(chains.len())).get();
                 chains.push(Chain { prefix: key_prefix(&key), key, hash, newest, unfolded: 0 });
                 (position, None)
             }
@@ -111,14 +111,14 @@ impl Shard {
     /// The chains of the keys from `start` on, in key order.
     pub(super) fn chains_from(&self, start: &[u8]) -> impl Iterator<Item = &Chain> + use<'_> {
         let order: Arc<[u32]> = self.order();
-        let first: usize = self.count_below(&order, (key_prefix(start), start));
+        let first = self.count_below(&order, (key_prefix(start), start));
         (first..).map_while(move |rank| Some(item(&self.chains, *order.get(rank)?)))
     }
 
     /// The key that lies `count` keys before `end`, or the first one if there are fewer; `None` if none is before `end`.
     pub(super) fn key_before(&self, end: &[u8], count: usize) -> Option<Bytes> {
         let order: Arc<[u32]> = self.order();
-        let below: usize = self.count_below(&order, (key_prefix(end), end));
+        let below = self.count_below(&order, (key_prefix(end), end));
         let position: &u32 = order.get(below.saturating_sub(count)..below)?.first()?;
         Some(item(&self.chains, *position).key.clone())
     }
@@ -185,7 +185,8 @@ impl Shard {
         let mut order = self.order.lock();
         if order.len() < self.chains.len() {
             let sort_key = |position: &u32| item(&self.chains, *position).sort_key();
-            let mut added = Vec::from_iter(length_u32(order.len())..length_u32(self.chains.len()));
+            let mut added: Vec<_> =
+                (length_u32(order.len())..length_u32(self.chains.len())).collect();
             added.sort_unstable_by_key(sort_key);
             let mut merged: Vec<u32> = Vec::with_capacity(self.chains.len());
             let mut rest: &[u32] = &order;

@@ -132,8 +132,7 @@ impl ValueFile {
             result => result,
         }?;
         let value: Bytes = self.decode(pointer, stored.clone(), ReadSource::Disk)?;
-        let is_used: bool =
-            matches!(Encoding::split(&stored), Some((Encoding::ZstdWithDictionary, _)));
+        let is_used = matches!(Encoding::split(&stored), Some((Encoding::ZstdWithDictionary, _)));
         let dictionary = self.dictionary().filter(|_| is_used).cloned();
         let compressed =
             dictionary.map(|dictionary| Compressed { dictionary, stored, digest: pointer.digest });

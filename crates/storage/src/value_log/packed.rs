@@ -67,7 +67,7 @@ impl Packer {
     /// Parses an [`Unpacker::request`]. Returns `None` if `request` is not one.
     pub fn new(request: &[u8]) -> Option<Self> {
         let (digests, rest) = request.strip_prefix(&[VERSION])?.as_chunks();
-        let digests = Vec::from_iter(digests.iter().copied().map(u64::from_le_bytes));
+        let digests: Vec<_> = digests.iter().copied().map(u64::from_le_bytes).collect();
         (rest.is_empty() && digests.len() <= DICTIONARIES_MAX)
             .then_some(Self { digests, header: Vec::new() })
     }

@@ -177,13 +177,12 @@ impl SortedWriter {
             }
         }
         if self.sampled_bytes >= self.dictionary_bytes * TRAINING_FACTOR {
-            let together: usize = Encoder::new(Effort::Fast, &[]).encode(&samples.concat()).len();
-            let is_unrelated: bool =
-                together * 100 >= self.sampled_stored_bytes * UNRELATED_PERCENT_MIN;
-            let small_bytes: usize = self.dictionary_bytes / UNRELATED_FRACTION;
+            let together = Encoder::new(Effort::Fast, &[]).encode(&samples.concat()).len();
+            let is_unrelated = together * 100 >= self.sampled_stored_bytes * UNRELATED_PERCENT_MIN;
+            let small_bytes = self.dictionary_bytes / UNRELATED_FRACTION;
             let bytes = if is_unrelated && small_bytes >= TRAINED_BYTES_MIN {
                 let fewer = samples.iter().step_by(UNRELATED_FRACTION).cloned();
-                train(&Vec::from_iter(fewer), small_bytes)
+                train(&fewer.collect::<Vec<_>>(), small_bytes)
             } else {
                 train(samples, self.dictionary_bytes)
             };
@@ -215,7 +214,7 @@ fn cheapest_encoder(effort: Effort, dictionary: &[u8], samples: &[Vec<u8>]) -> E
     }
     let last: &[Vec<u8>] = samples.rchunks(LEVEL_SAMPLES).next().unwrap_or_default();
     let mut fast = Encoder::new(Effort::Fast, dictionary);
-    let is_enough: bool =
+    let is_enough =
         per_mille(&mut fast, last) * 100 <= per_mille(&mut encoder, last) * FAST_PERCENT_MAX;
     if is_enough { fast } else { encoder }
 }

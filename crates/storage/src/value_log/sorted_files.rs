@@ -26,7 +26,7 @@ impl SortedFiles {
         create: impl FnOnce() -> Result<SortedWriter, Error>,
     ) -> Result<Pointer, Error> {
         let found: Option<usize> = self.files.iter().position(|file| file.suits(value));
-        let index: usize = found.unwrap_or(self.files.len() % self.files_max);
+        let index = found.unwrap_or(self.files.len() % self.files_max);
         if index == self.files.len() {
             self.files.push(create()?);
         }

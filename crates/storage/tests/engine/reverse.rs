@@ -98,10 +98,10 @@ fn the_last_ten_of_100_000_keys_cost_at_most_three_times_the_first_ten() {
         let usage = engine.statistics().cache.blocks;
         usage.hits + usage.misses
     };
-    let before: u64 = blocks();
+    let before = blocks();
     assert_eq!(engine.scan(GROUP, TEN).unwrap().entries, forward.entries);
-    let for_first: u64 = blocks() - before;
+    let for_first = blocks() - before;
     assert_eq!(last(&engine, GROUP, TEN).entries, reverse.entries);
-    let for_last: u64 = blocks() - before - for_first;
+    let for_last = blocks() - before - for_first;
     assert!((1..=3 * for_first).contains(&for_last), "{for_last} and {for_first} blocks");
 }

@@ -253,11 +253,11 @@ fn a_partial_salvage_discards_only_repaired_values() {
 
 /// Flips a bit in a separated value, and returns its file.
 fn damage_value(disk: &MemDisk, index: usize) -> String {
-    let value: String = value(index);
+    let value = value(index);
     let place = |file: &String| {
         disk.bytes(file).windows(value.len()).position(|bytes| bytes == value.as_bytes())
     };
-    let file: String = disk.names().into_iter().find(|file| place(file).is_some()).unwrap();
+    let file = disk.names().into_iter().find(|file| place(file).is_some()).unwrap();
     disk.flip(&file, place(&file).unwrap());
     file
 }

@@ -105,7 +105,7 @@ impl Runner<'_> {
                 scope.spawn(|| self.run_lane(lane, &slots));
             }
         });
-        let mut outcomes = Vec::from_iter(slots.into_values().filter_map(OnceLock::into_inner));
+        let mut outcomes: Vec<_> = slots.into_values().filter_map(OnceLock::into_inner).collect();
         outcomes.sort_by(|a, b| a.start.total_cmp(&b.start));
         outcomes
     }

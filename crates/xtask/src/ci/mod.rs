@@ -88,8 +88,8 @@ fn conclude(outcomes: &[Outcome], scope: Scope) -> bool {
     if outcomes.iter().all(|step| step.finished.is_some()) {
         not_run.iter().for_each(|test| say(&format!("ci: {test} ran in neither tier")));
     }
-    let failed =
-        Vec::from_iter(outcomes.iter().filter(|step| !step.passed()).map(|step| step.name));
+    let failed: Vec<_> =
+        outcomes.iter().filter(|step| !step.passed()).map(|step| step.name).collect();
     if !failed.is_empty() {
         say(&format!("ci: these steps did not pass: {}", failed.join(", ")));
         return false;
@@ -105,7 +105,7 @@ fn conclude(outcomes: &[Outcome], scope: Scope) -> bool {
 /// The output of the steps with these `names`.
 fn output(outcomes: &[Outcome], names: &[&str]) -> String {
     let steps = outcomes.iter().filter(|step| names.contains(&step.name));
-    Vec::from_iter(steps.map(Outcome::output)).join("\n")
+    steps.map(Outcome::output).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(super) fn steps(outcomes: &[Outcome], setup: Option<Times>, wall: f64) -> Ve
 
 /// The timed tests in `output` with the highest `cost`, below a heading. Empty if there are none.
 pub(super) fn slowest(heading: &str, output: &str, cost: fn(&Times) -> f64) -> Vec<String> {
-    let mut tests = Vec::from_iter(output.lines().filter_map(Times::parse));
+    let mut tests: Vec<_> = output.lines().filter_map(Times::parse).collect();
     tests.sort_by(|a, b| cost(&b.0).total_cmp(&cost(&a.0)));
     let rows = tests.iter().take(SLOWEST).map(|(times, name)| format!("{times}  {name}"));
     tests.first().map(|_| format!("ci: {heading}")).into_iter().chain(rows).collect()

@@ -31,7 +31,10 @@ fn predecessors(scope: Scope) -> BTreeMap<&'static str, BTreeSet<&'static str>> 
 /// The names of the steps that `scope` has and `other` lacks.
 fn added(scope: Scope, other: Scope) -> String {
     let other = predecessors(other);
-    Vec::from_iter(predecessors(scope).into_keys().filter(|name| !other.contains_key(name)))
+    predecessors(scope)
+        .into_keys()
+        .filter(|name| !other.contains_key(name))
+        .collect::<Vec<_>>()
         .join(" ")
 }
 
@@ -40,7 +43,7 @@ fn run(test: &str, lanes: Vec<Vec<Step>>) -> Vec<Outcome> {
     std::fs::create_dir_all(&folder).unwrap();
     let lanes = lanes.into_iter().map(|steps| Lane { priority: Priority::Normal, steps });
     let runner = Runner { root: &folder, logs: &folder, variables: &[], started: timing::now() };
-    let outcomes = runner.run(&Vec::from_iter(lanes));
+    let outcomes = runner.run(&lanes.collect::<Vec<_>>());
     std::fs::remove_dir_all(&folder).unwrap();
     outcomes
 }
@@ -88,7 +91,8 @@ fn slow_checks_run_only_if_asked_for() {
 
 #[test]
 fn every_step_says_what_it_runs() {
-    let steps = Vec::from_iter(plan::lanes(Scope::Full, 7).into_iter().flat_map(|lane| lane.steps));
+    let steps: Vec<_> =
+        plan::lanes(Scope::Full, 7).into_iter().flat_map(|lane| lane.steps).collect();
     let runs = |command: &str| steps.iter().any(|step| step.line.contains(command));
     for command in [
         "cargo fmt --all --check",
@@ -126,7 +130,7 @@ fn no_build_or_other_normal_step_runs_beside_tests_with_timeouts() {
         let before = predecessors(scope);
         let lanes =
             plan::lanes(scope, 0).into_iter().filter(|lane| lane.priority == Priority::Normal);
-        let normal = Vec::from_iter(lanes.flat_map(|lane| lane.steps).map(|step| step.name));
+        let normal: Vec<_> = lanes.flat_map(|lane| lane.steps).map(|step| step.name).collect();
         for test in
             [plan::QUICK, "compat", "rivals", "black-box", "exclusive", "components", "mutants"]
         {
@@ -154,7 +158,7 @@ fn a_failure_skips_only_the_steps_that_need_it() {
     ];
     let mut outcomes = run("failure", vec![second, first]);
     outcomes.sort_by_key(|step| step.name);
-    let statuses = Vec::from_iter(outcomes.iter().map(Outcome::status));
+    let statuses: Vec<_> = outcomes.iter().map(Outcome::status).collect();
     assert_eq!(statuses, ["FAILED", "ok", "ok", "skipped", "skipped", "ok"]);
     assert_eq!(report::failures(&outcomes), ["ci: a failed:", "  | out", "  | err"]);
     assert!(!conclude(&outcomes, Scope::WithoutTests));
@@ -187,9 +191,9 @@ fn the_total_includes_the_setup() {
 #[test]
 fn the_twenty_slowest_tests_are_listed() {
     let line = |n: i32| format!("{}  target t{n}", Times { wall: 1.0, cpu: n.into() });
-    let output = Vec::from_iter((0..30).map(line)).join("\nother output\n");
+    let output = (0..30).map(line).collect::<Vec<_>>().join("\nother output\n");
     let listed = report::slowest("heading", &output, |times| times.cpu);
-    assert_eq!(listed[1..], Vec::from_iter((10..30).rev().map(line)));
+    assert_eq!(listed[1..], (10..30).rev().map(line).collect::<Vec<_>>());
 }
 
 #[test]

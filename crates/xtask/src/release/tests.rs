@@ -22,7 +22,7 @@ fn named_parts_run_once_with_the_server_first() {
 #[test]
 fn wrong_arguments_are_refused() {
     for line in ["wheels", "--binary", "--no-build --no-check", "--pgo --binary a"] {
-        assert_eq!(parse(&Vec::from_iter(line.split(' '))), None, "{line}");
+        assert_eq!(parse(&line.split(' ').collect::<Vec<_>>()), None, "{line}");
     }
 }
 

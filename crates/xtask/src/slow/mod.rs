@@ -52,7 +52,7 @@ fn run_parts(root: &Path, parts: &[Part], filters: &[&str]) -> Result<(), String
     let (logs, mut count, mut failed) = (target_dir(root), 0, Vec::new());
     for &part in parts {
         for (program, list) in programs.iter().zip(&lists) {
-            let mut tests = Vec::from_iter(list.iter().map(String::as_str));
+            let mut tests: Vec<_> = list.iter().map(String::as_str).collect();
             tests.retain(|test| Part::of(&program.target, test) == part);
             if tests.is_empty() {
                 continue;

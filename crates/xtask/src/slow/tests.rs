@@ -20,7 +20,7 @@ fn a_later_build_replaces_only_the_same_target() {
     let built = [("lib.rs", "unit"), ("tests/a.rs", "plain"), ("tests/a.rs", "optimized")];
     let programs = programs::parse(&built.map(|(source, path)| message(source, path)).concat());
     let found = programs.iter().map(|program| program.executable.to_str().unwrap());
-    assert_eq!(Vec::from_iter(found), ["unit", "optimized"]);
+    assert_eq!(found.collect::<Vec<_>>(), ["unit", "optimized"]);
 }
 
 #[test]

@@ -117,9 +117,10 @@ impl Collector {
         before.successes += measured.series.values().map(|tally| tally.latency.len()).sum::<u64>();
         let last = self.executor.backlog.lock().drained_at(before.successes).or(timeline.end());
         // This thread wakes a few microseconds late, so full intervals use their nominal end time.
-        let end = match is_last {
-            false => (index + 1) * INTERVAL_NS,
-            true => timeline.now().min(last.unwrap_or(u64::MAX)).max(before.end),
+        let end = if is_last {
+            timeline.now().min(last.unwrap_or(u64::MAX)).max(before.end)
+        } else {
+            (index + 1) * INTERVAL_NS
         };
         let counters = self.counters();
         measured.retries = counters.retries - before.counters.retries;

@@ -41,8 +41,10 @@ impl Executor {
         };
         let expected = std::mem::take(&mut *self.ledger.lock()).into_expectations();
         let mut result = Verification { keys: expected.len() as u64, ..Verification::default() };
-        let (retries, mut doubtful) =
-            (&Retries::default(), Vec::from_iter(expected.iter().map(|expected| (expected, None))));
+        let (retries, mut doubtful) = (
+            &Retries::default(),
+            expected.iter().map(|expected| (expected, None)).collect::<Vec<_>>(),
+        );
         for level in ROUNDS {
             let (mut reads, mut rest) =
                 (stream::FuturesUnordered::new(), std::mem::take(&mut doubtful).into_iter());

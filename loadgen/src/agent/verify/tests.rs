@@ -68,7 +68,7 @@ impl Store {
 
 impl Driver for Store {
     fn get<'a>(&'a self, key: &'a str, _: Level) -> Reply<'a, Found> {
-        let values = Vec::from_iter(self.data.lock().get(key).cloned());
+        let values: Vec<_> = self.data.lock().get(key).cloned().into_iter().collect();
         let denied = key.starts_with("secret").then(|| Failure::new(ErrorKind::Denied, "no grant"));
         Box::pin(async { denied.map_or(Ok(Found { values, context: None }), Err) })
     }

@@ -155,9 +155,9 @@ fn differing(before: &Report, after: &Report) -> Vec<String> {
         .filter(|(_, [x, y])| x != y)
         .map(|(name, both)| (name, both.map(String::clone)));
     let differences = before.plan.differences(&after.plan).into_iter().chain(machines);
-    let mut notes = Vec::from_iter(
-        differences.map(|(name, [x, y])| format!("{name} differs: {x} before, {y} after")),
-    );
+    let mut notes: Vec<_> = differences
+        .map(|(name, [x, y])| format!("{name} differs: {x} before, {y} after"))
+        .collect();
     for (name, report) in [("first", before), ("second", after)] {
         notes.extend(
             report.understates_puts().then(|| format!("in the {name} run, {UNDERSTATED_PUTS}")),

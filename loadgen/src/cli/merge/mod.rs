@@ -60,13 +60,14 @@ fn ordered(parts: Vec<(Report, PathBuf)>) -> Result<Vec<Report>, Error> {
     let count = shards.first().map_or(1, |(shard, ..)| shard.count);
     let missing =
         (1..=count).filter(|number| shards.iter().all(|(shard, ..)| shard.number != *number));
-    let problems = Vec::from_iter(
-        missing.map(|number| format!("shard {number}/{count} is missing; add its report")),
-    );
+    let problems: Vec<_> = missing
+        .map(|number| format!("shard {number}/{count} is missing; add its report"))
+        .collect();
     shards.sort_by_key(|(shard, ..)| shard.number);
-    match problems.is_empty() {
-        true => Ok(shards.into_iter().map(|(_, report, _)| report).collect()),
-        false => Err(Error::Usage { problems }),
+    if problems.is_empty() {
+        Ok(shards.into_iter().map(|(_, report, _)| report).collect())
+    } else {
+        Err(Error::Usage { problems })
     }
 }
 

@@ -91,9 +91,10 @@ async fn execute(order: ScheduledEvent, zero: Instant, give_up: CancellationToke
     let began = since(clock::now());
     let mut command = Command::new("sh");
     command.arg("-c").arg(&order.command).stdin(Stdio::null()).kill_on_drop(true);
-    let ended = match is_due {
-        true => give_up.run_until_cancelled(command.output()).await,
-        false => Some(Err(std::io::Error::other("the run ended before it was due"))),
+    let ended = if is_due {
+        give_up.run_until_cancelled(command.output()).await
+    } else {
+        Some(Err(std::io::Error::other("the run ended before it was due")))
     };
     let (exit_code, output) = match ended {
         Some(Ok(output)) => {

@@ -124,9 +124,12 @@ impl Lease<'_> {
         };
         let response =
             timeout_at(self.deadline, exchange).await.map_err(|_| Failure::timed_out(operation))?;
-        response.map_err(|error: reqwest::Error| match error.is_connect() {
-            true => Failure::new(ErrorKind::Unreachable, describe(error)),
-            false => Failure::lost(operation, describe(error)),
+        response.map_err(|error: reqwest::Error| {
+            if error.is_connect() {
+                Failure::new(ErrorKind::Unreachable, describe(error))
+            } else {
+                Failure::lost(operation, describe(error))
+            }
         })
     }
 }

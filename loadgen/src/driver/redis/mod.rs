@@ -45,11 +45,10 @@ impl Redis {
         count: usize,
     ) -> Result<Self, Error> {
         let connections = Connections::open(endpoint, plan, count).await?;
-        let info = match connections.is_cluster() {
-            true => String::new(),
-            false => {
-                connections.info("atoll").await.map_err(|failure| unusable(endpoint, &failure))?
-            }
+        let info = if connections.is_cluster() {
+            String::new()
+        } else {
+            connections.info("atoll").await.map_err(|failure| unusable(endpoint, &failure))?
         };
         let levels = levels_of(&info, endpoint.url().path().trim_matches('/').parse().unwrap_or(0));
         let timeout = plan.target.deadline().max(PROBE_TIMEOUT_MIN);
@@ -150,7 +149,7 @@ impl Driver for Redis {
         _: Level,
     ) -> Reply<'a, Option<Stored>> {
         Box::pin(async move {
-            let deleted: u64 = self.send(command("DEL", key), Write).await?;
+            let deleted = self.send(command("DEL", key), Write).await?;
             Ok((deleted > 0).then(Stored::default))
         })
     }
@@ -158,7 +157,7 @@ impl Driver for Redis {
     fn add<'a>(&'a self, key: &'a str, _: Level) -> Reply<'a, ()> {
         Box::pin(async move {
             let mut lease = self.connections.lease(self.timeout).await?;
-            let sum: i64 = parse(lease.send(&command("INCR", key), Write).await?)?;
+            let sum = parse(lease.send(&command("INCR", key), Write).await?)?;
             if let Some(millis) = self.ttl_millis.filter(|_| sum == 1) {
                 let expiry = lease.send(command("PEXPIRE", key).arg(millis), Write).await;
                 expiry.map_err(|failure| Failure { may_have_applied: true, ..failure })?;

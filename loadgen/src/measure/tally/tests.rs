@@ -54,7 +54,7 @@ fn series_have_names() {
 
 #[test]
 fn failures_rank_last_and_are_told_apart() {
-    let spans = Vec::from_iter((1..=993).map(|ms| ms * 1_000_000));
+    let spans: Vec<_> = (1..=993).map(|ms| ms * 1_000_000).collect();
     let tally = tally(&spans, &[("Overloaded", 4), ("Deadline", 2), ("Unknown", 1)]);
     let at = |quantile, dropped| tally.ranked(quantile, dropped).map(|nanos| nanos / 1_000_000);
     assert_eq!(

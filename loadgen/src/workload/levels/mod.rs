@@ -60,10 +60,10 @@ impl Levels {
             [(level, _)] => format!("{}={level}", op.name()),
             choices => {
                 let choices = choices.iter().map(|(level, weight)| format!("{level}:{weight}"));
-                format!("{}={}", op.name(), Vec::from_iter(choices).join(","))
+                format!("{}={}", op.name(), choices.collect::<Vec<_>>().join(","))
             }
         };
-        Vec::from_iter(mix.ops().map(of_op)).join(" ")
+        mix.ops().map(of_op).collect::<Vec<_>>().join(" ")
     }
 
     /// The levels of `op`.

@@ -50,8 +50,8 @@ impl Repeats {
         {
             return;
         }
-        let hash: u64 = xxh3_64(&row.key);
-        let is_adjacent: bool = self.previous.replace(hash) == Some(hash);
+        let hash = xxh3_64(&row.key);
+        let is_adjacent = self.previous.replace(hash) == Some(hash);
         if is_adjacent || (hash <= self.hash_max && !self.seen.insert(hash)) {
             self.rows += 1;
             self.example
@@ -67,8 +67,8 @@ impl Repeats {
 
     /// `None` if no repeat was found.
     pub(super) fn warning(&self) -> Option<String> {
-        let example: &str = self.example.as_deref()?;
-        let rows: String = counted(self.rows, "row");
+        let example = self.example.as_deref()?;
+        let rows = counted(self.rows, "row");
         let (bound, keys) = match self.hash_max {
             u64::MAX => ("", format!(", leaving {}", counted(self.seen.len(), "key"))),
             _ => ("at least ", String::new()),

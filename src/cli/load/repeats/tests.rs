@@ -21,7 +21,7 @@ fn repeats(keys: impl Iterator<Item = u32>) -> Repeats {
 
 #[test]
 fn the_count_is_exact_within_the_bound() {
-    let warning: String = repeats((0..140).map(|row| row % 7)).warning().unwrap();
+    let warning = repeats((0..140).map(|row| row % 7)).warning().unwrap();
     assert!(warning.starts_with("warning: 133 rows replaced"), "{warning}");
     assert!(warning.contains("`0` at line 8, leaving 7 keys"), "{warning}");
 }

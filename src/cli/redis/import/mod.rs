@@ -120,9 +120,10 @@ pub(super) async fn import(
         lines: 0,
         warnings: BTreeSet::new(),
     };
-    let result = match is_cluster {
-        true => Box::pin(import.copy_cluster(&mut source, &address)).await,
-        false => import.copy_server(&mut source, &address).await,
+    let result = if is_cluster {
+        Box::pin(import.copy_cluster(&mut source, &address)).await
+    } else {
+        import.copy_server(&mut source, &address).await
     };
     let Import { bar, mut totals, .. } = import;
     bar.finish_and_clear();

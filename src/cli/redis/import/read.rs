@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
         self.cursor = Some(cursor.clone()).filter(|cursor| cursor != "0");
         let wanted = self.select(keys, totals).await?;
         for (key, _, command) in &wanted {
-            let mut words = Vec::from_iter(command.split(' ').map(str::as_bytes));
+            let mut words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
             words.insert(1, key);
             let commands: &[&[&[u8]]] = match self.isolation {
                 Isolation::Transaction => &[&[b"MULTI"], &words, &[b"PTTL", key], &[b"EXEC"]],

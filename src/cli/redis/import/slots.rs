@@ -58,7 +58,7 @@ impl State {
     }
 
     fn of_error(error: String) -> Self {
-        match Vec::from_iter(error.split(' ')).as_slice() {
+        match error.split(' ').collect::<Vec<_>>().as_slice() {
             ["MOVED", _, endpoint] => Self::Moved((*endpoint).to_owned()),
             ["ASK" | "TRYAGAIN", ..] => Self::Migrating,
             // Some versions name the key, which would make each slot a separate problem.
@@ -119,7 +119,7 @@ mod tests {
     fn every_slot_has_one_probe() {
         assert_eq!(crc16(0, b"123456789"), 0x31C3, "the check value of CRC-16/XMODEM");
         let number = |Slot(suffix)| crc16(0, &[PROBE_PREFIX, &suffix].concat()) % SLOTS;
-        let mut numbers = Vec::from_iter(Slot::all().into_iter().map(number));
+        let mut numbers: Vec<_> = Slot::all().into_iter().map(number).collect();
         numbers.sort_unstable();
         assert!(numbers.into_iter().eq(0..SLOTS));
     }

@@ -120,7 +120,7 @@ impl Source {
             stream: BufReader::new(timeout(TIMEOUT, address.open()).await??),
             unsent: Vec::new(),
         };
-        let decode = |text| Vec::from_iter(percent_decode_str(text));
+        let decode = |text| percent_decode_str(text).collect::<Vec<_>>();
         if let Some(password) = address
             .url
             .password()

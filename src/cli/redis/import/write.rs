@@ -85,10 +85,13 @@ impl Writer {
         }
         match put.resolves(&found).await {
             // The keyspace has data types, and a client has written the key since the get.
-            Err(error) if error.code() == Some(ErrorCode::StaleContext) => match self.replaces {
-                true => self.put(entry).await.map(drop),
-                false => Err(ClientError::ConditionFailed { current: None }),
-            },
+            Err(error) if error.code() == Some(ErrorCode::StaleContext) => {
+                if self.replaces {
+                    self.put(entry).await.map(drop)
+                } else {
+                    Err(ClientError::ConditionFailed { current: None })
+                }
+            }
             result => result.map(drop),
         }
     }

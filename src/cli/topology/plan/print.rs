@@ -22,7 +22,7 @@ pub(super) fn print(
     for line in plan.summary(price) {
         console.data(line)?;
     }
-    let mut nodes = Vec::from_iter(&plan.nodes);
+    let mut nodes: Vec<_> = plan.nodes.iter().collect();
     if !all.summarizes(nodes.len()) {
         return console.data(table(&nodes).render(0));
     }

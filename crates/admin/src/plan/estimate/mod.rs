@@ -177,9 +177,10 @@ impl<'a> Known<'a> {
         mut sources: impl Iterator<Item = NodeIndex>,
     ) -> Duration {
         let calm = self.gained_while_calm(node).unwrap_or(0).min(gained);
-        let at_first = match sources.any(|source| self.of(source).has_requests) {
-            true => Resting::Sources,
-            false => Resting::Neither,
+        let at_first = if sources.any(|source| self.of(source).has_requests) {
+            Resting::Sources
+        } else {
+            Resting::Neither
         };
         let seconds = |resting, partitions| {
             self.copied_bytes(node, partitions) / self.of(node).rate(resting, self.rates).max(1)

@@ -48,9 +48,10 @@ impl ClusterReport {
             "Losing {} would leave no majority of the voters, and stop administration.",
             critical.join(" or ")
         );
-        let remedy = match running.len() == total {
-            true => self.spreading_advice(total).to_owned(),
-            false => format!("Restore {missing} before you stop another voter."),
+        let remedy = if running.len() == total {
+            self.spreading_advice(total).to_owned()
+        } else {
+            format!("Restore {missing} before you stop another voter.")
         };
         let problem =
             ClusterProblem::new("voters-at-risk", self.topology.cluster(), detail, Cause::Advice);
@@ -126,7 +127,7 @@ fn restore_voters(missing: &str) -> String {
 fn critical_domains(dcs: &[DcHealth<'_>], voters: &[&NodeHealth], spare: usize) -> Vec<String> {
     let mut critical = Vec::new();
     for dc in dcs {
-        let local = Vec::from_iter(voters.iter().filter(|voter| voter.dc == *dc.name));
+        let local: Vec<_> = voters.iter().filter(|voter| voter.dc == *dc.name).collect();
         let mut racks = BTreeSet::from_iter(dc.nodes.iter().map(|node| &node.rack));
         let has_several = racks.len() > 1;
         racks.retain(|rack| {

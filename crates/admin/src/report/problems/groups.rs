@@ -90,7 +90,7 @@ impl ClusterReport {
             }
             dc.nodes.sort_by(|one, other| one.rack.cmp(&other.rack));
             for rack in dc.nodes.chunk_by(|one, next| one.rack == next.rack) {
-                let nodes = Vec::from_iter(rack.iter().copied().filter(is_affected));
+                let nodes: Vec<_> = rack.iter().copied().filter(is_affected).collect();
                 let (count, all) = (nodes.len(), rack.len());
                 let Some(first) = nodes.first().filter(|_| count > UNGROUPED_MAX) else {
                     places.extend(nodes.iter().map(|node| (1, node.name.to_string())));

@@ -21,7 +21,7 @@ impl ClusterReport {
     ) -> Vec<ClusterProblem> {
         let mut by_origin: BTreeMap<Vec<&Name>, Vec<&KeyspaceDefinition>> = BTreeMap::new();
         for group in &self.groups {
-            let mut origins = Vec::from_iter(running.iter().map(|dc| dc.name));
+            let mut origins: Vec<_> = running.iter().map(|dc| dc.name).collect();
             origins.retain(|dc| group.share(Level::One, dc).is_some_and(|share| share < 1.0));
             let is_unknown = cut_off.iter().any(|dc| group.share(Level::LocalQuorum, dc).is_some());
             if !origins.is_empty() && !is_unknown {
@@ -93,13 +93,13 @@ impl ClusterReport {
         let pairs = factors
             .iter()
             .filter_map(|(dc, factor)| Some(format!("{}={factor}", self.topology.dc(*dc)?.name)));
-        Vec::from_iter(pairs).join(" ")
+        pairs.collect::<Vec<_>>().join(" ")
     }
 }
 
 /// `noun` followed by the sorted names. The list is empty if the caller may see none of the affected keyspaces.
 pub(crate) fn name_keyspaces(noun: &str, keyspaces: &[&KeyspaceDefinition]) -> String {
-    let mut names = Vec::from_iter(keyspaces.iter().map(|keyspace| &keyspace.name));
+    let mut names: Vec<_> = keyspaces.iter().map(|keyspace| &keyspace.name).collect();
     names.sort();
     let list = listed(names.iter().map(|name| format!("`{name}`")));
     match names.len() {

@@ -85,7 +85,7 @@ impl ClusterReport {
     pub fn problems(&self) -> Vec<ClusterProblem> {
         let dcs = self.dcs();
         let (running, down): (Vec<_>, Vec<_>) = dcs.iter().partition(|dc| dc.up > 0);
-        let mut problems = Vec::from_iter(down.iter().map(|dc| self.unreachable_dc(dc, &dcs)));
+        let mut problems: Vec<_> = down.iter().map(|dc| self.unreachable_dc(dc, &dcs)).collect();
         for (index, one) in running.iter().enumerate() {
             problems.extend(running.iter().skip(index).filter_map(|other| of_link(one, other)));
         }
@@ -99,7 +99,7 @@ impl ClusterReport {
             }
         }
         problems.extend(running.iter().filter_map(|dc| self.lost_serial_quorum(dc.name)));
-        let mut cut_off = Vec::from_iter(dcs.iter().map(|dc| dc.name));
+        let mut cut_off: Vec<_> = dcs.iter().map(|dc| dc.name).collect();
         cut_off.retain(|dc| {
             self.is_only_cut_off(dc) || problems.iter().any(|problem| problem.cuts_off(dc))
         });

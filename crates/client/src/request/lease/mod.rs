@@ -229,7 +229,7 @@ impl Driver {
 
     fn limits(&self) -> Limits {
         let allowed: Duration = self.target.deadline.min(self.machine.timeout());
-        let is_held: bool = self.machine.tenure().is_some();
+        let is_held = self.machine.tenure().is_some();
         let purpose = if is_held { Purpose::Renewal } else { Purpose::Single };
         Limits { purpose, ..Limits::begin(&self.target.keyspace.profile, allowed) }
     }

@@ -249,7 +249,7 @@ impl Param {
             Self::Key => json!({"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX}),
             Self::Level => {
                 let others = (1..).take(DCS_MAX - 1).map(Level::LocalQuorumPlus);
-                json!({"type": "string", "enum": Vec::from_iter(Level::NAMED.into_iter().chain(others))})
+                json!({"type": "string", "enum": Level::NAMED.into_iter().chain(others).collect::<Vec<_>>()})
             }
             Self::Timeout | Self::Ttl | Self::RenewTtl => matching("[1-9][0-9]{0,9}(ms|s|m|h|d)?"),
             Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
@@ -296,9 +296,10 @@ impl Options {
                 return Err(Problem::new(Code::SessionTooLarge, detail));
             }
             let before = std::mem::replace(seen, *seen | 1 << param as u8);
-            match before == *seen {
-                true => Err(Problem::invalid(format!("`{}` is given twice", param.name()))),
-                false => Ok(param),
+            if before == *seen {
+                Err(Problem::invalid(format!("`{}` is given twice", param.name())))
+            } else {
+                Ok(param)
             }
         };
         for (name, value) in headers {
@@ -418,7 +419,7 @@ fn find<'a>(
     name: &str,
 ) -> Result<Param, Problem> {
     accepted.clone().find(|param| param.name() == name).copied().ok_or_else(|| {
-        let names = Vec::from_iter(accepted.map(|param| format!("{prefix}{}", param.name())));
+        let names: Vec<_> = accepted.map(|param| format!("{prefix}{}", param.name())).collect();
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         Problem::invalid(format!(
             "unknown {kind} `{prefix}{name:.64}`; this request accepts: {names}"

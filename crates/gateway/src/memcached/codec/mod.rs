@@ -166,12 +166,11 @@ fn parse_line(input: &mut BytesMut) -> Option<(Request, Option<usize>)> {
     }
     let line = input.split_to(end? + 1).freeze();
     let content = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n"))?;
-    let words = Vec::from_iter(
-        content
-            .split(|byte| *byte == b' ')
-            .filter(|word| !word.is_empty())
-            .map(|word| line.slice_ref(word)),
-    );
+    let words: Vec<_> = content
+        .split(|byte| *byte == b' ')
+        .filter(|word| !word.is_empty())
+        .map(|word| line.slice_ref(word))
+        .collect();
     let Some((name, args)) = words.split_first() else {
         return Some((text::answer("ERROR"), None));
     };

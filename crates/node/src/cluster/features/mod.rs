@@ -111,7 +111,7 @@ impl FeatureTable {
         let detail = format!(
             "this is not possible while nodes run a release that does not know it, or were never connected: {}; upgrade or \
              start them first",
-            Vec::from_iter(lacking.iter().filter_map(name).map(Name::as_str)).join(", ")
+            lacking.iter().filter_map(name).map(Name::as_str).collect::<Vec<_>>().join(", ")
         );
         let is_open = lacking.iter().all(|node| state.known(*node).is_none());
         Err(Unsupported { detail, uninformed: name(own).filter(|_| is_open).cloned() })

@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn every_live_node_gets_several_reports_and_sends_few() {
         for nodes in [5, 24, 26, 64, 256, 1_024] {
-            let live = Vec::from_iter((0..nodes).filter(|node| node % 3 != 0).map(NodeIndex));
+            let live: Vec<_> = (0..nodes).filter(|node| node % 3 != 0).map(NodeIndex).collect();
             let mut received = vec![0; usize::from(nodes)];
             for own in &live {
                 let mut chosen = witnesses(*own, &live, 16, 7);

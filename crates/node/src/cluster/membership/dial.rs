@@ -71,7 +71,7 @@ impl Membership {
             }
             topology.has(peer)
         });
-        let mut peers = Vec::from_iter(topology.node_indices().filter(|node| *node != own));
+        let mut peers: Vec<_> = topology.node_indices().filter(|node| *node != own).collect();
         pacer.set_peers(peers.len());
         // Each node starts with a different peer, so that none receives all handshakes at once.
         let next = peers.partition_point(|peer| *peer < own);
@@ -164,9 +164,10 @@ impl Membership {
         // The future is boxed, so that it takes no memory in the dial task while the peer is connected.
         let dial = Box::pin(async {
             let Some(address) = self.address_of(peer) else { return };
-            let outcome = match pacer.is_active() && !self.peers.needs_renewal(peer) {
-                true => self.connect_unless_called(peer, &address, pacer).await,
-                false => self.connect(&address).await,
+            let outcome = if pacer.is_active() && !self.peers.needs_renewal(peer) {
+                self.connect_unless_called(peer, &address, pacer).await
+            } else {
+                self.connect(&address).await
             };
             let Err(trouble) = outcome else { return };
             self.links.on_dial_failed(&trouble);

@@ -121,7 +121,7 @@ impl Gossiper {
                 u128::from(self.membership.env.wall().as_micros()) / REFRESH_PERIOD.as_micros();
             witnesses(
                 self.membership.cluster.own(),
-                &Vec::from_iter(heard),
+                &heard.collect::<Vec<_>>(),
                 thresholds.small_nodes_max,
                 turn.try_into().unwrap_or(0),
             )
@@ -177,10 +177,12 @@ impl Worker for Gossiper {
                 && peers.supports(Party::Link(peer), Feature::LargeClusters).is_yes();
             let (local, remote) =
                 if is_abridged { (&local_abridged, &remote_abridged) } else { (&local, &remote) };
-            let notice = match peers.has_receipts(peer) {
-                false => local,
-                true if self.is_due(peer, remote) => remote,
-                true => continue,
+            let notice = if !peers.has_receipts(peer) {
+                local
+            } else if self.is_due(peer, remote) {
+                remote
+            } else {
+                continue;
             };
             // Ignore a send failure: a peer without a connection gets the gossip in a later round.
             let _ = peers.notify_extended(

@@ -106,7 +106,7 @@ impl SilenceReports {
         let reporters = reported.map(|(_, reporter)| *reporter);
         let heard = reporters.filter(|reporter| !self.silent.contains_key(reporter));
         let own = self.silent.contains_key(&node).then_some(self.own);
-        let mut observers = Vec::from_iter(own.into_iter().chain(heard).take(OBSERVERS_MAX));
+        let mut observers: Vec<_> = own.into_iter().chain(heard).take(OBSERVERS_MAX).collect();
         observers.sort_unstable();
         observers
     }

@@ -208,7 +208,7 @@ impl Swim {
         out: &mut Runtime,
     ) {
         let suspects = self.states.values().copied().filter(|known| known.state == State::Suspect);
-        let mut suspects = Vec::from_iter(suspects.filter(|known| is_linked(known.member.node)));
+        let mut suspects: Vec<_> = suspects.filter(|known| is_linked(known.member.node)).collect();
         let next = suspects.partition_point(|known| known.member.node <= self.notified);
         suspects.rotate_left(next);
         for suspect in suspects.into_iter().take(NOTIFIED_MAX) {

@@ -116,7 +116,7 @@ impl EmulatedLinks {
         self.bottlenecks.lock().retain_mut(|Bottleneck { nodes, bytes_per_second }| {
             nodes.retain(|node| links.contains_key(node));
             let peers = nodes.iter().filter_map(|node| links.get(node));
-            let addresses = Vec::from_iter(peers.flat_map(|(peer, _)| &peer.addresses).copied());
+            let addresses: Vec<_> = peers.flat_map(|(peer, _)| &peer.addresses).copied().collect();
             self.emulator.set_rate(&addresses, Some(*bytes_per_second));
             !nodes.is_empty()
         });

@@ -124,7 +124,7 @@ impl Calls {
             .waiting
             .each()
             .flat_map(|mut calls| {
-                Vec::from_iter(calls.extract_if(.., |_, waiting| waiting.link == link))
+                calls.extract_if(.., |_, waiting| waiting.link == link).collect::<Vec<_>>()
             })
             .collect();
         for (_, waiting) in failed {

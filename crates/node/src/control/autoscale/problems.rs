@@ -39,7 +39,7 @@ impl Problems {
             format!("autoscaling fails: {cause}. It keeps trying; see `atoll scale status`")
         });
         let maximum = (*decision == Decision::Stay(Why::AtMost)).then(|| {
-            let most: u16 = agreed.rules.per_rack_max;
+            let most = agreed.rules.per_rack_max;
             format!("more servers are needed than the maximum of {most} per rack; raise it with `atoll scale set DC --max N`")
         });
         let conditions = &scaling.inner.deps.conditions;
@@ -68,7 +68,7 @@ impl Problems {
         if scaling.inner.provider.is_none() {
             return lacks_servers.then_some("this node has no `scale.command`");
         }
-        let is_failing: bool = scaling.inner.trouble.lock().is_some();
+        let is_failing = scaling.inner.trouble.lock().is_some();
         self.command_fails_since = is_failing.then(|| self.command_fails_since.unwrap_or(now));
         let grace: Duration = agreed.rules.hastened(COMMAND_GRACE);
         if self.command_fails_since.is_some_and(|since| now.since(since) >= grace) {
@@ -82,7 +82,7 @@ impl Problems {
                 .iter()
                 .rev()
                 .take_while(|event| !matches!(event.change, ScaleChange::Out(_)));
-            let is_open: bool = group.servers().any(is_awaited)
+            let is_open = group.servers().any(is_awaited)
                 || latest.any(|event| event.change == ScaleChange::Failed);
             (lacks_servers && is_open && agreed.failed_orders() > 0)
                 .then_some("ordered servers did not join")

@@ -53,10 +53,12 @@ impl Supplier {
                 .all(|server| matches!(server.stage, Stage::Joined(_) | Stage::Leaving(_)))
         };
         let is_quiet = is_settled(agreed) && self.scaling.inner.trouble.lock().is_none();
-        let every = match is_quiet {
-            true if agreed.servers.is_empty() => IDLE_CALL_INTERVAL,
-            true => RUNNING_CALL_INTERVAL,
-            false => CALL_INTERVAL,
+        let every = if !is_quiet {
+            CALL_INTERVAL
+        } else if agreed.servers.is_empty() {
+            IDLE_CALL_INTERVAL
+        } else {
+            RUNNING_CALL_INTERVAL
         };
         let env = &self.scaling.inner.deps.env;
         let pause = agreed.rules.hastened(every).max(POLL_INTERVAL);

@@ -90,9 +90,10 @@ impl Watcher {
             .map(|(node, _)| *node)
             .collect();
         let asked = refusing.into_iter().map(async |node| {
-            let conditions = match node == deps.cluster.own() {
-                true => deps.conditions.list(),
-                false => ask(node).await.ok()?,
+            let conditions = if node == deps.cluster.own() {
+                deps.conditions.list()
+            } else {
+                ask(node).await.ok()?
             };
             Some((node, bottleneck_in(&conditions)?))
         });
@@ -115,11 +116,10 @@ impl Watcher {
         let read =
             variant!(PeerReply::Activity(activity) => activity.counter(HAS_DISK_QUEUE) == Some(1));
         let asked = nodes.into_iter().map(async |node| {
-            let has_queue = match node == deps.cluster.own() {
-                true => deps.replica.pacer().has_disk_queue(deps.env.mono()),
-                false => {
-                    deps.peers.invoke(node, &PeerRequest::Activity, until).read(read).await.ok()?
-                }
+            let has_queue = if node == deps.cluster.own() {
+                deps.replica.pacer().has_disk_queue(deps.env.mono())
+            } else {
+                deps.peers.invoke(node, &PeerRequest::Activity, until).read(read).await.ok()?
             };
             has_queue.then_some(node)
         });
@@ -235,9 +235,10 @@ impl Worker for Watcher {
         let view = deps.cluster.view();
         let topology = &view.topology;
         let Some(agreed) = self.scaling.agreed(topology) else { return Next::Step };
-        let servers: usize = match bottlenecks.is_empty() {
-            true => topology.holders_in(deps.cluster.own_dc()).count(),
-            false => self.serving(&view, agreed, &reported).await,
+        let servers = if bottlenecks.is_empty() {
+            topology.holders_in(deps.cluster.own_dc()).count()
+        } else {
+            self.serving(&view, agreed, &reported).await
         };
         let now = deps.env.mono();
         let mut signals = reported.clone();

@@ -90,9 +90,10 @@ impl Changes {
         for &node in
             departing.iter().filter(|node| topology.has(**node) && !topology.holds_data(**node))
         {
-            let waiting = match self.deps.lives(node) {
-                true => self.handoff.waiting_at(node, HINTS_TIMEOUT).await.unwrap_or_default(),
-                false => Vec::new(),
+            let waiting = if self.deps.lives(node) {
+                self.handoff.waiting_at(node, HINTS_TIMEOUT).await.unwrap_or_default()
+            } else {
+                Vec::new()
             };
             if due_before_leaving(&topology, node, &waiting).is_empty() {
                 ready.push(node);

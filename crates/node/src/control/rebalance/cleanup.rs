@@ -98,7 +98,7 @@ impl Moves {
                 env.background(move || scan_page(&reader, &keyspaces, partition, after)).await?
             }
         };
-        let is_short: bool = replica.pacer().is_busy(env.mono()) && !replica.has_slow_syncs();
+        let is_short = replica.pacer().is_busy(env.mono()) && !replica.has_slow_syncs();
         for batch in keys.chunks(if is_short { BUSY_BATCH_KEYS } else { IDLE_BATCH_KEYS }) {
             // Use normal priority: the write holds the log, which puts wait for.
             let (replica, batch) = (replica.clone(), batch.to_vec());

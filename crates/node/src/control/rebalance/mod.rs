@@ -143,9 +143,10 @@ impl Moves {
         let before = uncompressed();
         let copied = transfer.await;
         let took = env.mono().since(began).as_millis();
-        let (bytes, time) = match replica.pacer().is_busy(env.mono()) {
-            true => (Counter::MoveBytesBusy, Counter::MoveTimeBusy),
-            false => (Counter::MoveBytes, Counter::MoveTime),
+        let (bytes, time) = if replica.pacer().is_busy(env.mono()) {
+            (Counter::MoveBytesBusy, Counter::MoveTimeBusy)
+        } else {
+            (Counter::MoveBytes, Counter::MoveTime)
         };
         counters.add(bytes, uncompressed() - before);
         counters.add(time, took.try_into().unwrap_or(0));

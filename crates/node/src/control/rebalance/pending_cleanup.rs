@@ -110,8 +110,8 @@ impl PendingCleanup {
 
     /// The partitions whose delay has passed: those owned for no keyspace, in order, and those still owned for some, oldest first.
     pub(super) fn due(&self, now: MonoTime) -> (Vec<Partition>, Vec<Partition>) {
-        let mut due =
-            Vec::from_iter(self.queued().filter(|(since, _)| now.since(*since) >= KEPT_FOR));
+        let mut due: Vec<_> =
+            self.queued().filter(|(since, _)| now.since(*since) >= KEPT_FOR).collect();
         due.sort_unstable();
         let sets = distinct(&self.owned);
         let is_foreign =

@@ -87,15 +87,14 @@ pub(super) fn incoming(cluster: &Cluster, view: &View) -> Vec<Incoming> {
             let Some(handover) = handovers.iter().find(|handover| handover.to == own) else {
                 continue;
             };
-            let from = match view.topology.is_lost(handover.from) {
-                false => From::Owner(handover.from),
-                true => {
-                    let replicas = view.replicas(keyspace, place.1);
-                    let others = replicas.complete().filter(|(node, _)| *node != handover.from);
-                    let (lost, left): (Vec<_>, _) =
-                        others.partition(|(node, _)| view.topology.is_lost(*node));
-                    From::Others { left, lost: lost.into_iter().map(|(_, dc)| dc).collect() }
-                }
+            let from = if view.topology.is_lost(handover.from) {
+                let replicas = view.replicas(keyspace, place.1);
+                let others = replicas.complete().filter(|(node, _)| *node != handover.from);
+                let (lost, left): (Vec<_>, _) =
+                    others.partition(|(node, _)| view.topology.is_lost(*node));
+                From::Others { left, lost: lost.into_iter().map(|(_, dc)| dc).collect() }
+            } else {
+                From::Owner(handover.from)
             };
             trees.push(IncomingTree {
                 tree: MerkleTreeId { sets: group, partition: place.1 },

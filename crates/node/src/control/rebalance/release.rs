@@ -63,9 +63,10 @@ impl Releaser {
         } else if self.seen == Some(current) && received.is_empty() && replaced.is_empty() {
             return Ok(());
         }
-        let owned = match self.seen == Some(current) {
-            true => self.leftovers.owned().clone(),
-            false => self.moves.owned(view).await,
+        let owned = if self.seen == Some(current) {
+            self.leftovers.owned().clone()
+        } else {
+            self.moves.owned(view).await
         };
         if self.seen.is_none() {
             // At the first poll, delete the purge frontiers of data that this node does not own. Earlier releases left them

@@ -233,9 +233,10 @@ impl Moves {
             let wanted = partitions
                 .into_iter()
                 .filter_map(|partition| Some((partition, *since.get(&partition)?)));
-            let sealed = match seeded_bug(Mutant::CopiedBeforeSeal) {
-                true => since.keys().copied().collect(),
-                false => self.have_sealed(from, wanted.collect()).await,
+            let sealed = if seeded_bug(Mutant::CopiedBeforeSeal) {
+                since.keys().copied().collect()
+            } else {
+                self.have_sealed(from, wanted.collect()).await
             };
             trees.retain(|tree| sealed.contains(&tree.partition));
             (from, self.copy(from, trees, Urgency::Urgent).await)

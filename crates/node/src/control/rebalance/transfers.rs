@@ -31,7 +31,7 @@ impl Transfers {
             .topology
             .factor_changes()
             .filter_map(|(id, next)| {
-                let current = Vec::from_iter(view.keyspaces.by_id(id)?.pairs(&view.topology));
+                let current: Vec<_> = view.keyspaces.by_id(id)?.pairs(&view.topology).collect();
                 let change =
                     (view.replica_sets_by_id(id), current, next.factors.clone(), next.joint);
                 let compute = || shares(cluster, &view, id).map(Arc::from);

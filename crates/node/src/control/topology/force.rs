@@ -49,7 +49,7 @@ impl Epochs {
         if let Some(accepted) = self.accepted_by_others_than(lost, &newest, deadline).await
             && let Ok(decided) = env.blocking(move || before.after_accepted(&accepted.edits)).await
         {
-            let gone = Vec::from_iter(lost.iter().map(|node| Edit::Lose { node: node.clone() }));
+            let gone: Vec<_> = lost.iter().map(|node| Edit::Lose { node: node.clone() }).collect();
             newest = Arc::new(self.check_decided(decided, &gone).await?);
         }
         let directories = self.inner.directory.directories();
@@ -57,7 +57,7 @@ impl Epochs {
         left.retain(|(node, _)| newest.node(*node).is_some_and(|node| !lost.contains(&node.name)));
         let unable = self.unable_to_vote(&left).await;
         let serving = left.iter().map(|(node, _)| *node).filter(|node| !unable.contains(node));
-        let serving = Vec::from_iter(serving);
+        let serving: Vec<_> = serving.collect();
         let forced = newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
         let forced = self.install(forced).await?.topology.clone();
         if !left

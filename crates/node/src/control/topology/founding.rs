@@ -31,7 +31,7 @@ impl Epochs {
     /// The edits that finalize a new cluster, at the newest version that all known founders support.
     pub(super) fn founding_edits(&self) -> Vec<Edit> {
         let Inner { deps, hellos, .. } = &*self.inner;
-        let mut features = Vec::from_iter(hellos.lock().values().map(|hello| hello.features));
+        let mut features: Vec<_> = hellos.lock().values().map(|hello| hello.features).collect();
         features.extend(deps.cluster.features.known().into_iter().map(|(_, features)| features));
         let common = features.into_iter().fold(deps.env.features(), Features::common);
         let version = common.cluster_version().max(ClusterVersion::V2);
@@ -63,9 +63,10 @@ impl Epochs {
     /// The newest cluster version that the running process of `node` supports; `None` if it is not connected.
     pub(crate) fn supported_version(&self, node: NodeIndex) -> Option<ClusterVersion> {
         let deps = &self.inner.deps;
-        let features = match node == deps.cluster.own() {
-            true => deps.env.features(),
-            false => self.inner.hellos.lock().get(&node)?.features,
+        let features = if node == deps.cluster.own() {
+            deps.env.features()
+        } else {
+            self.inner.hellos.lock().get(&node)?.features
         };
         deps.lives(node).then_some(features.cluster_version())
     }

@@ -96,9 +96,12 @@ impl Epochs {
         let is_founding = topology.epoch() == Epoch(1)
             && self.inner.deps.env.features().has(Feature::LargeClusters)
             && self.is_founding(topology);
-        let is_open = |table: &TableId| match is_founding {
-            true => topology.is_open_at_founding(*table),
-            false => topology.is_open(*table) || seeded_bug(Mutant::KeyspaceBeforeItsTable),
+        let is_open = |table: &TableId| {
+            if is_founding {
+                topology.is_open_at_founding(*table)
+            } else {
+                topology.is_open(*table) || seeded_bug(Mutant::KeyspaceBeforeItsTable)
+            }
         };
         keyspace.pairs(topology).filter(|table| !is_open(table)).collect()
     }

@@ -176,13 +176,18 @@ impl Directory {
         let abandoned = self.inner.own.lock().abandoned.clone();
         let is_lost = |node| view.topology.is_lost(node) || abandoned.contains(&node);
         let reached = |OwnedTree { tree, others }: OwnedTree| {
-            let source = |(node, dc)| match is_lost(node) {
-                true => Source::lost(dc),
-                false => Source {
-                    dc,
-                    standing: self.inner.others.standing(node),
-                    is_repaired: passes.get(&(node, tree)).is_some_and(|count| *count >= PASSES),
-                },
+            let source = |(node, dc)| {
+                if is_lost(node) {
+                    Source::lost(dc)
+                } else {
+                    Source {
+                        dc,
+                        standing: self.inner.others.standing(node),
+                        is_repaired: passes
+                            .get(&(node, tree))
+                            .is_some_and(|count| *count >= PASSES),
+                    }
+                }
             };
             let sources: Vec<Source> = others.into_iter().map(source).collect();
             // Wait for a node that has just started: it may turn out to have complete data.

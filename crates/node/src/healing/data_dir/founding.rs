@@ -61,13 +61,14 @@ impl Hold {
         let topology = &deps.cluster.view().topology;
         let may_exist =
             start.map_or(topology.nodes().len() == 1, |start| start == FirstStart::FromFile);
-        match may_exist
+        if may_exist
             && topology.epoch() == Epoch(1)
             && stored == ServingState::Unconfirmed
             && !seeded_bug(Mutant::FounderServesAtOnce)
         {
-            true => Self::Founding(deps.env.mono().after(FOUNDING_WAIT)),
-            false => Self::None,
+            Self::Founding(deps.env.mono().after(FOUNDING_WAIT))
+        } else {
+            Self::None
         }
     }
 

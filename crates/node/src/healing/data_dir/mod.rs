@@ -193,11 +193,10 @@ impl Directory {
         let first_start =
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
         // Releases without the feature do not maintain the start history.
-        let history = match deps.env.features().has(Feature::FeedHistory) {
-            true => {
-                deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()))
-            }
-            false => StartHistory::default(),
+        let history = if deps.env.features().has(Feature::FeedHistory) {
+            deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()))
+        } else {
+            StartHistory::default()
         };
         let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start));
         let inner = Inner {
@@ -313,10 +312,11 @@ impl Directory {
         let now = deps.replica.standing();
         let stored = self.inner.own.lock().directory.standing;
         let opinions = self.opinions();
-        let next = match deps.cluster.is_removed() && self.is_unused() {
+        let next = if deps.cluster.is_removed() && self.is_unused() {
             // A removed node must not start serving from an unused directory, so that it can still join if it is added again.
-            true => ServingState::Unconfirmed,
-            false => standing(now, stored, &opinions),
+            ServingState::Unconfirmed
+        } else {
+            standing(now, stored, &opinions)
         };
         let cluster_exists = deps.peers.epoch() > Epoch(1) || next == ServingState::Filling;
         let has_ended = match *hold {

@@ -258,9 +258,10 @@ impl Handoff {
             let mut hints = self.hints_after(target, None).await.unwrap_or_default();
             hints.retain(|hint| is_old(hint.since));
             let claims = self.claim(target, hints, Sharing::Alone).await;
-            let ends = Vec::from_iter(
-                claims.into_iter().map(|claim| (target, claim.hint.key, HintEnd::Expired)),
-            );
+            let ends: Vec<_> = claims
+                .into_iter()
+                .map(|claim| (target, claim.hint.key, HintEnd::Expired))
+                .collect();
             if ends.is_empty() || !self.settle(ends).await {
                 return;
             }

@@ -24,9 +24,10 @@ pub fn due_before_leaving<'a>(
     let is_near = |hints: &&HintsWaiting| {
         topology.nodes().iter().any(|node| node.name == hints.target && Some(node.dc) == dc)
     };
-    match seeded_bug(Mutant::LeaverForgetsHints) {
-        true => Vec::new(),
-        false => waiting.iter().filter(is_near).collect(),
+    if seeded_bug(Mutant::LeaverForgetsHints) {
+        Vec::new()
+    } else {
+        waiting.iter().filter(is_near).collect()
     }
 }
 

@@ -75,7 +75,7 @@ impl Handoff {
             let partitions = orphans.partitions.clone();
             self.ask_owner(owner, RepairOrphans { epoch, target, partitions, ticket })
         });
-        let replies = join_all(Vec::from_iter(calls)).await;
+        let replies = join_all(calls.collect::<Vec<_>>()).await;
         let tickets = owners.iter().zip(&replies);
         orphans
             .tickets
@@ -108,9 +108,12 @@ impl Handoff {
             if !owners.contains(&self.inner.cluster.own()) {
                 continue;
             }
-            let is_meant = |node: &&NodeIndex| match owners.contains(&request.target) {
-                true => **node == request.target,
-                false => self.dc_of(**node) == self.dc_of(request.target),
+            let is_meant = |node: &&NodeIndex| {
+                if owners.contains(&request.target) {
+                    **node == request.target
+                } else {
+                    self.dc_of(**node) == self.dc_of(request.target)
+                }
             };
             for &peer in owners.iter().filter(is_meant) {
                 if request.ticket.is_none() {

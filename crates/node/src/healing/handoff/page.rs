@@ -85,7 +85,7 @@ impl Handoff {
     pub(super) async fn ship_page(&self, target: NodeIndex, page: Page) -> Delivery {
         let shipments =
             page.groups.iter().map(|((route, _), group)| self.ship(route, &group.records));
-        let results = join_all(Vec::from_iter(shipments)).await;
+        let results = join_all(shipments.collect::<Vec<_>>()).await;
         let is_coming = results.iter().flatten().any(|result| *result == Shipped::Coming);
         let mut ends = page.ends;
         for (((route, _), group), results) in page.groups.into_iter().zip(results) {
@@ -106,12 +106,14 @@ impl Handoff {
                 }
             }
         }
-        let delivery =
-            match ends.iter().any(|(node, _, end)| *node == target && *end != HintEnd::Kept) {
-                true => Delivery::Ended,
-                false if is_coming || ends.is_empty() => Delivery::Coming,
-                false => Delivery::Failed,
-            };
+        let delivery = if ends.iter().any(|(node, _, end)| *node == target && *end != HintEnd::Kept)
+        {
+            Delivery::Ended
+        } else if is_coming || ends.is_empty() {
+            Delivery::Coming
+        } else {
+            Delivery::Failed
+        };
         if self.settle(ends).await { delivery } else { Delivery::Failed }
     }
 

@@ -43,10 +43,8 @@ impl Handoff {
         let (left, gone): (Vec<_>, Vec<_>) = hints.into_iter().partition(is_owned);
         let mut ends = Vec::with_capacity(gone.len());
         for claim in self.claim(target, gone, Sharing::Alone).await {
-            let end = match self.has_passed_on(&claim).await {
-                true => HintEnd::Superseded,
-                false => HintEnd::Kept,
-            };
+            let end =
+                if self.has_passed_on(&claim).await { HintEnd::Superseded } else { HintEnd::Kept };
             ends.push((target, claim.hint.key, end));
         }
         if !ends.is_empty() {

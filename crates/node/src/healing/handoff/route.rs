@@ -27,7 +27,7 @@ impl Handoff {
         hinted: &[NodeIndex],
     ) -> Vec<NodeIndex> {
         if !self.uses_relays(target) {
-            return Vec::from_iter(Some(target).filter(|_| self.is_alive(target)));
+            return Some(target).filter(|_| self.is_alive(target)).into_iter().collect::<Vec<_>>();
         }
         let mut relays = self.owners(key);
         relays.retain(|node| {

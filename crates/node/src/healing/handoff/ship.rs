@@ -89,13 +89,14 @@ impl Handoff {
             .iter()
             .zip(&mut results)
             .filter(|((_, record), result)| **result == Shipped::Failed && !record.is_empty());
-        let mut wanted = Vec::from_iter(wanted);
+        let mut wanted: Vec<_> = wanted.collect();
         if self.inner.backlogs.of(route.relay).is_refusing.load(Ordering::Relaxed) {
             wanted = self.probe(route, wanted).await;
         }
         let messages = wanted.chunks_mut(DELIVERED_AT_ONCE);
         if self.inner.peers.has_receipts(route.relay) {
-            join_all(Vec::from_iter(messages.map(|message| self.deliver(route, message)))).await;
+            join_all(messages.map(|message| self.deliver(route, message)).collect::<Vec<_>>())
+                .await;
         } else {
             for message in messages {
                 if !self.deliver(route, message).await {
@@ -215,7 +216,7 @@ mod tests {
     fn a_hint_stays_while_another_node_is_bringing_its_record() {
         let results = results_of_offer(3, &[0], &[1], &[NodeIndex(1)]);
         let stored_by = |node| {
-            Vec::from_iter(results.iter().map(|result| result.is_stored_by(NodeIndex(node))))
+            results.iter().map(|result| result.is_stored_by(NodeIndex(node))).collect::<Vec<_>>()
         };
         assert_eq!(stored_by(1), [false, false, true]);
         assert_eq!(stored_by(2), [false; 3], "the relay did not reach it");

@@ -498,7 +498,7 @@ async fn a_full_target_is_sent_deletions_and_one_value_until_it_has_space() {
         let results = with_peer(peers, &link, answer, lab.handoff.ship(&route, &records)).await;
         assert_eq!(messages, expected);
         assert_eq!(
-            Vec::from_iter(results.iter().map(|result| result.is_stored_by(TARGET))),
+            results.iter().map(|result| result.is_stored_by(TARGET)).collect::<Vec<_>>(),
             stored
         );
     }

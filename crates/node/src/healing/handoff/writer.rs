@@ -248,9 +248,10 @@ impl Handoff {
                 if let Some(missed) = in_flight.get_mut(&(target, hint.key.clone())) {
                     *missed = Some(missed.map_or(hint.since, |since| since.min(hint.since)));
                 }
-                match self.plan_hint(draft, target, &hint, record) {
-                    true => draft.waiters.extend(durable),
-                    false => draft.overflowed.push((target, hint)),
+                if self.plan_hint(draft, target, &hint, record) {
+                    draft.waiters.extend(durable)
+                } else {
+                    draft.overflowed.push((target, hint))
                 }
             }
             Change::Claim { target, hints, sharing, claimed } => {

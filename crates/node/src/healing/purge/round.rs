@@ -90,7 +90,8 @@ impl<'a> Round<'a> {
         let topology = &self.view.topology;
         let mut affected = BTreeSet::new();
         for &partition in &self.left {
-            let owners = Vec::from_iter(self.owners.get(&partition).into_iter().flatten().copied());
+            let owners: Vec<_> =
+                self.owners.get(&partition).into_iter().flatten().copied().collect();
             let fallbacks = self.fallbacks.entry(partition).or_insert_with(|| {
                 let of_dc = |dc| topology.eligible_fallbacks(dc, partition, &owners);
                 topology.dc_indices().flat_map(of_dc).collect()
@@ -129,7 +130,7 @@ impl Purge {
     /// Runs a round for `partitions`, and records for each the agreed frontier or what prevented it.
     pub(super) async fn agree(&self, view: &View, family: &Family, partitions: &[Partition]) {
         let mut round = Round::new(Goal::Purge, view, family, partitions);
-        let passes: usize = if seeded_bug(Mutant::PurgeUnrepaired) { 0 } else { PASSES_FOR_ALL };
+        let passes = if seeded_bug(Mutant::PurgeUnrepaired) { 0 } else { PASSES_FOR_ALL };
         self.cut_and_repair(&mut round, passes).await;
         let left =
             round.left.iter().map(|partition| (*partition, self.frontier(&round, *partition)));
@@ -298,9 +299,10 @@ impl Purge {
         let keyspaces = round.view.keyspaces_digest();
         let ask = |owner, partitions| async move {
             let cut = self.cut_at(owner, partitions).await?;
-            match cut.keyspaces == keyspaces {
-                true => Ok(cut),
-                false => Err("it knows other keyspaces; they are being spread".to_owned()),
+            if cut.keyspaces == keyspaces {
+                Ok(cut)
+            } else {
+                Err("it knows other keyspaces; they are being spread".to_owned())
             }
         };
         round.cuts = self.ask_owners(round, ask).await;
@@ -312,7 +314,7 @@ impl Purge {
             return;
         }
         let holders = hint_holders(&round.view.topology, |node| self.deps().lives(node));
-        let holders = Vec::from_iter(holders.filter(|node| !round.skipped.contains(node)));
+        let holders: Vec<_> = holders.filter(|node| !round.skipped.contains(node)).collect();
         let asked = holders
             .into_iter()
             .map(async |holder| (holder, self.inner.handoff.barrier(holder, CALL_DEADLINE).await));
@@ -416,8 +418,11 @@ pub(super) fn hint_holders(
     topology: &Topology,
     lives: impl Fn(NodeIndex) -> bool,
 ) -> impl Iterator<Item = NodeIndex> {
-    topology.node_indices().filter(move |node| match seeded_bug(Mutant::DrainedHintsForgotten) {
-        true => topology.holds_data(*node),
-        false => topology.is_participant(*node) || lives(*node),
+    topology.node_indices().filter(move |node| {
+        if seeded_bug(Mutant::DrainedHintsForgotten) {
+            topology.holds_data(*node)
+        } else {
+            topology.is_participant(*node) || lives(*node)
+        }
     })
 }

@@ -118,8 +118,8 @@ impl Purge {
         for keys in keys.chunks(DELETIONS_MAX) {
             let began = self.deps().env.mono();
             let deadline = began.after(CALL_DEADLINE.min(self.get_max()));
-            let deletions =
-                Vec::from_iter(keys.iter().map(|key| sweeper.sweep(key.clone(), deadline)));
+            let deletions: Vec<_> =
+                keys.iter().map(|key| sweeper.sweep(key.clone(), deadline)).collect();
             if let Some(failure) = join_all(deletions).await.into_iter().find_map(Result::err) {
                 tracing::debug!(%failure, "an expired key is not deleted yet");
             }

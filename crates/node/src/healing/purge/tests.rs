@@ -193,7 +193,8 @@ async fn a_drained_node_is_asked_for_its_hints_even_if_it_is_down() {
         .after(&[Edit::Settle(places().map(|place| (place, joint.epoch())).collect())])
         .unwrap();
     assert!(!settled.holds_data(NodeIndex(2)));
-    let asked = |is_up| Vec::from_iter(round::hint_holders(&settled, |_| is_up).map(|node| node.0));
+    let asked =
+        |is_up| round::hint_holders(&settled, |_| is_up).map(|node| node.0).collect::<Vec<_>>();
     assert_eq!(asked(true), [0, 1, 2, 3]);
     assert_eq!(asked(false), [0, 1, 2, 3]);
 }

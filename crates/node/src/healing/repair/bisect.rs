@@ -45,7 +45,7 @@ impl<'a> Bisection<'a> {
             (low, high) => self.waiting.extend([high, low]),
         }
         if self.failures == 1 {
-            let shift: u64 = (random / 2).checked_rem(self.waiting.len() as u64).unwrap_or(0);
+            let shift = (random / 2).checked_rem(self.waiting.len() as u64).unwrap_or(0);
             self.waiting.rotate_left(usize::try_from(shift).unwrap_or(0));
         }
     }
@@ -72,7 +72,7 @@ mod tests {
                 seen.extend_from_slice(batch);
             }
         }
-        let failures: u32 = bisection.failures;
+        let failures = bisection.failures;
         let unfetched: Vec<Bytes> = bisection.into_unfetched();
         seen.extend_from_slice(&unfetched);
         seen.sort();

@@ -221,13 +221,16 @@ impl Recovery {
         own_dc: DcIndex,
         is_intact: impl Fn(NodeIndex) -> bool,
     ) -> Witnesses {
-        let source = |&(node, dc): &(NodeIndex, DcIndex)| match is_intact(node) {
-            true => Source { dc, standing: ServingState::Serving, is_repaired: true },
-            false => Source::lost(dc),
+        let source = |&(node, dc): &(NodeIndex, DcIndex)| {
+            if is_intact(node) {
+                Source { dc, standing: ServingState::Serving, is_repaired: true }
+            } else {
+                Source::lost(dc)
+            }
         };
         let count = |owners: &Owners| match CaughtUp::of(
             own_dc,
-            &Vec::from_iter(owners.iter().map(source)),
+            &owners.iter().map(source).collect::<Vec<_>>(),
         ) {
             CaughtUp::Fully => Witnesses::Enough,
             _ if owners.iter().any(|(node, _)| is_intact(*node)) => Witnesses::Few,
@@ -272,7 +275,7 @@ impl Plan {
     fn add_range(&mut self, view: &View, own: NodeIndex, range: &KeyRange, selection: &Selection) {
         let partitions = view.topology.partitions();
         for (group, keyspace) in view.representatives() {
-            let selected = Vec::from_iter(selection.in_group(view, group).keyspaces);
+            let selected: Vec<_> = selection.in_group(view, group).keyspaces.into_iter().collect();
             if selected.is_empty() {
                 continue;
             }

@@ -100,9 +100,10 @@ impl LocalReplica {
             places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
             joins.push((key, record));
         }
-        let outcomes = match self.replica.has_slow_syncs() {
-            true => self.replica.apply_together(&joins).await,
-            false => join_all(joins.iter().map(|(key, record)| self.join_one(key, record))).await,
+        let outcomes = if self.replica.has_slow_syncs() {
+            self.replica.apply_together(&joins).await
+        } else {
+            join_all(joins.iter().map(|(key, record)| self.join_one(key, record))).await
         };
         places.retain(|(keyspace, partition)| self.cluster.has_handed_over(*keyspace, *partition));
         self.received.lock().extend(places.into_iter().map(|(_, partition)| partition));

@@ -139,11 +139,15 @@ impl Initiator {
     }
 
     fn by_tree(&self, leaves: Leaves) -> BTreeMap<MerkleTreeId, Remaining> {
-        let mut leaves = Vec::from_iter(leaves);
+        let mut leaves: Vec<_> = leaves.into_iter().collect();
         leaves.sort_by_key(|((peer, _), _)| self.is_remote(*peer));
         let mut trees = BTreeMap::<_, Remaining>::new();
         for ((peer, tree), leaves) in leaves {
-            trees.entry(tree).or_default().sources.push_back((peer, Vec::from_iter(leaves)));
+            trees
+                .entry(tree)
+                .or_default()
+                .sources
+                .push_back((peer, leaves.into_iter().collect::<Vec<_>>()));
         }
         trees
     }

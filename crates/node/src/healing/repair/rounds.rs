@@ -342,7 +342,7 @@ impl Initiator {
         }
         if !waiting.is_empty() {
             let full = if intake.ours == Accepts::Deletions { self.cluster.own() } else { peer };
-            let detail: String = format!(
+            let detail = format!(
                 "the disk of {} is full: it receives only deletions until space is freed",
                 self.cluster.view().label(full)
             );

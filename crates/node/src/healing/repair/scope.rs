@@ -221,9 +221,10 @@ impl LocalReplica {
     }
 
     fn stamp_offset(&self) -> u64 {
-        let regroupings = match seeded_bug(Mutant::ChangedScopeCounts) {
-            true => 0,
-            false => self.cluster.view().regroupings(),
+        let regroupings = if seeded_bug(Mutant::ChangedScopeCounts) {
+            0
+        } else {
+            self.cluster.view().regroupings()
         };
         self.salt ^ self.replica.incarnation().0 ^ regroupings.wrapping_mul(SPREAD)
     }
@@ -316,9 +317,10 @@ impl LocalReplica {
         }
         let partitions: Vec<Partition> =
             newer.iter().map(|((_, partition), _)| *partition).collect();
-        let is_true = || match partitions.iter().all(|partition| self.is_valid(stamp, *partition)) {
-            true => Ok(()),
-            false => {
+        let is_true = || {
+            if partitions.iter().all(|partition| self.is_valid(stamp, *partition)) {
+                Ok(())
+            } else {
                 Err("records were lost, dropped or regrouped during the comparison".to_owned())
             }
         };

@@ -19,7 +19,7 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     let since = WallTime::from_micros(7);
     repair.compare_since(peer, None, since);
 
-    let trees = Vec::from_iter(schedule.pending.take(peer));
+    let trees: Vec<_> = schedule.pending.take(peer).collect();
     schedule.pending.begin(peer, &trees);
     let name = "carts".parse().unwrap();
     let mut carts = Keyspace { name, ..Keyspace::default_for(&deps.cluster.view().topology) };
@@ -28,7 +28,7 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     schedule.close_gaps(peer, trees.into_iter());
     assert_eq!(repair.uncompared_since(peer), Some(since));
 
-    let trees = Vec::from_iter(schedule.pending.take(peer));
+    let trees: Vec<_> = schedule.pending.take(peer).collect();
     schedule.pending.begin(peer, &trees);
     schedule.close_gaps(peer, trees.into_iter());
     assert_eq!(repair.uncompared_since(peer), None);
@@ -71,8 +71,8 @@ async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static
     with_peer(&nodes[0].peers, &link, answer, comparing).await;
     let read =
         |node: usize, name| nodes[node].replica.read_encoded(&key(name), ReadSource::Disk).unwrap();
-    let differing =
-        Vec::from_iter(names.into_iter().filter(|&name| read(0, name) != read(1, name)));
+    let differing: Vec<_> =
+        names.into_iter().filter(|&name| read(0, name) != read(1, name)).collect();
     assert!(differing.iter().all(|&name| due.later.contains(&tree(name))), "they are retried");
     differing
 }
@@ -130,10 +130,12 @@ async fn a_transfer_to_a_slow_disk_does_not_pause_its_writes() {
         let (peer, link) = (NodeIndex(1), FakeLink::create());
         let Deps { peers, replica, counters, .. } = &nodes[0];
         peers.learn_features(peer, peers.adopt(peer, link.clone()), Features::OWN);
-        let records = Vec::from_iter((1..=600_u64).map(|number| {
-            let key = StoredKey::new(DEFAULT_KEYSPACE_ID, &number.to_be_bytes());
-            (key, foreign_write(number, CellBody::Value("v".into())))
-        }));
+        let records: Vec<_> = (1..=600_u64)
+            .map(|number| {
+                let key = StoredKey::new(DEFAULT_KEYSPACE_ID, &number.to_be_bytes());
+                (key, foreign_write(number, CellBody::Value("v".into())))
+            })
+            .collect();
         assert!(nodes[1].replica.apply_together(&records).await.iter().all(Result::is_ok));
         let answer = async |request: PeerRequest, payload: Bytes| {
             let PeerRequest::Tree(request) = request else { panic!("unexpected: {request:?}") };

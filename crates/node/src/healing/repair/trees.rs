@@ -152,7 +152,7 @@ impl PartitionTrees {
     /// Adds to the ascending `marked` the leaves with keys that belong to another tree in `view`.
     fn add_regrouped(&mut self, view: &View, marked: &mut Vec<Leaf>) {
         self.groups.retain(|keyspace, (group, leaves)| {
-            let is_regrouped: bool = view.replica_sets_by_id(*keyspace) != *group
+            let is_regrouped = view.replica_sets_by_id(*keyspace) != *group
                 && (group.is_some() || !seeded_bug(Mutant::EarlyRecordsNotHashed));
             if is_regrouped {
                 marked.extend(leaves.iter());
@@ -198,7 +198,7 @@ impl PartitionTrees {
         partition: Partition,
         leaves: &[Leaf],
     ) -> Result<(), ReplicaError> {
-        for group in Vec::from_iter(self.by_sets.keys().copied()) {
+        for group in self.by_sets.keys().copied().collect::<Vec<_>>() {
             leaves.iter().for_each(|leaf| self.set(group, *leaf, 0, 0));
         }
         let partitions = replica.partitions();

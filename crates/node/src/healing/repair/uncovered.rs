@@ -246,7 +246,7 @@ impl Initiator {
     ) -> Result<(), RepairError> {
         let keys: Vec<Bytes> = records.iter().map(|record| record.key.bytes().clone()).collect();
         let request = || RepairRequest::Fetch { keys: keys.clone() };
-        let calls = Vec::from_iter(peers.iter().map(|to| self.ask(*to, request(), Bytes::new())));
+        let calls: Vec<_> = peers.iter().map(|to| self.ask(*to, request(), Bytes::new())).collect();
         let answers = join_all(calls).await;
         for (peer, answer) in peers.iter().zip(answers) {
             let (RepairReply::Records { lengths }, payload) = answer? else {

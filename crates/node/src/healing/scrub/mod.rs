@@ -186,7 +186,7 @@ impl Scrub {
         }
         if let Some(file) = engine.take_blocking_file() {
             self.note(&file, Evidence::Read, env.mono());
-            let written: u64 = engine.statistics().written_bytes;
+            let written = engine.statistics().written_bytes;
             self.with_file(&file, |damaged| _ = damaged.blocked_at.get_or_insert(written));
         }
         self.note_urgent_compaction();
@@ -200,7 +200,7 @@ impl Scrub {
             return;
         }
         let (statistics, options) = (engine.statistics(), engine.options());
-        let is_due: bool =
+        let is_due =
             statistics.tables_l0 >= options.tables_l0_trigger as u64 || deps.replica.is_refusing();
         let has_grown = |since: u64| {
             statistics.written_bytes.saturating_sub(since) >= options.memtable_bytes_max
@@ -300,10 +300,10 @@ impl State {
     /// The number of files with confirmed damage, and the state of the worst one.
     fn describe_damage(&self, view: &View, node: &str) -> Option<String> {
         let certain = self.damaged.iter().filter(|(_, file)| file.evidence >= Evidence::Checked);
-        let count: usize = certain.clone().count();
+        let count = certain.clone().count();
         let (name, file) =
             certain.max_by_key(|(_, file)| (file.obstacle.is_some(), !file.alone.is_empty()))?;
-        let progress: String = match &file.obstacle {
+        let progress = match &file.obstacle {
             Some(reason) => format!("cannot be repaired yet: {reason}"),
             None if file.alone.is_empty() => "is being repaired from other replicas".to_owned(),
             None => "may have had keys without another replica".to_owned(),
@@ -313,8 +313,8 @@ impl State {
         if alone.is_empty() {
             return Some(summary);
         }
-        let mut names =
-            Vec::from_iter(alone.iter().take(NAMED_MAX).map(|name| format!("`{name}`")));
+        let mut names: Vec<_> =
+            alone.iter().take(NAMED_MAX).map(|name| format!("`{name}`")).collect();
         names
             .extend((alone.len() > NAMED_MAX).then(|| format!("{} more", alone.len() - NAMED_MAX)));
         Some(format!(
@@ -363,7 +363,7 @@ impl Worker for Scrubber {
 /// Where the scrub starts. A long cycle starts where a scrub that had always run would be at `now`, so that restarts do not keep
 /// skipping the same files.
 fn first_position(engine: &Engine, bytes_per_second: u64, now: WallTime) -> ScrubPosition {
-    let seconds: u64 = Duration::from_micros(now.as_micros()).as_secs();
+    let seconds = Duration::from_micros(now.as_micros()).as_secs();
     let (position, cycle_bytes) =
         engine.scrub_position_after(u128::from(seconds) * u128::from(bytes_per_second));
     let is_short = cycle_bytes <= bytes_per_second.saturating_mul(SHORT_CYCLE_MAX.as_secs());

@@ -114,9 +114,10 @@ impl Scrub {
         let mut selection = Selection::all(&self.inner.deps.cluster.view());
         selection.accepted =
             self.with_file(file, |damaged| damaged.accepted.clone()).unwrap_or_default();
-        let repaired = match Path::new(file).extension().is_some_and(|suffix| suffix == "sst") {
-            true => self.repair_table(file, lost, selection).await,
-            false => self.repair_values(file, &lost, selection).await,
+        let repaired = if Path::new(file).extension().is_some_and(|suffix| suffix == "sst") {
+            self.repair_table(file, lost, selection).await
+        } else {
+            self.repair_values(file, &lost, selection).await
         };
         repaired.unwrap_or_else(|failure| failure)
     }
@@ -164,9 +165,10 @@ impl Scrub {
             self.quarantine(file, &lost, &selection.keyspaces).await?;
         }
         self.note_alone(file, &repair.assess(&lost, &selection));
-        let parts: Vec<Selection> = match may_quarantine {
-            true => selection.by_group(&self.inner.deps.cluster.view()),
-            false => vec![selection.clone()],
+        let parts: Vec<Selection> = if may_quarantine {
+            selection.by_group(&self.inner.deps.cluster.view())
+        } else {
+            vec![selection.clone()]
         };
         let (mut gathered, mut recoveries) = (BTreeSet::new(), Vec::new());
         let mut unfinished = Outcome::Alone;
@@ -182,7 +184,7 @@ impl Scrub {
             }
         }
         let waiting: BTreeSet<KeyspaceId> = &selection.keyspaces - &gathered;
-        let has_sources: bool = recoveries.iter().any(Recovery::has_sources);
+        let has_sources = recoveries.iter().any(Recovery::has_sources);
         // Keep the table while a quarantine gains nothing: its filter lets most reads in the lost ranges succeed.
         // Also keep it while a keyspace waits for a replica, because that keyspace may need this node for its quorum.
         let is_useful = has_sources && unfinished == Outcome::Alone
@@ -302,7 +304,7 @@ impl Scrub {
 
     /// Rewrites every table that depends on `file`.
     async fn salvage(&self, file: &str, lost: Vec<KeyRange>) -> Outcome {
-        let mut tables_left: usize = self.inner.engine.count_referrers(file);
+        let mut tables_left = self.inner.engine.count_referrers(file);
         loop {
             tables_left = tables_left.saturating_sub(1);
             let (engine, name, given_up) =

@@ -84,9 +84,9 @@ struct Usage {
 impl Usage {
     /// Adds `cost` to the client's recent load (`offered`), and returns the new total.
     fn offer(&self, cost: u32, at: MonoTime) -> u64 {
-        let second: u64 = at.as_nanos() / 1_000_000_000;
-        let elapsed: u64 = second.saturating_sub(self.second.fetch_max(second, Relaxed));
-        let offered: u64 = (self.offered.load(Relaxed) >> elapsed.min(63)) + u64::from(cost);
+        let second = at.as_nanos() / 1_000_000_000;
+        let elapsed = second.saturating_sub(self.second.fetch_max(second, Relaxed));
+        let offered = (self.offered.load(Relaxed) >> elapsed.min(63)) + u64::from(cost);
         self.offered.store(offered, Relaxed);
         offered
     }
@@ -105,12 +105,12 @@ impl Gates {
             self.cancel(account, &self.admit(account, write, key, at)?);
         }
         let ClassGate { gate, largest } = &mut *self.of(load.class).lock();
-        let total: u64 = gate.in_flight();
+        let total = gate.in_flight();
         let priority = || {
             let usage: &Usage = load.class.select(&account.held.0);
             let (own, held) =
                 (usage.offer(load.cost, at), u64::from(usage.in_flight.load(Relaxed)));
-            let most: u64 = largest
+            let most = largest
                 .upgrade()
                 .map_or(0, |account| load.class.select(&account.held.0).offer(0, at));
             if own > most {
@@ -170,7 +170,7 @@ impl RequestClass {
             Level::Three | Level::EachQuorum => 3,
             Level::All => 4,
         };
-        let index: usize = (level * 3 + self.access as usize) * 2 + usize::from(self.is_remote);
+        let index = (level * 3 + self.access as usize) * 2 + usize::from(self.is_remote);
         all.get(index).expect("every class has a gate")
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Estimates(BTreeMap<(Name, Vec<u8>), (u64, u32)>);
 impl KeySample {
     pub(super) fn offer(&mut self, keyspace: &Name, key: &[u8], count: u32) {
         self.offered += 1;
-        let rank: u32 = xxh3_64(&self.offered.to_le_bytes()).leading_zeros();
+        let rank = xxh3_64(&self.offered.to_le_bytes()).leading_zeros();
         if rank < self.rank_min || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
             return;
         }

@@ -107,9 +107,10 @@ impl Accounts {
             Some(client) => client,
             None => clients.entry(role.clone()).or_insert(self.open(role)),
         };
-        let slot: Option<Slot> = match demand.data.is_some() && !demand.is_immediate {
-            true => Some(self.take_slot(account, demand, at)?),
-            false => None,
+        let slot: Option<Slot> = if demand.data.is_some() && !demand.is_immediate {
+            Some(self.take_slot(account, demand, at)?)
+        } else {
+            None
         };
         if let Role::Client { name } = role
             && let Some(limit) = view.topology.rate_limits().get(name)
@@ -217,8 +218,8 @@ impl Accounts {
         demand: Demand<'_>,
         at: MonoTime,
     ) -> Result<Slot, Failure> {
-        let count: usize = demand.count as usize;
-        let held: usize = account.in_flight.fetch_add(count, Relaxed);
+        let count = demand.count as usize;
+        let held = account.in_flight.fetch_add(count, Relaxed);
         let mut slot = Slot {
             account: account.clone(),
             count,

@@ -31,7 +31,7 @@ impl Accounts {
                 estimates.add(&period.keys);
             }
         }
-        let rows: usize = (bytes_max / ROW_BYTES).clamp(1, ROWS_MAX);
+        let rows = (bytes_max / ROW_BYTES).clamp(1, ROWS_MAX);
         traffic.period =
             now.since(MonoTime::from_nanos(period_at(now).saturating_sub(1) * PERIOD_NANOS));
         traffic.clients = busiest(traffic.clients, rows, RequestCounts::total).collect();
@@ -83,7 +83,7 @@ fn busiest<K, V>(
 }
 
 fn printable(key: &[u8]) -> String {
-    let mut text: String =
+    let mut text =
         str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), atoll_format::escape);
     if text.len() > KEY_TEXT_BYTES_MAX {
         text.truncate(text.floor_char_boundary(KEY_TEXT_BYTES_MAX));

@@ -61,7 +61,7 @@ pub(super) fn name_of(role: &Role) -> String {
 impl Shard {
     /// Advances to the period of `at`, and returns whether that is a new one.
     pub(super) fn rotate(&mut self, at: MonoTime, labels: &Mutex<Labels>) -> bool {
-        let elapsed: u64 = period_at(at).saturating_sub(self.number);
+        let elapsed = period_at(at).saturating_sub(self.number);
         for _ in 0..elapsed.min(2) {
             self.end_period(labels);
         }
@@ -102,7 +102,7 @@ impl Labels {
                 if labels.len() < LABELS_MAX {
                     labels.insert(name.clone());
                 }
-                let label: &str = if labels.contains(name) { name } else { OTHER };
+                let label = if labels.contains(name) { name } else { OTHER };
                 *totals.entry(label.to_owned()).or_default() += *counts;
             }
         }

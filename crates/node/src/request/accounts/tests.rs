@@ -43,7 +43,7 @@ impl Rig {
 async fn an_overload_caps_only_the_largest_client() {
     let rig = Rig::new();
     rig.get("light", "default", "k").unwrap();
-    let mut slots = Vec::from_iter((0..1_000).map(|_| rig.get("heavy", "default", "k").unwrap()));
+    let mut slots: Vec<_> = (0..1_000).map(|_| rig.get("heavy", "default", "k").unwrap()).collect();
     rig.accounts.release(
         slots.pop().flatten().unwrap(),
         &client("heavy"),
@@ -52,7 +52,7 @@ async fn an_overload_caps_only_the_largest_client() {
     );
     slots.truncate(500);
     assert_eq!(rig.get("heavy", "default", "k").err(), Some(overloaded(Limit::ClientShare)));
-    let _light = Vec::from_iter((0..500).map(|_| rig.get("light", "default", "k").unwrap()));
+    let _light: Vec<_> = (0..500).map(|_| rig.get("light", "default", "k").unwrap()).collect();
     slots.pop();
     rig.get("heavy", "default", "k").unwrap();
 }
@@ -75,7 +75,7 @@ async fn labels_and_memory_are_bounded_and_no_request_is_lost() {
 async fn a_hot_key_stands_out_among_many() {
     let rig = Rig::new();
     for number in 0..80_000 {
-        let key: String = if number % 8 == 0 { "hot\n".to_owned() } else { number.to_string() };
+        let key = if number % 8 == 0 { "hot\n".to_owned() } else { number.to_string() };
         rig.get("a", "default", &key).unwrap();
     }
     let [hot] = &rig.accounts.recent(rig.now, usize::MAX).keys[..] else { panic!("one key") };
@@ -92,8 +92,8 @@ async fn only_slow_replies_to_a_flood_are_an_overload() {
     ] {
         let rig = Rig::new();
         rig.get("light", "default", "k").unwrap();
-        let mut slots =
-            Vec::from_iter((0..in_flight).flat_map(|_| rig.get("heavy", "default", "k").unwrap()));
+        let mut slots: Vec<_> =
+            (0..in_flight).flat_map(|_| rig.get("heavy", "default", "k").unwrap()).collect();
         rig.accounts.release(slots.remove(0), &client("heavy"), None, || rig.now.after(took));
         assert_eq!(rig.get("heavy", "default", "k").is_err(), is_capped, "{in_flight}, {took:?}");
     }

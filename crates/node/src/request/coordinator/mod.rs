@@ -152,8 +152,8 @@ impl Coordinator {
         let is_reused = seeded_bug(Mutant::OperationIdsRestart);
         let first_id = if is_reused { 1 } else { env.random_u64() };
         let slow_replicas = SlowReplicas::new(cluster.view().topology.nodes().len());
-        let timers =
-            Vec::from_iter((0..env.parallelism().max(1)).map(|_| Arc::<TimerQueue>::default()));
+        let timers: Vec<_> =
+            (0..env.parallelism().max(1)).map(|_| Arc::<TimerQueue>::default()).collect();
         for queue in &timers {
             tasks.spawn_until_stopped("operation-timers", queue.clone().run(env.clone()));
         }

@@ -144,6 +144,6 @@ impl Operations {
 
     /// A snapshot of all puts. A put locks this map while holding its own lock, so the map must be released before locking a put.
     fn puts(&self) -> Vec<Arc<RunningPut>> {
-        self.puts.each().flat_map(|puts| Vec::from_iter(puts.values().cloned())).collect()
+        self.puts.each().flat_map(|puts| puts.values().cloned().collect::<Vec<_>>()).collect()
     }
 }

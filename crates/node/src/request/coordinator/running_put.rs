@@ -360,7 +360,7 @@ impl RunningPut {
             return Acknowledged { context: Bytes::new(), siblings: 1, acked, held };
         }
         let record = &self.own_mint().record;
-        let cells: usize = record.sibling_count();
+        let cells = record.sibling_count();
         Acknowledged {
             context: self.seen(record, cells).encode(),
             siblings: self.siblings(record, cells),

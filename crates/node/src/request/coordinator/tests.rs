@@ -217,7 +217,7 @@ async fn a_damaged_coordinator_requires_only_the_unpurged_writes_of_a_session() 
 
 #[tokio::test]
 async fn a_put_waits_for_another_datacenter_while_a_local_replica_is_down() {
-    let text: &str = "cluster = 'demo'\npartitions = 256\n\
+    let text = "cluster = 'demo'\npartitions = 256\n\
         [[dc]]\nname = 'eu'\nreplication_factor = 2\n\
         [[dc]]\nname = 'us'\nreplication_factor = 1\n\
         [[node]]\nid = 'eu-1'\ndc = 'eu'\nrack = 'a'\n\

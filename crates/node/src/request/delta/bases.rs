@@ -125,13 +125,13 @@ impl<T> RecentRecords<T> {
     /// The records of `key`, the newest first.
     fn of_key(&self, key: &StoredKey) -> Vec<Bytes> {
         let peers = (key.clone(), NodeIndex(0))..=(key.clone(), NodeIndex(u16::MAX));
-        let mut entries = Vec::from_iter(self.entries.range(peers).map(|(_, entry)| entry));
+        let mut entries: Vec<_> = self.entries.range(peers).map(|(_, entry)| entry).collect();
         entries.sort_unstable_by_key(|entry| Reverse(entry.number));
         entries.iter().map(|entry| entry.record.clone()).collect()
     }
 
     fn insert(&mut self, address: Address, record: Bytes, details: T) {
-        let number: u64 = self.by_age.last_key_value().map_or(0, |(newest, _)| newest + 1);
+        let number = self.by_age.last_key_value().map_or(0, |(newest, _)| newest + 1);
         self.bytes += record.len();
         self.by_age.insert(number, address.clone());
         if let Some(replaced) = self.entries.insert(address, Entry { number, record, details }) {

@@ -153,9 +153,10 @@ impl Feeds<'_> {
     }
 
     fn is_healthy(&self, node: NodeIndex) -> bool {
-        match node == self.deps.cluster.own() {
-            true => !self.deps.cluster.health.has(Impairment::DiskStalled),
-            false => !self.deps.peers.is_avoided(node, self.deps.env.mono()),
+        if node == self.deps.cluster.own() {
+            !self.deps.cluster.health.has(Impairment::DiskStalled)
+        } else {
+            !self.deps.peers.is_avoided(node, self.deps.env.mono())
         }
     }
 }

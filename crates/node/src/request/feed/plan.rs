@@ -87,9 +87,10 @@ impl<'a> Plan<'a> {
         quorum_of(&replicas, *level, *local)?;
         let counted = replicas.nodes.iter().filter(|(_, dc)| !level.is_local() || dc == local);
         let datacenters: BTreeSet<DcIndex> = counted.clone().map(|(_, dc)| *dc).collect();
-        let nodes = match first == last {
-            true => counted.map(|(node, _)| *node).collect(),
-            false => datacenters.iter().flat_map(|dc| view.topology.holders_in(*dc)).collect(),
+        let nodes = if first == last {
+            counted.map(|(node, _)| *node).collect()
+        } else {
+            datacenters.iter().flat_map(|dc| view.topology.holders_in(*dc)).collect()
         };
         Ok(Self { feed, view, nodes, deadline, datacenters, partitions: first.0..=last.0 })
     }

@@ -43,7 +43,7 @@ impl PubSub {
             state.interest.on_connected(node, boot);
             let before = state.peers.insert(node, Peer { link: from.id, boot });
             if before.is_some_and(|peer| peer.boot != boot) {
-                for route in Vec::from_iter(state.senders.keys().copied()) {
+                for route in state.senders.keys().copied().collect::<Vec<_>>() {
                     state.with_sender(route, |sender, _| sender.give_up(node));
                 }
             }

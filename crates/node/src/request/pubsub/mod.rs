@@ -165,8 +165,8 @@ impl PubSub {
         let view = self.deps.cluster.view();
         let topology = &view.topology;
         if std::mem::replace(&mut state.epoch, topology.epoch()) != topology.epoch() {
-            let removed =
-                Vec::from_iter(state.peers.keys().copied().filter(|node| !topology.has(*node)));
+            let removed: Vec<_> =
+                state.peers.keys().copied().filter(|node| !topology.has(*node)).collect();
             removed.into_iter().for_each(|node| state.forget(node));
             state.inbox.retain(|node| topology.has(node));
             state.registry.close_if(|owner| self.reason_to_close(owner));

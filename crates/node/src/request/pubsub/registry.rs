@@ -201,9 +201,8 @@ impl Registry {
     /// Closes each subscriber with subscriptions for which `reason` returns `Some`.
     pub(super) fn close_if(&mut self, reason: impl Fn(&Owner) -> Option<Closed>) {
         let active = self.entries.iter().filter(|(_, entry)| !entry.topics.is_empty());
-        let closing = Vec::from_iter(
-            active.filter_map(|(id, entry)| Some((*id, reason(entry.owner.as_ref()?)?))),
-        );
+        let closing: Vec<_> =
+            active.filter_map(|(id, entry)| Some((*id, reason(entry.owner.as_ref()?)?))).collect();
         for (id, reason) in closing {
             self.close(id, reason);
         }

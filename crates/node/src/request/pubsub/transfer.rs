@@ -69,7 +69,7 @@ impl PubSub {
             for (route, nodes) in routes {
                 let origin = Origin::new(self.deps.cluster.own(), self.boot, keyspace);
                 let sender = state.senders.entry(route).or_insert_with(|| Sender::new(origin));
-                sender.push(publication.clone(), Vec::from_iter(nodes));
+                sender.push(publication.clone(), nodes.into_iter().collect::<Vec<_>>());
                 state.sender_bytes += bytes;
                 self.start_flushing(state, route);
             }

@@ -61,7 +61,7 @@ impl Reports {
         let short = (!may_fit(&view, up.len())).then_some(&shortening);
         let reports =
             view.topology.node_indices().map(|node| self.report(&view, node, short, deadline));
-        let reports = Vec::from_iter(join_all(reports).await.into_iter().flatten());
+        let reports: Vec<_> = join_all(reports).await.into_iter().flatten().collect();
         self.compute(move || {
             let mut reply = Reply::Status(reports);
             if !fits_meta(&reply)
@@ -217,9 +217,10 @@ impl Reports {
     }
 
     fn read_cost(&self, node: NodeIndex) -> Duration {
-        match node == self.parts.deps.cluster.own() {
-            true => Duration::ZERO,
-            false => self.parts.deps.peers.read_cost(node, self.parts.deps.env.mono()),
+        if node == self.parts.deps.cluster.own() {
+            Duration::ZERO
+        } else {
+            self.parts.deps.peers.read_cost(node, self.parts.deps.env.mono())
         }
     }
 

@@ -114,12 +114,14 @@ fn refill(directory: &Directory) -> Option<AuditGap> {
 /// The removed nodes that may have run, with the epochs of their removal, newest first.
 fn removed_nodes(topology: &Topology) -> Vec<(Epoch, &Node)> {
     let nodes = topology.nodes().iter().zip((0..).map(NodeIndex));
-    let mut removed = Vec::from_iter(nodes.filter_map(|(node, index)| {
-        let member = topology.member(index);
-        // A large topology forgets the address and data directory of a removed node. Assume that such a node has run.
-        let may_have_run = !member.never_came() || node.address.is_none();
-        may_have_run.then_some((member.removed?, node))
-    }));
+    let mut removed: Vec<_> = nodes
+        .filter_map(|(node, index)| {
+            let member = topology.member(index);
+            // A large topology forgets the address and data directory of a removed node. Assume that such a node has run.
+            let may_have_run = !member.never_came() || node.address.is_none();
+            may_have_run.then_some((member.removed?, node))
+        })
+        .collect();
     removed.sort_by_key(|(epoch, _)| Reverse(*epoch));
     removed
 }

@@ -8,7 +8,7 @@ use crate::cluster::net::Link;
 use crate::telemetry::audit::{Caller, Outcome};
 
 pub(super) fn caller_of(link: &dyn Link) -> Caller {
-    let protocol: &str = if link.is_in_process() { "http" } else { "quic" };
+    let protocol = if link.is_in_process() { "http" } else { "quic" };
     Caller::new(protocol, Some(link.identity().role.clone()), link.remote().parse().ok())
 }
 
@@ -44,8 +44,9 @@ pub(super) fn outcome_of(reply: &Reply) -> Outcome {
 /// The outcome of a cluster-wide command, given the `nodes` that did not reply.
 fn unconfirmed<'a>(nodes: impl Iterator<Item = &'a Name>) -> Outcome {
     let nodes: Vec<&str> = nodes.map(Name::as_str).collect();
-    match nodes.is_empty() {
-        true => Outcome::Ok,
-        false => Outcome::Unknown(format!("not confirmed by {}", nodes.join(", "))),
+    if nodes.is_empty() {
+        Outcome::Ok
+    } else {
+        Outcome::Unknown(format!("not confirmed by {}", nodes.join(", ")))
     }
 }

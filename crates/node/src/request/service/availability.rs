@@ -219,9 +219,12 @@ fn availability(
     let is_uniform = topology.node_indices().all(|node| reads(node) == writes(node));
     let tables = view.keyspaces.pairs(topology).into_iter().filter_map(|(dc, factor)| {
         let (all, both) = view.live_replicas(dc, factor, |node| reads(node) && writes(node))?;
-        let count = |is_counted: &dyn Fn(NodeIndex) -> bool| match is_uniform {
-            true => Some(both.clone()),
-            false => Some(view.live_replicas(dc, factor, is_counted)?.1),
+        let count = |is_counted: &dyn Fn(NodeIndex) -> bool| {
+            if is_uniform {
+                Some(both.clone())
+            } else {
+                Some(view.live_replicas(dc, factor, is_counted)?.1)
+            }
         };
         let (readers, writers) = (count(&reads)?, count(&writes)?);
         Some(((dc, factor), DcReplicas { all, readers, writers, both }))
@@ -229,16 +232,15 @@ fn availability(
     let tables = BTreeMap::from_iter(tables);
     let mut groups = Vec::new();
     for members in view.keyspaces_by_sets().into_values() {
-        let keyspaces = Vec::from_iter(
-            members.iter().filter_map(|keyspace| view.in_use.by_id(keyspace.id).cloned()),
-        );
+        let keyspaces: Vec<_> =
+            members.iter().filter_map(|keyspace| view.in_use.by_id(keyspace.id).cloned()).collect();
         let Some(first) = members.first().filter(|_| !keyspaces.is_empty()) else { continue };
         let replicas: GroupReplicas<'_> =
             first.pairs(topology).filter_map(|pair| Some((pair.0, tables.get(&pair)?))).collect();
         let shares = |levels: &[Level]| {
             let mut known = BTreeMap::new();
             tabulate(view, levels, |level, local, name| {
-                let mut cut = Vec::from_iter(replicas.keys().copied());
+                let mut cut: Vec<_> = replicas.keys().copied().collect();
                 cut.retain(|dc| view.dc_name(*dc).is_some_and(|other| is_cut(name, other)));
                 let position = LEVELS.iter().position(|candidate| *candidate == level);
                 let key = (position, level.is_local().then_some(local), cut);
@@ -248,9 +250,10 @@ fn availability(
             })
         };
         let levels = shares(&LEVELS);
-        let serial = match keyspaces.iter().any(|keyspace| keyspace.id.is_serial()) {
-            true => by_dc(shares(&[Level::Quorum])),
-            false => BTreeMap::new(),
+        let serial = if keyspaces.iter().any(|keyspace| keyspace.id.is_serial()) {
+            by_dc(shares(&[Level::Quorum]))
+        } else {
+            BTreeMap::new()
         };
         groups.push(GroupAvailability { keyspaces, levels, serial });
     }
@@ -276,7 +279,7 @@ fn tabulate(
     levels: &[Level],
     mut share: impl FnMut(Level, DcIndex, &Name) -> Option<f64>,
 ) -> Vec<Availability> {
-    let mut dcs = Vec::from_iter(view.topology.dc_indices().zip(view.topology.dcs()));
+    let mut dcs: Vec<_> = view.topology.dc_indices().zip(view.topology.dcs()).collect();
     dcs.retain(|(index, _)| view.topology.nodes_in(*index).next().is_some());
     let mut table = Vec::new();
     for &level in levels {
@@ -297,10 +300,10 @@ fn share(
     local: DcIndex,
 ) -> Option<f64> {
     // For a local level, list only the local datacenter, so that the cost per partition does not grow with the others.
-    let mut dcs =
-        Vec::from_iter(replicas.iter().map(|(dc, replicas)| (*dc, *replicas, cut.contains(dc))));
+    let mut dcs: Vec<_> =
+        replicas.iter().map(|(dc, replicas)| (*dc, *replicas, cut.contains(dc))).collect();
     dcs.retain(|(dc, ..)| !level.is_local() || *dc == local);
-    let counts = Vec::from_iter(dcs.iter().map(|(_, replicas, _)| replicas.all));
+    let counts: Vec<_> = dcs.iter().map(|(_, replicas, _)| replicas.all).collect();
     let spec = QuorumSpec::new(level, &counts, DcIndex(0)).ok()?;
     let is_met = |partition: usize, counted: fn(&DcReplicas) -> &[u8]| {
         spec.is_met_by(|position| match dcs.get(usize::from(position.0)) {
@@ -360,7 +363,8 @@ mod tests {
             let access =
                 |node: NodeIndex| ReplicaAccess::of(&[condition(codes[usize::from(node.0)])]);
             let found = availability(&view, &access, &|_, _| false);
-            let levels = Vec::from_iter(found.levels.iter().map(|availability| availability.share));
+            let levels: Vec<_> =
+                found.levels.iter().map(|availability| availability.share).collect();
             assert_eq!(levels, [1.0, quorum, quorum, quorum, 0.0].map(Some), "{codes:?}");
             assert_eq!(found.serial.into_values().next(), Some(quorum), "{codes:?}");
         }

@@ -95,7 +95,7 @@ mod tests {
         };
         let [mut ours, mut theirs] = [[(500, 1), (501, 1)], [(500, 2), (502, 1)]].map(|own| {
             let all = (0..320).map(|number| (number, 1)).chain(own);
-            KeyspaceMap::from(Vec::from_iter(all.map(define)))
+            KeyspaceMap::from(all.map(define).collect::<Vec<_>>())
         });
         let mut expected = ours.clone();
         expected.merge(&theirs);

@@ -95,7 +95,7 @@ pub(super) fn visible_part(
             types::encode_collection(ValueType::List, part.select(value_type, data.clone())?)
     {
         let bytes: Bytes = ValueType::List.tagged(&list);
-        let length: u32 = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let meta = CellMeta { length, dot, timestamp: cell.timestamp, expires_at: cell.expires_at };
         return Ok((vec![meta], bytes));
     }
@@ -123,7 +123,7 @@ mod tests {
     fn concurrently(base: &Record, commands: &[&'static str]) -> Record {
         let mut joined: Record = base.clone();
         for command in commands {
-            let time: u64 = joined.timestamp_max().0 + 1;
+            let time = joined.timestamp_max().0 + 1;
             let step = Step::Command(command.split(' ').map(Bytes::from).collect());
             let mut round = Round::new(base, RULES, WallTime::from_micros(time), Timestamp(0));
             round.run(&[Operation::Single(step)], RULES, &NoScripts);
@@ -161,7 +161,7 @@ mod tests {
                 (ValueForm::Plain, plain.clone()),
             ] {
                 let found = read(&record, 1, form).unwrap().into_iter().map(|(_, value)| value);
-                assert_eq!(Vec::from_iter(found), [bytes], "{commands:?}");
+                assert_eq!(found.collect::<Vec<_>>(), [bytes], "{commands:?}");
             }
         }
     }

@@ -52,7 +52,7 @@ impl PeerMethod for PollSizes {
 
 impl Exchange {
     pub(super) fn new(parts: Arc<ServiceParts>) -> Self {
-        let boot: u64 = parts.facts.boot;
+        let boot = parts.facts.boot;
         Self {
             parts,
             local: Arc::new(Mutex::new(LocalSizes::new(boot))),
@@ -72,7 +72,7 @@ impl Exchange {
     }
 
     pub(super) fn period(&self) -> Duration {
-        let nodes: usize = self.parts.deps.cluster.view().topology.node_indices().count();
+        let nodes = self.parts.deps.cluster.view().topology.node_indices().count();
         PERIOD_MIN.max(PERIOD_PER_NODE * u32::try_from(nodes).unwrap_or(u32::MAX))
     }
 

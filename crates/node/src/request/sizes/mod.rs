@@ -159,12 +159,12 @@ impl Sizes {
                 dead += usize::from(size.dead_bytes > quota);
             }
         }
-        let is_collector: bool = self.exchange.is_collector();
+        let is_collector = self.exchange.is_collector();
         let report = |kind: ConditionKind, count: usize, detail: Arguments<'_>| match count {
             1.. if is_collector => deps.conditions.raise(kind, "", detail.to_string()),
             _ => deps.conditions.clear(kind, ""),
         };
-        let fix: &str = "see `atoll keyspace list`, then delete data or raise the quota";
+        let fix = "see `atoll keyspace list`, then delete data or raise the quota";
         report(
             ConditionKind::QuotaNearlyFull,
             near,

@@ -68,7 +68,7 @@ impl Sizing {
 
     /// The number of additional compaction workers, which run pieces of the current compaction.
     pub(crate) fn compaction_helpers(self) -> usize {
-        let wanted: usize = (self.cores() / CORES_PER_COMPACTOR).saturating_sub(Self::COMPACTORS);
+        let wanted = (self.cores() / CORES_PER_COMPACTOR).saturating_sub(Self::COMPACTORS);
         wanted.min(self.fitting(MEMORY_PER_HELPER))
     }
 

@@ -53,7 +53,7 @@ pub(crate) struct ReadMemory {
 impl ReadMemory {
     /// The pools of a process that may use `memory` bytes.
     pub(crate) fn new(memory: Option<u64>) -> Self {
-        let bytes: u64 = memory.map_or(POOL_BYTES, |memory| {
+        let bytes = memory.map_or(POOL_BYTES, |memory| {
             (memory / 16).clamp(POOL_BYTES_MIN, POOL_BYTES).max(memory / 512)
         });
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);

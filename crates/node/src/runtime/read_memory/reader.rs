@@ -81,7 +81,7 @@ impl ReadKind {
 
     /// The same, if the keyspace's size limit is not known.
     pub(crate) fn any_key(keyspace: KeyspaceId) -> Self {
-        let index: usize = usize::from(keyspace.0.to_le_bytes()[0]) * 2 % ESTIMATES;
+        let index = usize::from(keyspace.0.to_le_bytes()[0]) * 2 % ESTIMATES;
         Self { index, first_bytes: RECORD_BYTES_MAX_CEILING, known_bytes: 0 }
     }
 
@@ -119,7 +119,7 @@ impl Reader {
 
     /// Reserves memory for a read, unless it has to wait.
     pub(crate) fn try_reserve(self: &Arc<Self>, kind: ReadKind) -> Option<Reservation> {
-        let bytes: usize = self.expected(kind);
+        let bytes = self.expected(kind);
         (bytes <= SMALL_BYTES || self.queue.try_lock().is_ok() && self.has_room())
             .then(|| self.take(kind, bytes))
     }
@@ -193,7 +193,7 @@ impl Reader {
         if seeded_bug(Mutant::ReaderTakesAllMemory) {
             return free > 0;
         }
-        let factor: usize = if held == 0 { IDLE_NAME_FACTOR } else { NAME_FACTOR };
+        let factor = if held == 0 { IDLE_NAME_FACTOR } else { NAME_FACTOR };
         held <= (free / READER_DIVISOR).min(PAYLOAD_BYTES_MAX)
             && self.held_by_name.load(SeqCst) < free * factor
     }
@@ -218,10 +218,10 @@ impl Reservation {
         let old = estimate.load(Relaxed) as usize;
         // Small reads do not write, so that threads do not contend for the estimate.
         if old == 0 || old.max(bytes) > SMALL_BYTES {
-            let average: usize = if old == 0 { bytes.max(1) } else { (old * 3 + bytes) / 4 };
+            let average = if old == 0 { bytes.max(1) } else { (old * 3 + bytes) / 4 };
             estimate.store(u32::try_from(average).unwrap_or(u32::MAX), Relaxed);
         }
-        let fits: bool = bytes <= SMALL_BYTES.max(self.bytes * 2) || self.reader.has_room();
+        let fits = bytes <= SMALL_BYTES.max(self.bytes * 2) || self.reader.has_room();
         self.resize(if fits { bytes } else { 0 });
         fits
     }
@@ -237,8 +237,8 @@ impl Reservation {
 
     fn resize(&mut self, bytes: usize) {
         let Reader { pool, held, held_by_name, .. } = &*self.reader;
-        let bytes: usize = if bytes > SMALL_BYTES { bytes } else { 0 };
-        let before: usize = std::mem::replace(&mut self.bytes, bytes);
+        let bytes = if bytes > SMALL_BYTES { bytes } else { 0 };
+        let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes > before {
             held.fetch_add(bytes - before, SeqCst);
             held_by_name.fetch_add(bytes - before, SeqCst);

@@ -28,8 +28,8 @@ fn stall(reader: &Arc<Reader>) -> Vec<Reservation> {
 #[test]
 fn stalled_readers_leave_room_for_other_connections_names_and_peers() {
     let memory = ReadMemory::new(Some(512 << 20));
-    let stalled = Vec::from_iter((0..100).map(|_| stall(&connection(&memory, "stalled"))));
-    assert_eq!(Vec::from_iter(stalled.iter().take(8).map(Vec::len)), [7, 6, 4, 4, 1, 1, 1, 1]);
+    let stalled: Vec<_> = (0..100).map(|_| stall(&connection(&memory, "stalled"))).collect();
+    assert_eq!(stalled.iter().take(8).map(Vec::len).collect::<Vec<_>>(), [7, 6, 4, 4, 1, 1, 1, 1]);
     assert!(memory.used() < 32 * MIB);
     let largest = connection(&memory, "other").try_reserve(large().at_least(16 * MIB));
     assert!(largest.is_some() && connection(&memory, "third").try_reserve(large()).is_none());
@@ -79,8 +79,8 @@ fn small_replies_admit_no_more_reads_than_the_memory_holds_if_all_are_large() {
     for (mebibytes, reads) in [(512, 103), (2_048, 410), (16_384, 5_000)] {
         let reader = connection(&ReadMemory::new(Some(mebibytes << 20)), "a");
         assert!(reader.try_reserve(large()).unwrap().settle(10));
-        let admitted =
-            Vec::from_iter(std::iter::from_fn(|| reader.try_reserve(large())).take(5_000));
+        let admitted: Vec<_> =
+            std::iter::from_fn(|| reader.try_reserve(large())).take(5_000).collect();
         assert_eq!(admitted.len(), reads);
     }
 }

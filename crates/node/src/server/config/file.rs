@@ -92,7 +92,8 @@ impl ConfigFile {
         }
         let gateway = gateway.check(base, &mut problems);
         let admin = node.as_ref().ok().and_then(|node| node.admin);
-        let mut taken = Vec::from_iter(admin.map(|address| ("listen.admin".to_owned(), address)));
+        let mut taken: Vec<_> =
+            admin.map(|address| ("listen.admin".to_owned(), address)).into_iter().collect();
         for (protocol, address) in gateway.listeners() {
             let key = format!("gateway.{}", protocol.name());
             if let Some((other, _)) = taken.iter().find(|(_, other)| overlap(*other, address)) {

@@ -287,7 +287,11 @@ mod tests {
             let mut problems = Vec::new();
             toml::from_str::<RawGateway>(text).unwrap().check(Path::new("."), &mut problems);
             let keys = problems.iter().filter_map(|problem| problem.trim().split(':').next());
-            assert_eq!(Vec::from_iter(keys), Vec::from_iter(faulty_key), "{text}");
+            assert_eq!(
+                keys.collect::<Vec<_>>(),
+                faulty_key.into_iter().collect::<Vec<_>>(),
+                "{text}"
+            );
         }
     }
 }

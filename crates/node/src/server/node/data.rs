@@ -84,7 +84,7 @@ impl Data {
     ) -> Result<Self, StartError> {
         let syncs = Arc::new(SyncMeter::new());
         let disk = Arc::new(MeteredDisk::new(env.clone(), places.storage, syncs.clone()));
-        let readers: usize = env.sizing().shards();
+        let readers = env.sizing().shards();
         let engine =
             Engine::open_for_readers(disk, options.clone(), Arc::new(JoinRecords), readers);
         let engine = Arc::new(engine?);

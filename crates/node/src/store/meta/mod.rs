@@ -373,9 +373,10 @@ impl Meta {
             }
             let synced_before = self.syncs.load(Ordering::Relaxed);
             transaction.commit().map_err(|error| {
-                match self.syncs.load(Ordering::Relaxed) == synced_before {
-                    true => MetaError::Database(error.into()),
-                    false => MetaError::InDoubt(error.into()),
+                if self.syncs.load(Ordering::Relaxed) == synced_before {
+                    MetaError::Database(error.into())
+                } else {
+                    MetaError::InDoubt(error.into())
                 }
             })
         })

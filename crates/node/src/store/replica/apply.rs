@@ -55,7 +55,7 @@ impl Replica {
         for some in records.chunks(GROUP_RECORDS_MAX) {
             let (mut groups, mut answers) = (BTreeMap::<usize, Vec<Job>>::new(), Vec::new());
             for (key, record) in some.iter().cloned() {
-                let stripe: usize = self.stripe_of(key.partition(self.inner.partitions));
+                let stripe = self.stripe_of(key.partition(self.inner.partitions));
                 let ((then, answer), admission) = (awaited(), Admission::Frontier);
                 let job = Job::Apply { key, record, admission, then: Then::Call(then) };
                 groups.entry(stripe).or_default().push(job);

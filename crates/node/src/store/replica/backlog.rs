@@ -42,7 +42,7 @@ struct Waiting<'a>(&'a AtomicUsize);
 
 impl RoundTime {
     pub(super) fn record(&self, took: Duration) {
-        let nanos: u64 = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.nanos.store(self.last_nanos.swap(nanos, Relaxed).min(nanos), Relaxed);
     }
 
@@ -117,7 +117,7 @@ mod tests {
             running.push(enter(1).await.unwrap());
             reads.round.record(Duration::from_secs(3_600));
         }
-        let mut waiting = Vec::from_iter((0..=DISK_READS_MAX).map(|_| enter(9)));
+        let mut waiting: Vec<_> = (0..=DISK_READS_MAX).map(|_| enter(9)).collect();
         assert!(
             waiting
                 .iter_mut()

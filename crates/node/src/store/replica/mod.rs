@@ -285,13 +285,15 @@ impl Replica {
             ingesting: tokio::sync::Mutex::default(),
         });
         let groups = count.div_ceil(STRIPES_PER_COMMITTER);
-        let committers = Vec::from_iter((0..groups).map(|_| {
-            let (committer, commits) =
-                Committer::new(inner.env.clone(), inner.engine.clone(), count.div_ceil(groups));
-            // This task ends after the stripes do, because they hold the senders of its queue.
-            tasks.spawn("replica-commit", commits.run());
-            committer
-        }));
+        let committers: Vec<_> = (0..groups)
+            .map(|_| {
+                let (committer, commits) =
+                    Committer::new(inner.env.clone(), inner.engine.clone(), count.div_ceil(groups));
+                // This task ends after the stripes do, because they hold the senders of its queue.
+                tasks.spawn("replica-commit", commits.run());
+                committer
+            })
+            .collect();
         let stripes = committers
             .iter()
             .cycle()
@@ -455,11 +457,11 @@ impl Replica {
         now: MonoTime,
         deadline: MonoTime,
     ) -> Result<(), Limit> {
-        let index: usize = self.stripe_of(key.partition(self.inner.partitions));
+        let index = self.stripe_of(key.partition(self.inner.partitions));
         let stripe = self.stripes.get(index).zip(self.inner.batch_times.get(index));
         let fits = stripe.is_some_and(|(jobs, batch_time)| {
             // The stripe has already taken one batch from the queue, so subtract the time for that batch from the time left.
-            let queued: usize = jobs.max_capacity() - jobs.capacity();
+            let queued = jobs.max_capacity() - jobs.capacity();
             let left: Duration = deadline.since(now).saturating_sub(batch_time.get());
             fits_queue(queued, stripe::BATCH_JOBS_MAX, batch_time.get(), left)
         });

@@ -105,7 +105,7 @@ impl Inner {
         };
         let within = StoredKey::range(tokens);
         let range = start.as_ref()..within.end.as_slice().min(&end[..]);
-        let entries_max: usize = (*keys_max).min(KEYS_MAX) as usize;
+        let entries_max = (*keys_max).min(KEYS_MAX) as usize;
         let limit = ScanLimit { entries_max, bytes_max: (*bytes_max).min(BYTES_MAX) as usize };
         // Keys of other keyspaces are not counted: the client may have no right to know of them.
         // The engine may walk the range several times, so `last` keeps a key from being counted twice.

@@ -76,7 +76,7 @@ pub(super) struct RecordSize {
 impl Shard {
     /// Calls `update` with the sample of `keyspace` and its capacity.
     fn update(&mut self, keyspace: KeyspaceId, update: impl FnOnce(&mut Census, usize)) {
-        let share: usize = self.entries_total / self.occupied.max(1);
+        let share = self.entries_total / self.occupied.max(1);
         let sample: &mut Census = self.by_keyspace.entry(keyspace).or_default();
         self.occupied -= usize::from(!sample.is_empty());
         update(sample, share.clamp(ENTRIES_MIN, ENTRIES_MAX));
@@ -98,7 +98,7 @@ impl Samples {
         length: u64,
         live_until: Option<WallTime>,
     ) -> Option<RecordSize> {
-        let bytes: u32 = u32::try_from(stored.len() as u64 + length).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(stored.len() as u64 + length).unwrap_or(u32::MAX);
         Some(RecordSize {
             keyspace: StoredKey::keyspace_in(stored)?,
             key: (StoredKey::head(stored)?, xxh3_64_with_seed(stored, self.seed)),
@@ -141,7 +141,7 @@ impl Samples {
         sorted.sort_unstable_by_key(|range| range.start);
         let is_dropped = |token: Token| {
             let head: [u8; 8] = token.0.to_be_bytes();
-            let next: usize = sorted.partition_point(|range| range.end <= head.as_slice());
+            let next = sorted.partition_point(|range| range.end <= head.as_slice());
             sorted.get(next).is_some_and(|range| range.start <= head.as_slice())
         };
         for shard in &self.shards {
@@ -155,7 +155,7 @@ impl Samples {
     /// The keyspaces that have had records.
     pub(super) fn keyspaces(&self) -> BTreeSet<KeyspaceId> {
         let of_shard =
-            |shard: &Mutex<Shard>| Vec::from_iter(shard.lock().by_keyspace.keys().copied());
+            |shard: &Mutex<Shard>| shard.lock().by_keyspace.keys().copied().collect::<Vec<_>>();
         self.shards.iter().flat_map(of_shard).collect()
     }
 
@@ -170,8 +170,7 @@ impl Samples {
 
     /// Updates the sample that `record` belongs to.
     fn update(&self, record: RecordSize, update: impl FnOnce(&mut Census, usize)) {
-        let stripe: usize =
-            self.partitions.partition_of(record.key.0).0 as usize % self.shards.len();
+        let stripe = self.partitions.partition_of(record.key.0).0 as usize % self.shards.len();
         if let Some(shard) = self.shards.get(stripe) {
             shard.lock().update(record.keyspace, update);
         }
@@ -232,11 +231,11 @@ impl Replica {
         mut lookups: usize,
         round: usize,
     ) -> bool {
-        let mut had_unknown: bool = false;
+        let mut had_unknown = false;
         let sizes: &Samples = &self.inner.sizes;
-        let count: usize = sizes.shards.len();
+        let count = sizes.shards.len();
         let has_data = |shard: &&Mutex<Shard>| shard.lock().by_keyspace.contains_key(&keyspace);
-        let each: usize = lookups.div_ceil(sizes.shards.iter().filter(has_data).count().max(1));
+        let each = lookups.div_ceil(sizes.shards.iter().filter(has_data).count().max(1));
         for shard in sizes.shards.iter().cycle().skip(round % count).take(count) {
             let pending =
                 shard.lock().by_keyspace.get(&keyspace).map(|census| census.unverified(each));
@@ -311,7 +310,8 @@ mod tests {
     #[test]
     fn stripes_have_separate_samples_that_add_up() {
         let samples = Samples::new(1, Partitions::new(16).unwrap(), 4);
-        let occupied = || Vec::from_iter(samples.shards.iter().map(|shard| shard.lock().occupied));
+        let occupied =
+            || samples.shards.iter().map(|shard| shard.lock().occupied).collect::<Vec<_>>();
         let estimate = || {
             let share = samples.estimate(KEYSPACE, WallTime::default(), |_| true).to_share(1);
             (share.bytes, share.keys)

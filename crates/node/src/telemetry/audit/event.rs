@@ -127,13 +127,13 @@ fn render(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Array(items) => match items.as_slice() {
             [Value::String(name), Value::Number(number)] => format!("{name}={number}"),
-            _ => Vec::from_iter(items.iter().map(render)).join(","),
+            _ => items.iter().map(render).collect::<Vec<_>>().join(","),
         },
         Value::Object(members) => {
             let members = members
                 .iter()
                 .map(|(name, value)| format!("{} {}", name.to_lowercase(), render(value)));
-            Vec::from_iter(members).join(", ")
+            members.collect::<Vec<_>>().join(", ")
         }
         Value::Bool(_) | Value::Number(_) => value.to_string(),
     }

@@ -73,9 +73,9 @@ impl Stream {
     }
 
     fn remove_oldest(self, disk: &dyn Disk) -> io::Result<()> {
-        let mut bytes: u64 = SEGMENT_BYTES;
+        let mut bytes = SEGMENT_BYTES;
         for number in self.segments(disk)?.into_iter().skip(1) {
-            let path: String = self.path(number);
+            let path = self.path(number);
             let length: io::Result<u64> =
                 disk.open(&path, OpenHow::Read).and_then(|file| file.len());
             bytes += length.unwrap_or(0).max(SEGMENT_BYTES_MIN);
@@ -121,8 +121,8 @@ impl Writer {
 impl Segment {
     fn create(disk: &dyn Disk, stream: Stream) -> io::Result<Self> {
         disk.create_dir(FOLDER)?;
-        let newest: u64 = stream.segments(disk)?.first().copied().unwrap_or(0);
-        let path: String = stream.path(newest.saturating_add(1));
+        let newest = stream.segments(disk)?.first().copied().unwrap_or(0);
+        let path = stream.path(newest.saturating_add(1));
         Ok(Self { file: disk.open(&path, OpenHow::Create)?, path, length: 0 })
     }
 
@@ -134,7 +134,7 @@ impl Segment {
     }
 
     fn write(&self, disk: &dyn Disk, lines: &[u8]) -> io::Result<()> {
-        let written: usize = transfer(lines.len(), |done| {
+        let written = transfer(lines.len(), |done| {
             self.file.write_at(self.length + done as u64, lines.split_at(done).1)
         })?;
         if written < lines.len() {
@@ -153,12 +153,12 @@ impl Segment {
 /// The contents of a segment.
 pub(super) fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
     let file: Box<dyn DiskFile> = disk.open(path, OpenHow::Read)?;
-    let length: u64 = file.len()?;
+    let length = file.len()?;
     if length > Stream::Admin.bytes_max() {
         return Err(ErrorKind::FileTooLarge.into());
     }
     let mut bytes: Vec<u8> = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-    let count: usize =
+    let count =
         transfer(bytes.len(), |done| file.read_at(done as u64, bytes.split_at_mut(done).1))?;
     bytes.truncate(count);
     Ok(bytes)

@@ -132,7 +132,7 @@ impl AuditLog {
         }
         let address: Option<SocketAddr> = caller.address.map(|from| SocketAddr::new(from.ip(), 0));
         let mut key: (Caller, Action) = (Caller { address, ..caller.clone() }, action);
-        let mut reason: &str = reason;
+        let mut reason = reason;
         let mut state = self.0.state.lock();
         if state.refusals.len() >= REFUSALS_MAX && !state.refusals.contains_key(&key) {
             key = (Caller::new(caller.protocol, None, None), Action::new(key.1.name));
@@ -156,7 +156,7 @@ impl AuditLog {
 
     /// Prepares a record, and writes nothing.
     fn entry(&self, caller: &Caller, action: Action) -> Entry {
-        let sequence: u64 = self.0.sequence.fetch_add(1, Ordering::Relaxed);
+        let sequence = self.0.sequence.fetch_add(1, Ordering::Relaxed);
         let mut record: Box<AuditRecord> = Box::default();
         record.time = format_time(self.0.env.wall());
         record.id = format!("{:016x}-{sequence:08x}", self.0.boot);
@@ -267,10 +267,7 @@ impl Entry {
 impl State {
     fn enqueue(&mut self, stream: Stream, record: &AuditRecord) {
         let queue: &mut Vec<u8> = self.queues.entry(stream).or_default();
-        match queue.len() < QUEUE_BYTES_MAX {
-            true => queue.extend(line_of(record)),
-            false => self.lost += 1,
-        }
+        if queue.len() < QUEUE_BYTES_MAX { queue.extend(line_of(record)) } else { self.lost += 1 }
     }
 
     fn dequeue(&mut self, stream: Stream, bytes: usize) {

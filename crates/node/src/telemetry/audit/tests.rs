@@ -38,14 +38,14 @@ fn stored(folder: &TempDir) -> AuditPage {
 #[tokio::test]
 async fn format_1_is_read_and_continued_despite_damage() {
     let rewritten = FIXTURE.lines().flat_map(|line| line_of(&serde_json::from_str(line).unwrap()));
-    assert_eq!(Vec::from_iter(rewritten), FIXTURE.as_bytes());
+    assert_eq!(rewritten.collect::<Vec<_>>(), FIXTURE.as_bytes());
     let folder = TempDir::new().unwrap();
     fs::create_dir(folder.path().join("audit")).unwrap();
     fs::write(folder.path().join("audit/admin-00000001.jsonl"), format!("junk\n{FIXTURE}{{\"ti"))
         .unwrap();
     let page: AuditPage = stored(&folder);
     assert_eq!(
-        Vec::from_iter(page.records.iter().map(|record| &record.outcome)),
+        page.records.iter().map(|record| &record.outcome).collect::<Vec<_>>(),
         ["started", "ok"]
     );
     assert_eq!(page.problems, ["damaged lines in audit/admin-00000001.jsonl: 1"]);
@@ -96,7 +96,7 @@ fn a_full_stream_displaces_only_its_own_records() {
     writer.append(&disk, Stream::Admin, FIXTURE.as_bytes()).unwrap();
     let segment: Vec<u8> = vec![b' '; usize::try_from(files::SEGMENT_BYTES).unwrap()];
     (0..18).for_each(|_| writer.append(&disk, Stream::Client, &segment).unwrap());
-    assert_eq!(Stream::Client.segments(&disk).unwrap(), Vec::from_iter((3..=18).rev()));
+    assert_eq!(Stream::Client.segments(&disk).unwrap(), (3..=18).rev().collect::<Vec<_>>());
     assert_eq!(Stream::Admin.segments(&disk).unwrap(), [1]);
 }
 

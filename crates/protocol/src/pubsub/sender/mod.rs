@@ -287,12 +287,15 @@ impl Sender {
 
     fn batch(&self, sequence: u64, nodes: &[NodeIndex]) -> Batch {
         let mut oldest = sequence;
-        let recipients = Vec::from_iter(nodes.iter().map(|&node| {
-            let lane = self.lanes.get(&node).expect("a recipient has a lane");
-            let earlier = || lane.unconfirmed.range(..sequence).map(|(number, _)| *number);
-            oldest = oldest.min(earlier().next().unwrap_or(sequence));
-            Recipient { node, after: earlier().next_back().unwrap_or(0) }
-        }));
+        let recipients: Vec<_> = nodes
+            .iter()
+            .map(|&node| {
+                let lane = self.lanes.get(&node).expect("a recipient has a lane");
+                let earlier = || lane.unconfirmed.range(..sequence).map(|(number, _)| *number);
+                oldest = oldest.min(earlier().next().unwrap_or(sequence));
+                Recipient { node, after: earlier().next_back().unwrap_or(0) }
+            })
+            .collect();
         Batch { origin: self.origin, sequence, settled: oldest - 1, recipients }
     }
 

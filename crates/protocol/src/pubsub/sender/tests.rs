@@ -96,7 +96,7 @@ fn a_silent_recipient_delays_no_other_and_catches_up_in_merged_batches() {
         let calls = model.publish(&[A, B, C]);
         unanswered.extend(model.drain(calls, &[C]));
     }
-    assert_eq!(model.received[&B], Vec::from_iter(0..200));
+    assert_eq!(model.received[&B], (0..200).collect::<Vec<_>>());
     assert_eq!(unanswered.len(), 32);
     let before = model.sequence;
     model.drain(unanswered, &[]);
@@ -126,7 +126,7 @@ fn no_batch_overtakes_one_that_a_full_connection_has_refused() {
     model.sender.on_blocked(&first[0]);
     assert!(model.publish(&[A]).is_empty());
     let calls = model.finish(&first[0], &Outcome::NotSent);
-    assert_eq!(Vec::from_iter(calls.iter().map(|sent| sent.batch.sequence)), [1, 2]);
+    assert_eq!(calls.iter().map(|sent| sent.batch.sequence).collect::<Vec<_>>(), [1, 2]);
 }
 
 #[test]

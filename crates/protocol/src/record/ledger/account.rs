@@ -197,7 +197,7 @@ impl Account {
 
     /// The running total of the writer or request in `name`, which is created if necessary.
     pub(super) fn tally(&mut self, name: TallyName) -> &mut Tally {
-        let position: usize = self.search(name).unwrap_or_else(|position| {
+        let position = self.search(name).unwrap_or_else(|position| {
             let zero = Progress::default();
             self.tallies.insert(
                 position,

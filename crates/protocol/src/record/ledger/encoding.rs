@@ -34,7 +34,7 @@ impl Ledger {
     pub(in crate::record) fn encode(&self) -> Bytes {
         let mut out: Vec<u8> = Vec::with_capacity(TYPICAL_BYTES + self.accounts.size());
         let OwnWrite { opens_era, sets_expiry, deadline } = self.own;
-        let is_renewed: bool = self.is_renewed && self.is_v2();
+        let is_renewed = self.is_renewed && self.is_v2();
         let corrected: Option<WallTime> = self.corrected.filter(|_| self.is_v2());
         put_flags(
             &mut out,
@@ -110,16 +110,16 @@ impl Ledger {
         let head: Self = Self::decode_head(&mut bytes)?;
         let (mut last, mut account) = (None, Account::default());
         while !bytes.is_empty() {
-            let start: &[u8] = bytes;
+            let start = bytes;
             let field @ (value_type, name) =
                 (take_tag(&mut bytes, &TYPES)?, take_bytes(&mut bytes)?);
-            let is_possible: bool = value_type.is_collection() || name.is_empty();
+            let is_possible = value_type.is_collection() || name.is_empty();
             if !is_possible || last.replace(field).is_some_and(|last| last >= field) {
                 return None;
             }
-            let name_end: usize = start.len() - bytes.len();
+            let name_end = start.len() - bytes.len();
             account.decode(encoded, &mut bytes)?;
-            let entry: &[u8] = start.get(..start.len() - bytes.len())?;
+            let entry = start.get(..start.len() - bytes.len())?;
             visit(value_type, entry, name_end - name.len()..name_end, &account);
         }
         Some(head)
@@ -142,7 +142,7 @@ impl AccountEntry {
 
     pub(crate) fn account(&self) -> Account {
         let mut account = Account::default();
-        let mut bytes: &[u8] = self.bytes.split_at(self.name.end).1;
+        let mut bytes = self.bytes.split_at(self.name.end).1;
         account.decode(&self.bytes, &mut bytes).expect("an entry is valid");
         account
     }
@@ -172,7 +172,7 @@ impl Account {
         for _ in 0..take_number(bytes)? {
             self.tallies.push(Tally::decode(bytes)?);
         }
-        let is_sorted: bool = self.tallies.is_sorted_by(|left, right| left.name < right.name);
+        let is_sorted = self.tallies.is_sorted_by(|left, right| left.name < right.name);
         (is_sorted && !self.is_empty()).then_some(())
     }
 }
@@ -181,7 +181,7 @@ impl Tally {
     fn encode(&self, out: &mut Vec<u8>) {
         let Self { name, added, cancelled, expired, source, is_own } = *self;
         let all = || [added, cancelled].into_iter().chain(expired.map(|(progress, _)| progress));
-        let is_whole: bool = source > 0 && all().all(|part| part.total % WHOLE == 0);
+        let is_whole = source > 0 && all().all(|part| part.total % WHOLE == 0);
         out.put_u64_le(name.first.0);
         put_flags(out, [self.request().is_some(), source > 0, is_own, is_whole, expired.is_some()]);
         match name.writer {
@@ -206,8 +206,8 @@ impl Tally {
         } else {
             Writer::Actor(Incarnation(bytes.try_get_u64_le().ok()?))
         };
-        let source: u64 = if has_source { u64::try_from(take_number(bytes)?).ok()? } else { 0 };
-        let unit: i128 = if is_whole { WHOLE } else { 1 };
+        let source = if has_source { u64::try_from(take_number(bytes)?).ok()? } else { 0 };
+        let unit = if is_whole { WHOLE } else { 1 };
         let mut progress = || {
             let count = u64::try_from(take_number(bytes)?).ok()?;
             Some(Progress { count, total: take_amount(bytes)?.wrapping_mul(unit) })
@@ -223,12 +223,12 @@ fn put_flags<const N: usize>(out: &mut Vec<u8>, flags: [bool; N]) {
 }
 
 fn take_flags<const N: usize>(bytes: &mut &[u8]) -> Option<[bool; N]> {
-    let byte: u8 = bytes.try_get_u8().ok().filter(|byte| byte >> N == 0)?;
+    let byte = bytes.try_get_u8().ok().filter(|byte| byte >> N == 0)?;
     Some(std::array::from_fn(|bit| byte >> bit & 1 == 1))
 }
 
 fn put_tag<T: PartialEq>(out: &mut Vec<u8>, all: &[T], item: &T) {
-    let tag: usize = all.iter().position(|other| other == item).expect("it has a tag");
+    let tag = all.iter().position(|other| other == item).expect("it has a tag");
     put_number(out, tag as u128);
 }
 
@@ -253,8 +253,8 @@ fn take_number(bytes: &mut &[u8]) -> Option<u128> {
 }
 
 fn take_long_number(bytes: &mut &[u8]) -> Option<u128> {
-    let length: usize = bytes.iter().position(|byte| *byte < MORE)? + 1;
-    let digits: &[u8] = bytes.get(..length).filter(|digits| !matches!(digits, [_, .., 0]))?;
+    let length = bytes.iter().position(|byte| *byte < MORE)? + 1;
+    let digits = bytes.get(..length).filter(|digits| !matches!(digits, [_, .., 0]))?;
     let number: Option<u128> = digits.iter().rev().try_fold(0_u128, |number, byte| {
         Some(number.checked_mul(MORE.into())? | u128::from(byte & !MORE))
     });

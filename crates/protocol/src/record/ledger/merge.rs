@@ -78,10 +78,10 @@ impl Ledger {
         });
         let mut entries: Vec<(usize, &AccountEntry)> = entries.collect();
         entries.sort_by_key(|&(_, entry)| entry.key());
-        let is_living: bool = siblings.iter().any(|(cell, _)| self.is_living(cell));
+        let is_living = siblings.iter().any(|(cell, _)| self.is_living(cell));
         let merge = |copies: &[(usize, &AccountEntry)]| {
             let &(_, first) = copies.first()?;
-            let is_shared: bool = copies.len() == siblings.len()
+            let is_shared = copies.len() == siblings.len()
                 && copies.iter().all(|(_, entry)| entry.bytes == first.bytes);
             if is_shared && is_living && !(self.is_renewed && first.has_expired()) {
                 return Some(first.clone());
@@ -94,7 +94,7 @@ impl Ledger {
                     account.revive(self.created);
                 }
                 // A deletion counts only what a renewal has just restored.
-                let is_living: bool = self.is_living(cell) || cell.body.is_deletion();
+                let is_living = self.is_living(cell) || cell.body.is_deletion();
                 View { account, lineage, end: cell.end(), eras: ledger.eras, is_living }
             });
             AccountEntry::new(first.key(), &Account::merge(views.collect(), self.eras.line))
@@ -180,7 +180,7 @@ impl Account {
     /// The compacted sum of the per-writer totals that began before the time `line`, from the newest sibling that has compacted
     /// that far, and when it expired ([`WallTime::MAX`] if it counts). `None` if another sibling has reset the field.
     fn merge_folded(views: &[View<'_>], line: Timestamp) -> Option<(i128, WallTime)> {
-        let sum: i128 = views.iter().max_by_key(|view| view.eras.line)?.account.folded?;
+        let sum = views.iter().max_by_key(|view| view.eras.line)?.account.folded?;
         let end = |view: &View<'_>| view.account.parts_before(line).map(|(end, _)| end).max();
         // A sibling is known to have seen the whole sum only if its next compaction cutoff, `previous`, has reached `line`.
         let informed = views.iter().filter(|view| {

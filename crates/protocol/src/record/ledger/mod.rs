@@ -115,7 +115,7 @@ impl Ledger {
         let last_moment = WallTime::from_micros(cell.end().as_micros().saturating_sub(1));
         ledger.created = ledger.created.min(last_moment);
         let name = TallyName { first: timestamp, writer: Writer::Actor(dot.incarnation) };
-        let source: u64 = if ledger.is_v2() { dot.counter } else { 0 };
+        let source = if ledger.is_v2() { dot.counter } else { 0 };
         ledger.accounts.update(
             |entry| entry.concerns(dot.incarnation) || seeded_bug(Mutant::ForeignTallyRetired),
             |account| account.apply_own(name, source, ledger.eras.era),
@@ -212,7 +212,7 @@ impl Cell {
     /// Whether the cell records a request ID that can still be retried after `time`.
     pub(crate) fn awaits_retry(&self, time: Timestamp) -> bool {
         let is_open = |ledger: Ledger| {
-            let adds_request: bool = ledger.is_v2() && ledger.own.deadline.is_some();
+            let adds_request = ledger.is_v2() && ledger.own.deadline.is_some();
             (adds_request && self.timestamp > time)
                 || ledger.requests().any(|request| request.kept_until > time)
         };

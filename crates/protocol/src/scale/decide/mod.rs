@@ -206,9 +206,10 @@ impl Moment<'_> {
         let peaks = self.peaks.iter().filter(|peak| peak.from <= soon && peak.to > self.wall);
         let announced = peaks.map(|peak| peak.demand).max().unwrap_or(0);
         let yesterday = self.history.yesterday(self.now, lead);
-        match announced >= yesterday {
-            true => (announced, Cause::Announced),
-            false => (yesterday, Cause::Yesterday),
+        if announced >= yesterday {
+            (announced, Cause::Announced)
+        } else {
+            (yesterday, Cause::Yesterday)
         }
     }
 
@@ -217,9 +218,10 @@ impl Moment<'_> {
         let Self { now, history, .. } = *self;
         let present = history.mean(now, MEAN_WINDOW);
         let trend = history.trend(now, rules.hastened(rules.lead) * 2);
-        let trend = match history.covers(now, SUSTAINED_WINDOW) {
-            true => trend.min(present * TREND_PERCENT_MAX / 100),
-            false => 0,
+        let trend = if history.covers(now, SUSTAINED_WINDOW) {
+            trend.min(present * TREND_PERCENT_MAX / 100)
+        } else {
+            0
         };
         let is_lasting = history.least(now, SUSTAINED_WINDOW) * 1_000 > capacity * SCALE_OUT_LOAD;
         let lasting = if is_lasting { present } else { 0 };

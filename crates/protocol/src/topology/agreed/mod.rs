@@ -109,7 +109,7 @@ impl Topology {
             self.set_tables(possible, TableState::Closed);
         }
         let defaults = self.dc_indices().zip(self.dcs.iter().map(|dc| dc.replication_factor));
-        self.open_tables(Vec::from_iter(defaults.chain(self.factors.tables())));
+        self.open_tables(defaults.chain(self.factors.tables()).collect::<Vec<_>>());
         self.drop_unagreed_tables();
     }
 

@@ -77,9 +77,10 @@ impl Topology {
     /// # Errors
     /// [`DocumentError::Codec`] if it is too long for its version.
     pub fn to_document(&self) -> Result<Bytes, DocumentError> {
-        let (version, rest) = match sections::is_needed(self) {
-            true => (sections::VERSION, sections::encode(self)?),
-            false => released::encode(self)?,
+        let (version, rest) = if sections::is_needed(self) {
+            (sections::VERSION, sections::encode(self)?)
+        } else {
+            released::encode(self)?
         };
         let mut document = BytesMut::with_capacity(HEADER_BYTES + rest.len());
         document.put_u8(version);

@@ -217,9 +217,9 @@ fn force_prefers_serving_nodes_and_balances_them() {
     let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
     let all: Vec<_> = founded().node_indices().map(|node| (node, directory)).collect();
     let before = founded().after(&[Edit::Directories(all.clone())]).unwrap();
-    let names = |text: &str| Vec::from_iter(text.split_whitespace().map(name));
+    let names = |text: &str| text.split_whitespace().map(name).collect::<Vec<_>>();
     let nodes = |text: &str| {
-        Vec::from_iter(names(text).iter().map(|node| before.node_by_name(node).unwrap().0))
+        names(text).iter().map(|node| before.node_by_name(node).unwrap().0).collect::<Vec<_>>()
     };
     for (lost, serving, voters) in [
         ("eu-2 us-1 us-2 us-3", "eu-3", "eu-3"),

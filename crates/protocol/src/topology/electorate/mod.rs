@@ -39,10 +39,13 @@ impl Topology {
         reserve: &[NodeIndex],
     ) -> Option<Vec<NodeIndex>> {
         // Lower ranks are chosen first.
-        let ranked = Vec::from_iter(self.node_indices().filter_map(|node| {
-            let rank = 2 * u8::from(!serving.contains(&node)) + u8::from(!self.stays(node));
-            (rank == 0 || reserve.contains(&node)).then_some((rank, node))
-        }));
+        let ranked: Vec<_> = self
+            .node_indices()
+            .filter_map(|node| {
+                let rank = 2 * u8::from(!serving.contains(&node)) + u8::from(!self.stays(node));
+                (rank == 0 || reserve.contains(&node)).then_some((rank, node))
+            })
+            .collect();
         let most = voter_count(self.node_indices().filter(|node| self.stays(*node)).count());
         let choices = ORDERS.into_iter().flat_map(|order| {
             let ranked = &ranked;

@@ -26,9 +26,10 @@ fn replace(mut topology: Topology, old: NodeIndex, serving: &[NodeIndex]) -> [Ve
     let (node, dc) = ("new".parse().unwrap(), topology.dc(dc).unwrap().name.clone());
     let new = NodeIndex(topology.nodes().len().try_into().unwrap());
     let add = Edit::Add { node, dc, rack, address: "new:1".to_owned(), capacity: 100 };
-    let leave = match serving.contains(&old) {
-        true => Edit::Weigh { node: name.clone(), capacity: 0 },
-        false => Edit::Lose { node: name.clone() },
+    let leave = if serving.contains(&old) {
+        Edit::Weigh { node: name.clone(), capacity: 0 }
+    } else {
+        Edit::Lose { node: name.clone() }
     };
     let start = Edit::Directories(vec![(new, DIRECTORY)]);
     let serving = [serving, &[new]].concat();
@@ -50,7 +51,7 @@ fn a_replacement_keeps_a_serving_majority_whichever_nodes_are_down() {
             let has_majority = |voters: &[NodeIndex]| {
                 voters.iter().filter(|voter| serves(voter)).count() > voters.len() / 2
             };
-            let serving = Vec::from_iter(before.node_indices().filter(serves));
+            let serving: Vec<_> = before.node_indices().filter(serves).collect();
             for old in before.node_indices().filter(|_| has_majority(before.voters())) {
                 let steps = replace(before.clone(), old, &serving);
                 let case = format!("{dcs:?}, {old:?}, {serving:?}: {steps:?}");
@@ -79,6 +80,6 @@ fn the_released_choice_applies_until_finalization() {
 #[test]
 fn an_outage_alone_moves_no_vote() {
     let topology = cluster(&[3, 3, 3], ClusterVersion::V6);
-    let all = Vec::from_iter(topology.node_indices());
+    let all: Vec<_> = topology.node_indices().collect();
     assert!((0..all.len()).all(|down| !topology.lacks_voters(&all[down..])));
 }

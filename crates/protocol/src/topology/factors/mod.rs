@@ -135,9 +135,10 @@ impl Topology {
             let nodes = self.candidates(dc).len();
             if usize::from(*factor) > nodes.min(usize::from(REPLICATION_FACTOR_MAX)) {
                 let found = format!("`{name}` has {nodes} nodes with data for {factor} replicas");
-                let fix = match *factor > REPLICATION_FACTOR_MAX {
-                    true => format!("write at most {REPLICATION_FACTOR_MAX}"),
-                    false => "add nodes first".to_owned(),
+                let fix = if *factor > REPLICATION_FACTOR_MAX {
+                    format!("write at most {REPLICATION_FACTOR_MAX}")
+                } else {
+                    "add nodes first".to_owned()
                 };
                 return Err(Refusal::new(found, fix));
             }

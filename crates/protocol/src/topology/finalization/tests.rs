@@ -36,7 +36,7 @@ fn grown(mut topology: Topology, places: &str) -> Topology {
         };
         topology = topology.edited(&[Edit::AddDc { dc: dc.parse().unwrap() }, add]).unwrap();
         topology = topology.edited(&[directories(&topology, 1)]).unwrap();
-        topology.renew_voters(&Vec::from_iter(topology.node_indices()));
+        topology.renew_voters(&topology.node_indices().collect::<Vec<_>>());
     }
     topology
 }
@@ -101,7 +101,7 @@ fn peers_of_another_cluster_or_an_old_release_are_incompatible() {
 #[test]
 fn voters_spread_only_after_finalization_and_only_to_live_nodes() {
     let pending = grown(founded(1, &[]), "eu/b eu/c us/a us/b ap/a ap/b");
-    let all = Vec::from_iter(pending.node_indices());
+    let all: Vec<_> = pending.node_indices().collect();
     assert_eq!(voters_per_dc(&pending), [3, 2, 0]);
     assert!(!pending.lacks_voters(&all));
     let mut finalized = pending.edited(&[finalize(2)]).unwrap();
@@ -121,12 +121,12 @@ fn the_spread_of_voters_does_not_depend_on_the_order_of_changes() {
         // racks.
         ("eu/a eu/a eu/a eu/a us/a us/b us/c us/d", 1),
     ] {
-        let mut places = Vec::from_iter(places.split(' '));
+        let mut places: Vec<_> = places.split(' ').collect();
         for _ in 0..places.len() {
             places.rotate_left(1);
             let topology = grown(founded(1, &[finalize(2)]), &places.join(" "));
             assert_eq!(voters_per_dc(&topology)[0], most_in_eu, "{places:?}");
-            assert!(!topology.lacks_voters(&Vec::from_iter(topology.node_indices())));
+            assert!(!topology.lacks_voters(&topology.node_indices().collect::<Vec<_>>()));
         }
     }
 }

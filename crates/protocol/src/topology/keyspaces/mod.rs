@@ -240,7 +240,7 @@ impl Topology {
         edit: &KeyspaceEdit,
     ) -> Result<(), Refusal> {
         self.pin_access(keyspace);
-        let was_closed: bool = self.grants_of(keyspace).is_some();
+        let was_closed = self.grants_of(keyspace).is_some();
         let mut changed = self.changed(keyspace).cloned().unwrap_or_default();
         let was_erased = changed.stage == Stage::Erased;
         changed.apply((keyspace, edit), self.epoch)?;

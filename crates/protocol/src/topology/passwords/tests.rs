@@ -64,7 +64,7 @@ fn an_older_document_gains_and_loses_passwords() {
     let hex = include_str!("../../change/document.hex").trim();
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     let old =
-        Topology::from_document(&Vec::from_iter((0..hex.len()).step_by(2).map(byte))).unwrap();
+        Topology::from_document(&(0..hex.len()).step_by(2).map(byte).collect::<Vec<_>>()).unwrap();
     let upgraded = old.after(&[create("shop", 1)]).unwrap();
     assert_eq!(Topology::from_document(&upgraded.to_document().unwrap()).unwrap(), upgraded);
     let revoked = upgraded.after(&[revoke("shop", None)]).unwrap();

@@ -5,7 +5,7 @@ const OLD: KeyspaceId = KeyspaceId(7);
 const NEW: KeyspaceId = KeyspaceId(8);
 
 fn founded(setting: &str) -> Topology {
-    let rest: &str = r#"cluster = "c"
+    let rest = r#"cluster = "c"
         dc = [{ name = "eu" }]
         node = [{ id = "a", dc = "eu", rack = "r", address = "a:1" }]"#;
     TopologyFile::read(&format!("{setting}\n{rest}")).unwrap()

@@ -7,7 +7,7 @@ use crate::topology::{Edit, TableEdit};
 fn add_and_remove(topology: &Topology, numbers: Range<u32>) -> Topology {
     let removals = numbers.clone().map(|n| Edit::Remove { node: node(n) });
     let edits = add(numbers, 0).into_iter().zip(removals).flat_map(<[Edit; 2]>::from);
-    topology.after_proposal(&Vec::from_iter(edits)).unwrap()
+    topology.after_proposal(&edits.collect::<Vec<_>>()).unwrap()
 }
 
 fn drain_and_remove(topology: &Topology, number: u32) -> Topology {

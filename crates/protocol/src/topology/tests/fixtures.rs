@@ -49,7 +49,7 @@ pub(crate) fn add(numbers: Range<u32>, capacity: u32) -> Vec<Edit> {
 
 /// Completes all moves.
 pub(crate) fn settled(topology: &Topology) -> Topology {
-    let places = Vec::from_iter(topology.moves().map(|(place, _)| place));
+    let places: Vec<_> = topology.moves().map(|(place, _)| place).collect();
     let joint = topology.after(&[Edit::Join(places.clone())]).unwrap();
     joint
         .after(&[Edit::Settle(places.into_iter().map(|place| (place, joint.epoch())).collect())])

@@ -48,7 +48,7 @@ impl Model {
 
     /// The writes that have not been superseded, with the newest value first.
     fn latest(&self) -> Vec<(usize, ValueType, usize, u64)> {
-        let mut latest = Vec::from_iter(self.writes.iter().copied());
+        let mut latest: Vec<_> = self.writes.iter().copied().collect();
         latest.retain(|(id, kind, value, _)| {
             !self.replaced.contains(id) && (kind.is_collection() || !self.outdated.contains(value))
         });

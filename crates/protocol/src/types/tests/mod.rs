@@ -85,7 +85,7 @@ impl Replicas {
     fn prepare(&self, replica: usize, lines: &str) -> (Update, Context) {
         let merged = Merged::new(&self.stored[replica], at(self.clock));
         let mut key = Key::new(&merged.cell, AVAILABLE, at(self.clock));
-        key.run(&Vec::from_iter(lines.split(';').map(command)), AVAILABLE, &NoScripts);
+        key.run(&lines.split(';').map(command).collect::<Vec<_>>(), AVAILABLE, &NoScripts);
         (merged.update_as(&key, self.version), self.stored[replica].context(0))
     }
 

@@ -104,7 +104,7 @@ fn a_large_hash_with_many_origins_has_consecutive_indices_and_merges_as_usual() 
         let (update, context) = (merged.update(&key), record.context(0));
         replicas.store(replica, update, &context);
     };
-    let pairs = Vec::from_iter((100..230).map(|number| format!("{number}a 0 {number}b 0")));
+    let pairs: Vec<_> = (100..230).map(|number| format!("{number}a 0 {number}b 0")).collect();
     let mut replicas = Replicas::new();
     for pair in &pairs {
         run(&mut replicas, 0, &format!("hset k {pair}"));

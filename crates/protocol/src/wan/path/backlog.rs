@@ -84,8 +84,8 @@ impl DeliveryMeter {
             self.trend = Trend::default();
         }
         self.trend.add((self.in_flight_bytes + queued_bytes) as u64, now.since(self.last_receipt));
-        let busy: f64 = now.since(since.max(self.last_receipt)).as_secs_f64();
-        let kept: f64 = RATE_SECONDS / (RATE_SECONDS + busy);
+        let busy = now.since(since.max(self.last_receipt)).as_secs_f64();
+        let kept = RATE_SECONDS / (RATE_SECONDS + busy);
         self.bytes = self.bytes * kept + bytes as f64;
         self.seconds = self.seconds * kept + busy;
         self.in_flight_bytes -= bytes;
@@ -104,7 +104,7 @@ impl DeliveryMeter {
         queued_bytes: usize,
     ) -> Option<RequestBacklog> {
         let (base, _) = self.base?;
-        let undelivered: usize = self.in_flight_bytes + queued_bytes;
+        let undelivered = self.in_flight_bytes + queued_bytes;
         if undelivered < BYTES_MIN || now.since(self.last_receipt) > STALL_TIME {
             return None;
         }
@@ -112,7 +112,7 @@ impl DeliveryMeter {
             Duration::try_from_secs_f64(undelivered as f64 * self.seconds / self.bytes).ok()?;
         let waited: Duration = now.since(oldest).saturating_sub(base);
         let wait: Duration = drain.saturating_sub(base).min(waited * GROWTH_MAX);
-        let is_growing: bool = self.trend.is_growing(undelivered as u64, 0.0)
+        let is_growing = self.trend.is_growing(undelivered as u64, 0.0)
             || seeded_bug(Mutant::SteadyQueueRefused);
         let judged: Duration = if is_growing { wait } else { wait.min(waited) };
         (wait >= WAIT_MIN).then_some(RequestBacklog { base, wait, judged })

@@ -202,7 +202,7 @@ impl Connection {
     }
 
     fn on_receipt(&mut self, now: MonoTime, channel: Channel, sequence: u64) {
-        let queued: usize = self.queued_request_bytes();
+        let queued = self.queued_request_bytes();
         let Some(window) = self.in_flight.get_mut(&channel) else { return };
         let count = window.bundles.partition_point(|bundle| bundle.sequence <= sequence);
         let mut has_bulk = false;

@@ -403,7 +403,7 @@ impl Path {
         }
         let class = key.queue.class();
         self.count_removed(class, (before.0 - after.0, before.1 - after.1));
-        let plain_bytes: usize = bundle.body.len();
+        let plain_bytes = bundle.body.len();
         Some(Outgoing {
             connection: id,
             scope: key.scope,

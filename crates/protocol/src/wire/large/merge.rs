@@ -136,7 +136,7 @@ fn results<T>(replies: &mut [NodeReply<T>]) -> impl Iterator<Item = &mut T> {
 }
 
 fn busiest<K, V>(rows: BTreeMap<K, V>, requests: fn(&V) -> u64) -> impl Iterator<Item = (K, V)> {
-    let mut rows = Vec::from_iter(rows);
+    let mut rows: Vec<_> = rows.into_iter().collect();
     rows.sort_by_key(|(_, row)| Reverse(requests(row)));
     rows.into_iter().take(TRAFFIC_ROWS_MAX)
 }

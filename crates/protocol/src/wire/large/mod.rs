@@ -172,7 +172,7 @@ fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
 /// Shrinks the reply by replacing half of the nodes' reports with an error. Individual reports are not truncated, because clients
 /// would read a missing counter as zero.
 fn omit_activity(reports: &mut [ActivityReport]) {
-    let mut answered = Vec::from_iter(reports.iter_mut().filter(|report| report.told.is_ok()));
+    let mut answered: Vec<_> = reports.iter_mut().filter(|report| report.told.is_ok()).collect();
     answered.sort_by_cached_key(|report| {
         report.told.iter().flat_map(|activity| &activity.workers).all(|worker| worker.errors == 0)
     });

@@ -119,7 +119,7 @@ impl AuditPage {
             pages.into_iter().flat_map(|page| page.records).collect();
         records.retain(|record| Some(record.position()) >= end);
         records.sort_by_cached_key(|record| std::cmp::Reverse(record.position()));
-        let more: bool = end.is_some() || records.len() > limit;
+        let more = end.is_some() || records.len() > limit;
         records.truncate(limit);
         assert!(!more || !records.is_empty(), "the last record says where to continue");
         Self { records, more, problems: Vec::new() }

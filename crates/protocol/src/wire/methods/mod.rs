@@ -254,10 +254,12 @@ impl Method for AlterKeyspace {
     type Reply = ChangeReport;
 
     fn rule(&self) -> Rule<'_> {
-        match self.replication_factor.is_empty() {
-            true if self.settings.quota_bytes.is_some() => Rule::Admin("changing a storage quota"),
-            true => Rule::Grant(&self.name, Right::Administer),
-            false => Rule::Admin("changing replication factors"),
+        if !self.replication_factor.is_empty() {
+            Rule::Admin("changing replication factors")
+        } else if self.settings.quota_bytes.is_some() {
+            Rule::Admin("changing a storage quota")
+        } else {
+            Rule::Grant(&self.name, Right::Administer)
         }
     }
 }

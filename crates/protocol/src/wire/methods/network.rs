@@ -76,9 +76,8 @@ pub struct LimitRate {
 impl NetworkSettings {
     /// The settings in `topology`. Links to a datacenter without nodes are listed only if they were changed.
     pub fn of(topology: &Topology) -> Self {
-        let has_nodes = Vec::from_iter(
-            topology.dc_indices().filter(|dc| topology.nodes_in(*dc).next().is_some()),
-        );
+        let has_nodes: Vec<_> =
+            topology.dc_indices().filter(|dc| topology.nodes_in(*dc).next().is_some()).collect();
         let link = |(a, b): (DcIndex, DcIndex)| {
             assert!(a < b, "each pair is listed once");
             let settings = topology.link_settings(a, b);

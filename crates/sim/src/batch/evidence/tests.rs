@@ -34,9 +34,10 @@ impl Names {
         }
         let lines = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
         let text: String = lines.collect();
-        let (code, tests) = match path.contains("/tests") {
-            true => ("", &*text),
-            false => text.split_once("#[cfg(test)]mod tests {").unwrap_or((&text, "")),
+        let (code, tests) = if path.contains("/tests") {
+            ("", &*text)
+        } else {
+            text.split_once("#[cfg(test)]mod tests {").unwrap_or((&text, ""))
         };
         self.checked.extend(literals_after("\"", code).filter(|name| is_numbered(name)));
         self.checked.extend(literals_after("recorder.find(\"", code));

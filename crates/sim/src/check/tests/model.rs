@@ -146,9 +146,10 @@ impl Model {
         let dot = self.next_dot(reached[0], &seen);
         let is_delete = self.prng.below(4) == 0;
         let value = ValueId(start.as_nanos());
-        let body = match is_delete {
-            true => CellBody::Tombstone,
-            false => CellBody::Value(Bytes::copy_from_slice(&value.0.to_be_bytes())),
+        let body = if is_delete {
+            CellBody::Tombstone
+        } else {
+            CellBody::Value(Bytes::copy_from_slice(&value.0.to_be_bytes()))
         };
         let mut record = self.records[reached[0]].clone();
         let latest = record
@@ -176,13 +177,15 @@ impl Model {
             Flaw::ShipsNewCellOnly => alone.context_of_put(&seen),
             _ => record.context_of_put(&seen),
         };
-        let outcome = match usize::from(acked) >= needed {
-            true => Outcome::Acked { context: acknowledged, acked },
-            false => Outcome::Failed(Failure::Unknown { level, dc: None, needed: 3, acked }),
+        let outcome = if usize::from(acked) >= needed {
+            Outcome::Acked { context: acknowledged, acked }
+        } else {
+            Outcome::Failed(Failure::Unknown { level, dc: None, needed: 3, acked })
         };
-        let kind = match is_delete {
-            true => OpKind::Delete { context },
-            false => OpKind::Put { value, length: 8, context, expires: false },
+        let kind = if is_delete {
+            OpKind::Delete { context }
+        } else {
+            OpKind::Put { value, length: 8, context, expires: false }
         };
         self.done((kind, level), start, outcome);
     }

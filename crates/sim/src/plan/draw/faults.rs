@@ -89,7 +89,8 @@ impl Plan {
     pub(super) fn draw_faults(&mut self, chosen: &Selection) {
         let scene = Scene::draw(&mut Prng::stream(self.seed, "plan/faults"), self, chosen);
         let kinds = TROUBLES.iter().filter(|trouble| chosen.has(trouble.class));
-        let mut faults = Vec::from_iter(kinds.flat_map(|trouble| strikes(trouble, &scene, chosen)));
+        let mut faults: Vec<_> =
+            kinds.flat_map(|trouble| strikes(trouble, &scene, chosen)).collect();
         if chosen.has(NEW_KEYSPACES) && chosen.has(PARTITIONS) {
             faults.extend(network::apart(&scene, &mut Prng::stream(self.seed, "plan/apart")));
         }

@@ -27,7 +27,7 @@ pub(super) fn one_way(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let (from, to) = if prng.per_mille(500) { (vec![node], others) } else { (others, vec![node]) };
     let at_ms = scene.begin(prng);
     let for_ms = skewed(prng, 50, LASTS_MS_MAX);
-    Vec::from_iter(scene.fault(at_ms, for_ms, FaultKind::Cut { from, to }))
+    scene.fault(at_ms, for_ms, FaultKind::Cut { from, to }).into_iter().collect()
 }
 
 /// Two nodes cannot reach each other, but all others reach both.
@@ -120,7 +120,7 @@ pub(super) fn clog(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 
 /// All links lose a fifth of their frames throughout, which exhausts the budget for speculative reads.
 pub(super) fn lossy(scene: &Scene<'_>, _: &mut Prng) -> Vec<Fault> {
-    let all = Vec::from_iter(0..scene.nodes());
+    let all: Vec<_> = (0..scene.nodes()).collect();
     let kind = FaultKind::Degrade {
         from: all.clone(),
         to: all,
@@ -129,7 +129,7 @@ pub(super) fn lossy(scene: &Scene<'_>, _: &mut Prng) -> Vec<Fault> {
         jitter_ms: 0,
         bytes_per_second: 0,
     };
-    Vec::from_iter(scene.fault(0, scene.plan.safety_ms, kind))
+    scene.fault(0, scene.plan.safety_ms, kind).into_iter().collect()
 }
 
 /// The run begins with a partition between the administrators that create keyspaces with the same names.
@@ -157,7 +157,7 @@ fn degrade(scene: &Scene<'_>, prng: &mut Prng, from: Vec<u16>, to: Vec<u16>) -> 
         return Vec::new();
     }
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, skewed(prng, 200, LASTS_MS_MAX), kind))
+    scene.fault(at_ms, skewed(prng, 200, LASTS_MS_MAX), kind).into_iter().collect()
 }
 
 fn cut_both_ways(

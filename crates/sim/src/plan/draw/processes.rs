@@ -22,13 +22,13 @@ const DAYS_MS: (u64, u64) = (86_400_000, 30 * 86_400_000);
 pub(super) fn kill(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let kind = FaultKind::Kill { node: scene.node(prng), power: prng.per_mille(POWER_PER_MILLE) };
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, skewed(prng, 20, 10_000), kind))
+    scene.fault(at_ms, skewed(prng, 20, 10_000), kind).into_iter().collect()
 }
 
 pub(super) fn kill_at_disk_call(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let kind = FaultKind::KillAtDiskCall { node: scene.node(prng), calls: calls(prng, 400) };
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, skewed(prng, 20, 5_000), kind))
+    scene.fault(at_ms, skewed(prng, 20, 5_000), kind).into_iter().collect()
 }
 
 /// Kills a node, then cuts its power once or twice during recovery.
@@ -38,7 +38,8 @@ pub(super) fn kill_during_recovery(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fa
     let mut down_ms = skewed(prng, 20, 2_000);
     // Leave time for the restart.
     let mut at_ms = scene.begin(prng).min(scene.plan.safety_ms - down_ms - 20);
-    let mut faults = Vec::from_iter(scene.fault(at_ms, down_ms, FaultKind::Kill { node, power }));
+    let mut faults: Vec<_> =
+        scene.fault(at_ms, down_ms, FaultKind::Kill { node, power }).into_iter().collect();
     for _ in 0..prng.between(1, 2) {
         // Start the fault either during the restart, or just before it so that the first disk call is counted.
         at_ms += if prng.per_mille(500) { down_ms - 1 } else { down_ms + prng.between(0, 20) };
@@ -55,8 +56,8 @@ const DIES_AS_IT_STOPS_PER_MILLE: u32 = 400;
 pub(super) fn stop(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let node = scene.node(prng);
     let at_ms = scene.begin(prng);
-    let mut faults =
-        Vec::from_iter(scene.fault(at_ms, skewed(prng, 20, 5_000), FaultKind::Stop { node }));
+    let mut faults: Vec<_> =
+        scene.fault(at_ms, skewed(prng, 20, 5_000), FaultKind::Stop { node }).into_iter().collect();
     if prng.per_mille(DIES_AS_IT_STOPS_PER_MILLE) {
         let kind = FaultKind::Kill { node, power: prng.per_mille(POWER_PER_MILLE) };
         let later_ms = at_ms + skewed(prng, 1, 300);
@@ -111,14 +112,14 @@ pub(super) fn dc_loss(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 pub(super) fn pause(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let kind = FaultKind::Pause { node: scene.node(prng) };
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, skewed(prng, 50, 15_000), kind))
+    scene.fault(at_ms, skewed(prng, 50, 15_000), kind).into_iter().collect()
 }
 
 pub(super) fn slow(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let factor = u32::try_from(prng.between(2, 20)).unwrap_or(2);
     let kind = FaultKind::Slow { node: scene.node(prng), factor };
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, prng.between(200, 10_000), kind))
+    scene.fault(at_ms, prng.between(200, 10_000), kind).into_iter().collect()
 }
 
 /// A wall clock jumps either way, by milliseconds or by minutes.
@@ -126,7 +127,7 @@ pub(super) fn clock_jump(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let most = skewed(prng, 10, JUMP_MS_MAX);
     let kind = FaultKind::ClockJump { node: scene.node(prng), by_ms: either_sign(prng, most) };
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, 0, kind))
+    scene.fault(at_ms, 0, kind).into_iter().collect()
 }
 
 /// A wall clock jumps days ahead, and is later corrected.
@@ -154,14 +155,14 @@ pub(super) fn corrected_clocks(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault>
 pub(super) fn suspend(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let kind = FaultKind::Suspend { node: scene.node(prng), frozen: false };
     let at_ms = scene.begin(prng);
-    Vec::from_iter(scene.fault(at_ms, skewed(prng, 500, 15_000), kind))
+    scene.fault(at_ms, skewed(prng, 500, 15_000), kind).into_iter().collect()
 }
 
 pub(super) fn churn(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     // Usually retire 1,200 nodes, because a topology replaces retired nodes with placeholders only beyond 1,024 nodes.
     let count = if prng.per_mille(250) { 300 } else { 1_200 };
     let kind = FaultKind::Churn { node: scene.node(prng), count };
-    Vec::from_iter(scene.fault(scene.begin(prng), 0, kind))
+    scene.fault(scene.begin(prng), 0, kind).into_iter().collect()
 }
 
 fn calls(prng: &mut Prng, most: u64) -> u32 {

@@ -62,9 +62,10 @@ impl Selection {
             if wider.exclusions().next().is_some() {
                 continue;
             }
-            let fitting = match SHAPING.contains(&name) {
-                true => wider.find_shape(seed, tier, 1),
-                false => wider.fits(&shape).then(|| shape.clone()),
+            let fitting = if SHAPING.contains(&name) {
+                wider.find_shape(seed, tier, 1)
+            } else {
+                wider.fits(&shape).then(|| shape.clone())
             };
             if let Some(fitting) = fitting {
                 (chosen, shape) = (wider, fitting);
@@ -151,9 +152,10 @@ impl Selection {
 
     /// The replicas of a key that an incident may remove without a replacement.
     fn given_up(&self, shape: &Shape) -> u8 {
-        match self.has(LOST_DC) {
-            true => shape.replicas().pop().unwrap_or(0),
-            false => self.has(LOST_NODE).into(),
+        if self.has(LOST_DC) {
+            shape.replicas().pop().unwrap_or(0)
+        } else {
+            self.has(LOST_NODE).into()
         }
     }
 }

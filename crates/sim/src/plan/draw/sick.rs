@@ -62,7 +62,7 @@ impl Plan {
     fn add_sickness(&mut self, prng: &mut Prng, chosen: &Selection, at_ms: u64, for_ms: u64) {
         let nodes = self.shape.nodes();
         let node = u16::try_from(prng.below(nodes.into())).unwrap_or(0);
-        let others = Vec::from_iter((0..nodes).filter(|other| *other != node));
+        let others: Vec<_> = (0..nodes).filter(|other| *other != node).collect();
         let hits_disk = chosen.has(SICK_DISK) && self.faults.is_empty();
         let mut add = |at_ms, kind| self.faults.push(Fault { at_ms, for_ms, kind });
         match prng.below(5) {

@@ -127,10 +127,8 @@ impl Lab {
             credentials: self.authority.credentials(&identity).unwrap(),
             seed: Prng::stream(self.seed, &format!("life/{}", process.0)).bits(),
         };
-        let transport = match identity.is_node() {
-            true => node_transport(&deps),
-            false => client_transport(&deps),
-        };
+        let transport =
+            if identity.is_node() { node_transport(&deps) } else { client_transport(&deps) };
         Host { owner, deps, identity, transport: transport.unwrap() }
     }
 

@@ -340,15 +340,14 @@ impl Operator {
     /// Runs a command, and under faults sometimes kills it. Nothing damages the store, so no command may find damage.
     async fn run<T>(&self, command: BoxFuture<'_, Result<T, Error>>) -> Option<T> {
         let Machine { env, .. } = &*self.machine;
-        let result = match self.machine.has_faults() && self.machine.below(3) == 0 {
-            true => {
-                env.until(
-                    env.mono().after(Duration::from_millis(self.machine.below(KILL_WITHIN_MS))),
-                    command,
-                )
-                .await?
-            }
-            false => command.await,
+        let result = if self.machine.has_faults() && self.machine.below(3) == 0 {
+            env.until(
+                env.mono().after(Duration::from_millis(self.machine.below(KILL_WITHIN_MS))),
+                command,
+            )
+            .await?
+        } else {
+            command.await
         };
         let note = |error: Error| {
             if error.kind == ErrorKind::Damaged {

@@ -75,9 +75,10 @@ pub(in crate::run) fn read_typed(
 impl Reader {
     async fn note_scan(&self) {
         let machine = &self.operator.machine;
-        let (level, reach) = match machine.has_faults() && machine.below(3) > 0 {
-            true => (Level::Quorum, Reach::Quorum),
-            false => (Level::All, Reach::All),
+        let (level, reach) = if machine.has_faults() && machine.below(3) > 0 {
+            (Level::Quorum, Reach::Quorum)
+        } else {
+            (Level::All, Reach::All)
         };
         let begin = self.now();
         if let Some(values) = self.scan(&self.keyspace, level).await {

@@ -48,10 +48,10 @@ pub(super) fn edit_one_hash(world: &mut World) -> Option<()> {
     let mut writers = Vec::new();
     for _ in &world.plan().shape.dcs {
         let local = world.next_client_dc();
-        let node: usize = members.iter().position(|(_, dc)| *dc == local)?;
+        let node = members.iter().position(|(_, dc)| *dc == local)?;
         writers.push(Operator::start(world, 1, async move |mut operator: Operator| {
             for _ in 0..EDITS {
-                let field: usize = operator.admin.prng.index(FIELDS);
+                let field = operator.admin.prng.index(FIELDS);
                 set_fields(&mut operator, node, field..field + 1).await;
                 operator.admin.env.sleep(EDIT_PAUSE).await;
             }
@@ -64,8 +64,8 @@ pub(super) fn edit_one_hash(world: &mut World) -> Option<()> {
     require(world, SMALL, "the replicas do not converge", |_| {
         copies.len() == members.len() && copies.iter().all(|(_, copy)| Some(copy) == first)
     })?;
-    let bytes: u64 = world.net.injected().get("bytes on a shared link").copied().unwrap_or(0);
-    let per_edit: u64 = bytes / (EDITS * writers.len() as u64);
+    let bytes = world.net.injected().get("bytes on a shared link").copied().unwrap_or(0);
+    let per_edit = bytes / (EDITS * writers.len() as u64);
     require(world, SMALL, &format!("an edit costs {per_edit} bytes"), |_| {
         (1..BYTES_PER_EDIT_MAX).contains(&per_edit)
     })

@@ -84,8 +84,8 @@ pub(super) fn start_beside_full_disk(world: &mut World) -> Option<()> {
     pause(world);
     let before = (world.net.peer_links_opened(), world.recorder.topologies_sent());
     pause(world);
-    let links: u64 = world.net.peer_links_opened() - before.0;
-    let fetches: u64 = world.recorder.topologies_sent() - before.1;
+    let links = world.net.peer_links_opened() - before.0;
+    let fetches = world.recorder.topologies_sent() - before.1;
     require(world, PACED, &format!("{links} links and {fetches} topologies in 10 s"), |_| {
         (1..=REFUSED_LINKS_MAX).contains(&links) && (1..=FAILED_FETCHES_MAX).contains(&fetches)
     })?;

@@ -33,7 +33,7 @@ pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
     while stored(world) > 0 && world.exec.now() < end {
         pause(world);
     }
-    let left: usize = stored(world);
+    let left = stored(world);
     require(world, PURGED, &format!("{left} of {KEYS} expired keys are left"), |_| left == 0)
 }
 

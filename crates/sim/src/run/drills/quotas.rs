@@ -42,7 +42,7 @@ pub(super) fn flood(world: &mut World) -> Option<()> {
         command(world, FOUNDER, Request::Call(Call::new(&create)))?;
     }
     pause(world);
-    let written: usize = write(world, FLOODED, PutBody::Value, ACCEPTED.end)?;
+    let written = write(world, FLOODED, PutBody::Value, ACCEPTED.end)?;
     require(world, BOUNDED, &format!("{written} values are accepted"), |_| {
         ACCEPTED.contains(&written)
     })?;
@@ -54,7 +54,7 @@ pub(super) fn flood(world: &mut World) -> Option<()> {
     expect_put(world, FLOODED, 0, "a move reopens the keyspace")?;
     switch_off(world, FOUNDER);
     expect_put(world, FLOODED, 0, "the loss of the collector reopens the keyspace")?;
-    let deleted: usize = write(world, FLOODED, PutBody::Tombstone, written)?;
+    let deleted = write(world, FLOODED, PutBody::Tombstone, written)?;
     require(world, BOUNDED, "a delete is refused", |_| deleted == written)?;
     pause(world);
     expect_put(world, FLOODED, 1, "deleting does not reopen the keyspace")?;
@@ -64,7 +64,7 @@ pub(super) fn flood(world: &mut World) -> Option<()> {
 /// Fills the keyspace with values that expire while a replica is down.
 fn expire_without_purge(world: &mut World) -> Option<()> {
     let expiry = world.exec.now().after(TTL + Duration::from_secs(30));
-    let written: usize = write_expiring(world, FLOODED, PutBody::Value, Some(TTL), ACCEPTED.end)?;
+    let written = write_expiring(world, FLOODED, PutBody::Value, Some(TTL), ACCEPTED.end)?;
     require(world, BOUNDED, "values with a TTL do not count", |_| ACCEPTED.contains(&written))?;
     world.run_until(expiry, |_| false);
     expect_put(world, FLOODED, 1, "expiry does not reopen the keyspace")?;
@@ -79,7 +79,7 @@ fn expect_put(
     expected: usize,
     detail: &str,
 ) -> Option<()> {
-    let accepted: usize = write(world, keyspace, PutBody::Value, 1)?;
+    let accepted = write(world, keyspace, PutBody::Value, 1)?;
     require(world, BOUNDED, detail, |_| accepted == expected)
 }
 
@@ -124,7 +124,7 @@ fn write_expiring(
         }
     });
     let deadline = world.exec.now().after(Duration::from_secs(30));
-    let has_ended: bool = world.run_until(deadline, |_| doing.lock().is_none());
+    let has_ended = world.run_until(deadline, |_| doing.lock().is_none());
     world.exec.kill(client);
     require(world, BOUNDED, "writes fail for another reason", |_| has_ended)?;
     Some(accepted.load(Ordering::Relaxed))

@@ -73,7 +73,7 @@ pub(super) fn move_busy_keys(world: &mut World) -> Option<()> {
     for (client, counter) in (0..CLIENTS).zip(counters.iter().cycle()) {
         let local = world.next_client_dc();
         let nodes = (0..).zip(&members).filter(|(_, (_, dc))| *dc == local).map(|(node, _)| node);
-        let node: usize = nodes.cycle().nth(client / COUNTERS)?;
+        let node = nodes.cycle().nth(client / COUNTERS)?;
         let (counter, is_over) = (counter.clone(), is_over.clone());
         clients.push(Operator::start(world, 1, async move |operator| {
             counter.count(operator, node, &is_over).await;

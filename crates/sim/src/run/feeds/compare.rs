@@ -42,12 +42,11 @@ impl Consumer {
         let extra = copied.difference(&scanned).find(|(_, _, expiry)| expiry.is_none());
         if let Some((key, ..)) = extra.or_else(|| scanned.difference(&copied).next()) {
             let of_key = |values: &Values| {
-                Vec::from_iter(
-                    values
-                        .iter()
-                        .filter(|value| value.0 == key)
-                        .map(|(_, value, expiry)| (value.slice(..value.len().min(64)), *expiry)),
-                )
+                values
+                    .iter()
+                    .filter(|value| value.0 == key)
+                    .map(|(_, value, expiry)| (value.slice(..value.len().min(64)), *expiry))
+                    .collect::<Vec<_>>()
             };
             let detail = format!(
                 "at rest, a copy at {} has {key:?} as {:?}, and a scan as {:?}",

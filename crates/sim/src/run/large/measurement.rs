@@ -80,7 +80,7 @@ impl Display for Measurement {
         for phase in &self.phases {
             let total = phase.total();
             row(f, &format!("{}, {:.1?}", phase.name, phase.span), phase.per_node(total))?;
-            let mut kinds = Vec::from_iter(&phase.traffic);
+            let mut kinds: Vec<_> = phase.traffic.iter().collect();
             kinds.retain(|(_, volume)| {
                 volume.messages * LISTED_ONE_IN >= total.messages
                     || volume.bytes * LISTED_ONE_IN >= total.bytes

@@ -67,7 +67,7 @@ pub(super) fn join(world: &mut World, newcomer: &Newcomer) -> Option<()> {
         |world: &World| world.topologies().iter().map(|topology| topology.moves().len()).max();
     while world.newcomers().is_empty() || moves(world) != Some(0) {
         if world.exec.now().since(began) > JOIN_MAX {
-            let left: usize = moves(world)?;
+            let left = moves(world)?;
             world
                 .recorder
                 .find(OPERABLE, format!("a join has {left} moves left after {JOIN_MAX:?}"));

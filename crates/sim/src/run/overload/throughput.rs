@@ -28,8 +28,8 @@ pub(super) fn check(recorder: &Recorder, overload: Overload, loads: &[Load; 2], 
     let [before, during, after]: [Tally; 3] =
         [&periods.before, &periods.during, &periods.after].map(|period| heavy.tally(period));
     let spared: Tally = light.tally(&periods.during);
-    let seconds: f64 = periods.during.end.since(periods.during.start).as_secs_f64();
-    let throughput: f64 =
+    let seconds = periods.during.end.since(periods.during.start).as_secs_f64();
+    let throughput =
         f64::from(during.acked + spared.acked) / seconds / overload.bottleneck.capacity() as f64;
     let throughput_min: f64 = if overload.multiple <= 2 { 0.8 } else { 0.6 };
     let is_normal = |tally: Tally| {

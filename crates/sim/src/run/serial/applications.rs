@@ -84,7 +84,7 @@ pub(super) fn start(world: &World, cluster: &ClusterView) {
                     let healthy = (0..).zip(&members).filter(|(node, (_, node_dc))| {
                         *node_dc == dc && is_healthy(&this.faults, *node, this.now())
                     });
-                    let healthy = Vec::from_iter(healthy.map(|(_, (node, _))| *node));
+                    let healthy: Vec<_> = healthy.map(|(_, (node, _))| *node).collect();
                     let gateway =
                         admin.prng.pick(&healthy).copied().filter(|_| admin.prng.per_mille(400));
                     admin.env.spawn(
@@ -179,10 +179,7 @@ impl Application {
     async fn check_live(&self, pick: u64, gateway: Option<NodeIndex>) {
         let age = usize::try_from(pick % 8).unwrap_or(0);
         let Some((name, key)) = self.live.lock().iter().rev().nth(age).cloned() else { return };
-        let request = match name == keyspace() && pick & 8 == 0 {
-            true => lock(key),
-            false => get(name, key),
-        };
+        let request = if name == keyspace() && pick & 8 == 0 { lock(key) } else { get(name, key) };
         let is_gone = match self.send(&request, Bytes::new(), gateway).await {
             Ok(Reply::Get { cells, .. }) => cells.is_empty(),
             Ok(Reply::Serial(reply)) => matches!(reply.outcome, Outcome::Applied(_)),

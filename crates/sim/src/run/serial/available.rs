@@ -114,7 +114,7 @@ impl Collections {
             let name = key.to_string();
             world.recorder.check_snapshots(&keyspace(), &name, |snapshot| {
                 let texts = if self.is_string(*key) {
-                    Vec::from_iter(snapshot.value(&name))
+                    snapshot.value(&name).into_iter().collect::<Vec<_>>()
                 } else {
                     snapshot.elements(&name)
                 };
@@ -157,7 +157,7 @@ impl Collections {
             }
             6 if key % 3 == 2 && self.is_upgraded => Effect::Renew,
             1 | 2 => prng
-                .pick(&Vec::from_iter(seen.unwrap_or_default()))
+                .pick(&seen.unwrap_or_default().into_iter().collect::<Vec<_>>())
                 .map_or(Effect::Read, |field| Effect::Remove(*field)),
             3 | 4 if key % 3 == 2 => Effect::Expire(prng.between(1, 2_000)),
             5 if key % 3 == 2 => Effect::Persist,

@@ -146,9 +146,10 @@ impl Compactor {
         let Some(mut emptying) = self.running.try_lock() else {
             self.helpers_seen.fetch_add(usize::from(flushed.is_none()), Ordering::Relaxed);
             let has_helped = flushed.is_none() && self.help();
-            return Ok(match has_helped {
-                true => Step { did: Some(Work::Compaction), pending: Pending::More },
-                false => Step { did: flushed, pending: Pending::Nothing },
+            return Ok(if has_helped {
+                Step { did: Some(Work::Compaction), pending: Pending::More }
+            } else {
+                Step { did: flushed, pending: Pending::Nothing }
             });
         };
         let did = match flushed {
@@ -260,7 +261,7 @@ impl Compactor {
             (situation.free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
         // Raise the budget to one table if the disk has room, because a smaller one would produce many small tables.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
-        let spare_bytes: u64 = if situation.is_short() { 0 } else { room - budget.bytes };
+        let spare_bytes = if situation.is_short() { 0 } else { room - budget.bytes };
         let limits = UnitLimits { budget, spare_bytes };
         let (work, task, files_to_empty) = match &unit {
             Unit::Merge(inputs) => {
@@ -355,10 +356,10 @@ impl Compactor {
         UnitLimits { budget, spare_bytes }: UnitLimits,
     ) -> Result<Vec<Piece>, Error> {
         let options = &self.store.options;
-        let piece_bytes: u64 =
+        let piece_bytes =
             options.table_bytes.saturating_mul(RELOCATION_PIECE_TABLES).min(budget.bytes).max(1);
         let fitting = usize::try_from(spare_bytes / piece_bytes).unwrap_or(usize::MAX);
-        let helpers: usize = self.helpers.get().map_or(0, |helpers| helpers.count.min(fitting));
+        let helpers = self.helpers.get().map_or(0, |helpers| helpers.count.min(fitting));
         match task {
             Task::Relocate(first, ..) => {
                 split_relocation(version, *first, files_to_empty, 1 + helpers, piece_bytes)
@@ -368,7 +369,7 @@ impl Compactor {
                 Ok(split(version, inputs, 1 + helpers, options.table_bytes.div_ceil(2)))
             }
             Task::Merge(inputs) => {
-                let callers: usize = 1 + self.helpers_seen.swap(0, Ordering::Relaxed);
+                let callers = 1 + self.helpers_seen.swap(0, Ordering::Relaxed);
                 Ok(split(version, inputs, callers.min(options.subcompactions_max), budget.bytes))
             }
         }

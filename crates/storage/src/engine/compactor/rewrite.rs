@@ -105,8 +105,8 @@ impl Rewrite {
     /// single file whose live values fit in the free space.
     pub(super) fn plan(&self, options: &Options, version: &Version, situation: Situation) -> Plan {
         let Situation { rewriting, free_bytes, .. } = situation;
-        let room: u64 = situation.rewrite_room();
-        let is_urgent: bool = options.compression_bottom != Compression::None
+        let room = situation.rewrite_room();
+        let is_urgent = options.compression_bottom != Compression::None
             && rewriting != Rewriting::Paused
             && self.waiting.keys().map(|id| file_bytes(version, *id)).sum::<u64>() > room;
         let rewriting: Rewriting = if is_urgent { Rewriting::Everything } else { rewriting };
@@ -132,7 +132,7 @@ impl Rewrite {
         });
         let mut pass: BTreeSet<u64> = fitting.collect();
         if is_urgent && pass.is_empty() {
-            let limit: u64 = free_bytes - free_bytes / SPARE_FRACTION;
+            let limit = free_bytes - free_bytes / SPARE_FRACTION;
             pass.extend(self.waiting.iter().find(|(_, live)| **live <= limit).map(|(id, _)| *id));
         }
         match pass.iter().find(|id| !self.lasting_bytes.contains_key(id)) {

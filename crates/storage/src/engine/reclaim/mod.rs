@@ -99,7 +99,7 @@ impl Engine {
         let tree = store.tree.load_full();
         let sizes = |key: &[u8]| entry_sizes(&tree, key);
         let counters = &store.counters;
-        let units: u64 =
+        let units =
             counters.flushes.value() + counters.compactions.value() + counters.relocations.value();
         if std::mem::replace(&mut state.units, units) != units {
             state.refresh(&tree);
@@ -109,10 +109,10 @@ impl Engine {
             Estimate::default()
         });
         let (keys, hidden) = estimate.add(&store.deletions, &tree);
-        let deleted_bytes: u64 = estimate.bytes();
+        let deleted_bytes = estimate.bytes();
         // A tombstone counts both as a deletion and as a value that has shrunk, so take the larger estimate instead of the sum.
-        let hidden: u64 = hidden.max(state.shrinks.add(written_keys, sizes));
-        let garbage_bytes: u64 = deleted_bytes.max(state.shrinks.bytes());
+        let hidden = hidden.max(state.shrinks.add(written_keys, sizes));
+        let garbage_bytes = deleted_bytes.max(state.shrinks.bytes());
         state.recent_bytes = decayed(state.recent_bytes).saturating_add(hidden);
         let is_dropping = !tree.version.dropped().is_empty();
         let counts_all = self.reclaimer.counts_all.swap(is_dropping, Ordering::Relaxed);
@@ -142,7 +142,7 @@ impl Engine {
             return None;
         }
         // The estimate may be outdated, so look the sampled keys up again before starting a pass.
-        let garbage_bytes: u64 = if evidence.is_due() { state.refresh(&tree) } else { 0 };
+        let garbage_bytes = if evidence.is_due() { state.refresh(&tree) } else { 0 };
         if (Evidence { garbage_bytes, ..evidence }).is_due() {
             return Some(Reclaim::Everything);
         }
@@ -210,7 +210,7 @@ impl Reclaimer {
     /// since.
     pub(super) fn hidden_bytes(&self, version: &Version) -> u64 {
         let published: Published = *self.published.lock();
-        let removed: u64 = published.referenced_bytes.saturating_sub(referenced_bytes(version));
+        let removed = published.referenced_bytes.saturating_sub(referenced_bytes(version));
         published.hidden_bytes.saturating_sub(removed)
     }
 
@@ -223,7 +223,7 @@ impl Reclaimer {
 impl State {
     /// Looks the sampled keys up again; returns the new estimate.
     fn refresh(&mut self, tree: &Tree) -> u64 {
-        let deleted: u64 = self.estimate.as_mut().map_or(0, |estimate| estimate.refresh(tree));
+        let deleted = self.estimate.as_mut().map_or(0, |estimate| estimate.refresh(tree));
         deleted.max(self.shrinks.refresh(|key| entry_sizes(tree, key)))
     }
 

@@ -254,7 +254,7 @@ fn shrunk_values_free_their_space_also_after_a_restart() {
         let mut rig = Rig::new(u64::MAX, 30_000);
         (0..20).for_each(|_| rig.store().unwrap());
         (0..10).for_each(|_| rig.interval());
-        let before: u64 = rig.used();
+        let before = rig.used();
         (rig.written, rig.value) = (0, vec![8; 300]);
         (0..20).for_each(|_| rig.store().unwrap());
         if restarts {
@@ -276,9 +276,9 @@ fn space_amplification_counts_hidden_values_until_they_are_freed() {
     (rig.written, rig.value) = (0, vec![8; 4]);
     (0..20).for_each(|_| rig.store().unwrap());
     assert!(rig.engine.plan_reclaim().is_some());
-    let before: f64 = rig.engine.statistics().space_amplification();
+    let before = rig.engine.statistics().space_amplification();
     rig.interval();
-    let after: f64 = rig.engine.statistics().space_amplification();
+    let after = rig.engine.statistics().space_amplification();
     assert!((1.8..2.2).contains(&before) && after < 1.1, "{before}, then {after}");
 }
 

@@ -47,7 +47,7 @@ impl Removal {
 
     /// Unlinks the file unless a reader holds it, and evicts a table's cached blocks. Returns whether the file is gone.
     fn try_remove(&self, disk: &dyn Disk) -> bool {
-        let is_gone: bool = self.is_free() && unlink(disk, &self.name);
+        let is_gone = self.is_free() && unlink(disk, &self.name);
         if is_gone && let Held::Table(table) = &self.held {
             table.evict_blocks();
         }

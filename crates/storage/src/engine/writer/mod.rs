@@ -219,7 +219,7 @@ impl Writer {
             Flushed { sequence: meta.sequence_max, segment_low_water: open.log.active().file_id() };
         let adds = vec![TableRecord { level: 0, meta, trimmed_to: None }];
         self.store.install(
-            Change { adds, opened: Vec::from_iter(table.take()), ..Change::default() },
+            Change { adds, opened: table.take().into_iter().collect(), ..Change::default() },
             Some(flushed),
         )?;
         open.log.skip_to(flushed.sequence);

@@ -60,8 +60,7 @@ impl Table {
     /// Decides how a cursor over `start..end` caches index partitions. It follows `fill`, the mode for data blocks, except that a
     /// range within a single partition always caches that partition.
     fn index_cache_use(&self, start: &[u8], end: Option<&[u8]>, fill: CacheUse) -> CacheUse {
-        let is_short: bool =
-            end.is_some_and(|end| self.top.first_for(start) == self.top.first_for(end));
+        let is_short = end.is_some_and(|end| self.top.first_for(start) == self.top.first_for(end));
         if is_short && fill == CacheUse::Bypass { CacheUse::Fill } else { fill }
     }
 }

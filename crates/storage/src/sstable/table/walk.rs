@@ -65,13 +65,13 @@ impl Table {
         end: &[u8],
         count: usize,
     ) -> Result<Option<Bytes>, Error> {
-        let last: &[u8] = end.min(&self.meta.key_last[..]);
-        let per_block: u64 = self.footer.entries / u64::from(self.footer.blocks).max(1);
+        let last = end.min(&self.meta.key_last[..]);
+        let per_block = self.footer.entries / u64::from(self.footer.blocks).max(1);
         // The block that contains `end` may have nothing before it, so it does not count.
-        let mut back: usize = 1 + count.div_ceil(usize::try_from(per_block).unwrap_or(1).max(1));
+        let mut back = 1 + count.div_ceil(usize::try_from(per_block).unwrap_or(1).max(1));
         for number in (self.top.first_for(start)..=self.top.first_for(last)).rev() {
             let Some(partition) = self.read_partition(number, CacheUse::Fill)? else { break };
-            let before: usize = partition.first_for(last);
+            let before = partition.first_for(last);
             if let Some(block) = before.checked_sub(back).and_then(|at| partition.handle(at)) {
                 // Start just after the block, unless its last key fills all blocks up to `end`.
                 let after: Vec<u8> = [block.key_last, &[0]].concat();

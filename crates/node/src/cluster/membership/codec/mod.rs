@@ -79,7 +79,7 @@ pub(super) fn restrict(
         let limit = if header.message == Message::Feed { FEED_MEMBERS_MAX } else { usize::MAX };
         let is_in_pool =
             |member: &&[u8]| read::<NodeIndex>(*member).is_ok_and(|node| pool.contains(&node));
-        let kept = Vec::from_iter(members.chunks(MEMBER_BYTES).filter(is_in_pool).take(limit));
+        let kept: Vec<_> = members.chunks(MEMBER_BYTES).filter(is_in_pool).take(limit).collect();
         restricted.put_u16(u16::try_from(kept.len()).expect("at most the count"));
         restricted.extend(kept.into_iter().flatten());
     }

@@ -293,7 +293,7 @@ impl Detector {
         }
         for pool in [Pool::Lan, Pool::Wan] {
             let absent = linked.iter().filter(|node| self.absent_from(**node).contains(&pool));
-            let absent = Vec::from_iter(absent.copied());
+            let absent: Vec<_> = absent.copied().collect();
             self.announce(now, pool, &absent, effects);
             self.mark_unheard_down(now, pool, effects);
             // Remind the suspects, or a suspicion could last forever: gossip stops after a few packets, and its source may have
@@ -353,7 +353,7 @@ impl Detector {
         }
         self.schedule_gossip(now, pool);
         if has_returned {
-            let others = Vec::from_iter(self.subjects.keys().copied());
+            let others: Vec<_> = self.subjects.keys().copied().collect();
             self.announce(now, pool, &others, effects);
         }
     }

@@ -134,10 +134,10 @@ impl DialPacer {
     async fn slot(&self, attempt: Attempt) -> [Option<SemaphorePermit<'_>>; 2] {
         let slots = self.peers.load(Ordering::Relaxed).div_ceil(TURNS).max(SLOTS_MIN);
         let share = u32::try_from(PERMITS / slots).expect("the permits fit");
-        let retry = match attempt == Attempt::Retry && !seeded_bug(Mutant::RetriesTakeAllDialSlots)
-        {
-            true => self.retries.acquire_many(share).await.ok(),
-            false => None,
+        let retry = if attempt == Attempt::Retry && !seeded_bug(Mutant::RetriesTakeAllDialSlots) {
+            self.retries.acquire_many(share).await.ok()
+        } else {
+            None
         };
         [retry, self.slots.acquire_many(share).await.ok()]
     }

@@ -16,7 +16,8 @@ fn pacer(peers: usize) -> DialPacer {
 #[tokio::test]
 async fn attempts_are_limited_and_retries_leave_slots_free() {
     let pacer = pacer(95);
-    let take = |attempt| Vec::from_iter((0..95).map_while(|_| pacer.slot(attempt).now_or_never()));
+    let take =
+        |attempt| (0..95).map_while(|_| pacer.slot(attempt).now_or_never()).collect::<Vec<_>>();
     assert_eq!(take(Attempt::First).len(), 6);
     let retries = take(Attempt::Retry);
     assert_eq!((retries.len(), take(Attempt::First).len()), (3, 3));
@@ -35,7 +36,7 @@ async fn backoff_needs_many_unreachable_and_many_connected_peers() {
         [(15, 8, 0), (999, 1, 0), (999, 999, 0), (63, 21, 2), (999, 333, 8)]
     {
         let pacer = pacer(peers);
-        let _dead = Vec::from_iter((0..dead).map(|_| pacer.count_unreachable()));
+        let _dead: Vec<_> = (0..dead).map(|_| pacer.count_unreachable()).collect();
         assert_eq!(pacer.backoff_max().as_secs(), seconds, "{dead} of {peers}");
     }
 }

@@ -192,7 +192,7 @@ impl ClientLink {
         if bytes > 0 {
             let here = self.bytes.fetch_add(bytes, Ordering::Relaxed);
             let everywhere = self.totals.bytes.fetch_add(bytes, Ordering::Relaxed);
-            let own: usize = self.holdings.bytes.fetch_add(bytes, Ordering::Relaxed);
+            let own = self.holdings.bytes.fetch_add(bytes, Ordering::Relaxed);
             let holders = || self.holders(|holdings| &holdings.bytes);
             // A single request is admitted at any size; the keyspace's size limit applies later.
             if everywhere > 0
@@ -217,7 +217,7 @@ impl ClientLink {
     pub fn question(self: &Arc<Self>) -> Result<Question, Limit> {
         let here = self.questions.fetch_add(1, Ordering::Relaxed);
         let everywhere = self.questions_of_role().fetch_add(1, Ordering::Relaxed);
-        let own: usize = self.holdings.questions.fetch_add(1, Ordering::Relaxed);
+        let own = self.holdings.questions.fetch_add(1, Ordering::Relaxed);
         let holders = || self.holders(|holdings| &holdings.questions);
         let question = Question { client: Arc::clone(self) };
         if here >= CONNECTION_QUESTIONS_MAX {
@@ -241,9 +241,10 @@ impl ClientLink {
 
     /// Admins have a separate quota, so that they can diagnose an overload caused by applications.
     fn questions_of_role(&self) -> &AtomicUsize {
-        match self.link.identity().is_admin() {
-            true => &self.totals.admin_questions,
-            false => &self.totals.application_questions,
+        if self.link.identity().is_admin() {
+            &self.totals.admin_questions
+        } else {
+            &self.totals.application_questions
         }
     }
 }

@@ -124,7 +124,7 @@ async fn every_request_of_a_burst_has_a_slot_for_its_answer() {
         let _ = link.send(frame);
     };
     client.read_requests(answer).await;
-    assert_eq!(answered(&link), Vec::from_iter(0..1_000));
+    assert_eq!(answered(&link), (0..1_000).collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -150,7 +150,7 @@ async fn requests_beyond_the_bound_are_refused_and_those_under_way_keep_their_sl
         link.send(frame).unwrap();
         drop(permit);
     }
-    assert_eq!(answered(&link), Vec::from_iter(0..100));
+    assert_eq!(answered(&link), (0..100).collect::<Vec<_>>());
     client.enter(0).1.unwrap();
 }
 
@@ -204,9 +204,9 @@ fn operators_may_ask_all_nodes_while_applications_have_used_up_their_share() {
 fn a_client_that_holds_everything_does_not_block_another() {
     let clients = Clients::default();
     let greedy = || clients.link(bounded_link(application, 0));
-    let held = Vec::from_iter((0..QUESTIONS_MAX).map(|_| {
-        (greedy().enter(REQUEST_BYTES_MAX / QUESTIONS_MAX), greedy().question().unwrap())
-    }));
+    let held: Vec<_> = (0..QUESTIONS_MAX)
+        .map(|_| (greedy().enter(REQUEST_BYTES_MAX / QUESTIONS_MAX), greedy().question().unwrap()))
+        .collect();
     assert!(greedy().enter(1).1.is_err() && greedy().question().is_err());
     let light: Arc<ClientLink> =
         clients.link(bounded_link(|_| application(Name::new("light").unwrap()), 0));

@@ -58,7 +58,7 @@ struct SharedReport {
 
 /// The digest of a silence report.
 pub(crate) fn silence_digest(silent: &[NodeIndex]) -> NonZeroU64 {
-    let bytes = Vec::from_iter(silent.iter().flat_map(|node| node.0.to_le_bytes()));
+    let bytes: Vec<_> = silent.iter().flat_map(|node| node.0.to_le_bytes()).collect();
     NonZeroU64::new(xxh3_64(&bytes)).unwrap_or(NonZeroU64::MIN)
 }
 
@@ -114,7 +114,8 @@ impl Announcements {
         &self,
         target: NodeIndex,
     ) -> Vec<(Option<NodeIndex>, OutageBacklog)> {
-        let mut backlogs = Vec::from_iter(self.own.lock().get(&target).map(|state| (None, *state)));
+        let mut backlogs: Vec<_> =
+            self.own.lock().get(&target).map(|state| (None, *state)).into_iter().collect();
         let received = self.received.lock();
         let held = received.backlogs.range((target, NodeIndex(0))..=(target, NodeIndex(u16::MAX)));
         backlogs.extend(held.map(|((_, holder), state)| (Some(*holder), *state)));

@@ -35,8 +35,7 @@ impl Compressor {
         if scope == Scope::Mixed || length < BODY_BYTES_MIN {
             return;
         }
-        let attempt: u32 =
-            self.failures.lock().get(&scope).map_or(1, |count| count.wrapping_add(1));
+        let attempt = self.failures.lock().get(&scope).map_or(1, |count| count.wrapping_add(1));
         if attempt > FAILURES_MAX && !attempt.is_multiple_of(FAILURES_MAX) {
             return self.count_failure(scope);
         }

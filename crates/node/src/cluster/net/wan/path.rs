@@ -243,7 +243,7 @@ impl WanPath {
     }
 
     async fn run(self: Arc<Self>, tasks: Tasks) {
-        let compressors: usize = self.env.sizing().wan_compressors();
+        let compressors = self.env.sizing().wan_compressors();
         let mut pending: VecDeque<oneshot::Receiver<Compressed>> = VecDeque::new();
         loop {
             let has_room = pending.len() < compressors;
@@ -377,7 +377,7 @@ impl State {
     /// Only the newest connection to a peer has heartbeats, so that a replaced one falls silent and can be closed.
     fn choose_heartbeats(&mut self, peer: NodeIndex) {
         let enabled = self.connections_of(peer).filter(|id| self.is_enabled(LinkId(*id)));
-        let enabled = Vec::from_iter(enabled);
+        let enabled: Vec<_> = enabled.into_iter().collect();
         if let Some((newest, older)) = enabled.split_last() {
             older.iter().for_each(|id| self.heartbeats.stop(*id));
             self.heartbeats.start(*newest);

@@ -208,9 +208,10 @@ impl<'a> World<'a> {
             });
             group.racks.entry(wanted.rack.clone()).or_default().extend(seen);
         }
-        group.unrest = match self.is_changing() {
-            true => Some("data moves".to_owned()),
-            false => overloads.scale_in_obstacle(now, self.servers.len(), &signals),
+        group.unrest = if self.is_changing() {
+            Some("data moves".to_owned())
+        } else {
+            overloads.scale_in_obstacle(now, self.servers.len(), &signals)
         };
         group.data = self.scenario.data * u64::from(REPLICAS);
         // While serving requests, a server spends only a quarter of its time copying.
@@ -227,9 +228,10 @@ impl<'a> World<'a> {
         for server in self.servers.values_mut() {
             if self.prng.fraction() < chance {
                 let until = now + Duration::from_secs(self.prng.between(30, 900));
-                match self.prng.per_mille(500) {
-                    true => server.dead_until = until,
-                    false => server.silent_until = until,
+                if self.prng.per_mille(500) {
+                    server.dead_until = until
+                } else {
+                    server.silent_until = until
                 }
             }
         }

@@ -31,7 +31,7 @@ impl PemCertificate {
             .split_inclusive(PEM_END)
             .filter_map(|section| section.get(section.find(PEM_BEGIN)?..))
             .map(|section| {
-                let pem: String = format!("{section}\n");
+                let pem = format!("{section}\n");
                 Ok(Self { read: parse_certificate(path, pem.as_bytes())?, pem })
             })
             .collect()

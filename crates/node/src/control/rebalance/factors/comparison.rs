@@ -80,7 +80,8 @@ impl Moves {
             if !seeded_bug(Mutant::CopiedBeforeSeal) && !self.has_sealed(from, &joint).await {
                 return Copied::new();
             }
-            let trees = self.copy(from, Vec::from_iter(trees), Urgency::Urgent).await;
+            let trees =
+                self.copy(from, trees.into_iter().collect::<Vec<_>>(), Urgency::Urgent).await;
             trees.into_iter().map(|tree| (tree, from)).collect()
         });
         comparison.record(join_all(copies).await.into_iter().flatten());
@@ -142,7 +143,7 @@ mod tests {
         change(&deps, Edit::Replicate { keyspace, factors: vec![("eu".parse().unwrap(), 2)] });
         change(&deps, Edit::JoinKeyspace(keyspace));
         let shares = shares(&deps.cluster, &deps.cluster.view(), keyspace).unwrap();
-        let trees = Vec::from_iter(shares.iter().map(|share| share.tree));
+        let trees: Vec<_> = shares.iter().map(|share| share.tree).collect();
         let all =
             BTreeMap::from([1, 2].map(|node| (NodeIndex(node), trees.iter().copied().collect())));
 

@@ -49,7 +49,7 @@ impl FactorDecider {
             needed(keyspace).iter().all(|node| reported.get(node).is_some_and(has))
         };
         let joint = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
-        let joint = Vec::from_iter(joint);
+        let joint: Vec<_> = joint.collect();
         if let Some(&(_, since)) = joint.first() {
             let now = deps.env.mono();
             let seen = self.seen.filter(|(epoch, _)| *epoch == since).map_or(now, |(_, at)| at);
@@ -120,7 +120,8 @@ impl Worker for FactorDecider {
         let read = variant!(MoveReply::KeyspaceProgress(progress) => progress);
         let request = MoveRequest::KeyspaceProgress;
         let asked = topology.holders().filter(|node| !topology.is_lost(*node));
-        let reported = self.moves.ask_all(Vec::from_iter(asked), &request, read).await;
+        let reported =
+            self.moves.ask_all(asked.into_iter().collect::<Vec<_>>(), &request, read).await;
         let steps = self.next_steps(&view, &reported).await;
         if let Err(error) = self.moves.decide(&topology, steps).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));

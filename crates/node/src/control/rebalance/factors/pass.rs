@@ -45,9 +45,10 @@ impl Pass {
             || self.is_recent(now)
             || self.before.is_some_and(|before| took * 4 > before * 3);
         let recent_until: Option<MonoTime> = Some(now.after((REFRESH_AFTER + took) * 2));
-        match is_last {
-            true => Self { ended: Some(now), recent_until, ..self },
-            false => Self { before: Some(took), ..Self::first(now) },
+        if is_last {
+            Self { ended: Some(now), recent_until, ..self }
+        } else {
+            Self { before: Some(took), ..Self::first(now) }
         }
     }
 }

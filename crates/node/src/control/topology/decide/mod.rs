@@ -321,9 +321,10 @@ impl Epochs {
             let mut error = contended();
             match self.attempt(&topology, ballot, &edits, || proposed.add(&wanted)).await {
                 Attempt::Decided(decided) => {
-                    let next = match decided == edits && source == Source::New {
-                        true => wanted,
-                        false => self.after_decided(&topology, decided).await?,
+                    let next = if decided == edits && source == Source::New {
+                        wanted
+                    } else {
+                        self.after_decided(&topology, decided).await?
                     };
                     let is_stored = is_stored(self.install(next.clone()).await.map(drop));
                     if proposed.0.contains(&(next.epoch(), next.digest())) {
@@ -398,9 +399,8 @@ impl Epochs {
                 return Ok((edits, next));
             }
             let counted = next.voters().iter().filter(|voter| alive.contains(voter));
-            let counted = Vec::from_iter(
-                counted.filter_map(|node| Some((*node, next.member(*node).directory?))),
-            );
+            let counted: Vec<_> =
+                counted.filter_map(|node| Some((*node, next.member(*node).directory?))).collect();
             let unable = self.unable_to_vote(&counted).await;
             if unable.is_empty() {
                 return Ok((edits, next));

@@ -278,12 +278,13 @@ impl Epochs {
         topology: &Topology,
     ) -> Option<Vec<(NodeIndex, DirectoryVersion)>> {
         let (node, own) = (self.inner.deps.cluster.own(), self.inner.directory.own());
-        match topology.has_known_voters() {
-            true if topology.member(node).directory == Some(own) => None,
-            true => Some(vec![(node, own)]),
+        if topology.has_known_voters() {
+            (topology.member(node).directory != Some(own)).then(|| vec![(node, own)])
+        } else if topology.voters().first() == Some(&node) {
             // Only the first voter proposes, to avoid competing ballots.
-            false if topology.voters().first() == Some(&node) => self.first_directories(topology),
-            false => None,
+            self.first_directories(topology)
+        } else {
+            None
         }
     }
 
@@ -295,12 +296,11 @@ impl Epochs {
         let own = self.inner.deps.cluster.own();
         let directories = self.inner.directory.directories();
         let is_ready = |&voter: &NodeIndex| {
-            let knows = match voter == own {
+            let knows = if voter == own {
                 // The simulator runs older releases as this code with fewer features.
-                true => self.inner.deps.env.features().has(Feature::Epochs),
-                false => {
-                    self.inner.deps.peers.supports(Party::Node(voter), Feature::Epochs).is_yes()
-                }
+                self.inner.deps.env.features().has(Feature::Epochs)
+            } else {
+                self.inner.deps.peers.supports(Party::Node(voter), Feature::Epochs).is_yes()
             };
             knows && directories.iter().any(|(node, _)| *node == voter)
         };

@@ -45,9 +45,10 @@ impl Epochs {
             && matches!(identity.role, Role::Node { .. });
         let mut exchange = Exchange::new(&self.inner.deps, link);
         // A refused peer connects again within seconds, and then learns the size and age of this cluster.
-        let ours = match conditions.has(ConditionKind::OtherCluster) {
-            true => self.detailed_hello(),
-            false => self.hello(),
+        let ours = if conditions.has(ConditionKind::OtherCluster) {
+            self.detailed_hello()
+        } else {
+            self.hello()
         };
         // The simulator runs older releases as this code with fewer features. They send no hello.
         let theirs = match admit_peer(cluster, identity) {

@@ -256,8 +256,7 @@ impl Initiator {
         // Sync after each reply if either node is busy. Small replies indicate a busy peer, whose log may be on the same device.
         let is_busy =
             self.local.replica.pacer().is_busy(began) || piece.bytes < PIECE_BYTES_FIRST as usize;
-        let is_logged: bool =
-            self.local.replica.has_slow_syncs() && !seeded_bug(Mutant::SlowDiskIngests);
+        let is_logged = self.local.replica.has_slow_syncs() && !seeded_bug(Mutant::SlowDiskIngests);
         let write = move || {
             let mut logged: Vec<(Bytes, Bytes)> = Vec::new();
             for (key, record) in std::mem::take(&mut piece.records) {
@@ -270,9 +269,10 @@ impl Initiator {
                         Some(unpacker) => unpacker.unpack(&record).ok_or_else(damaged)?,
                         None => record.into(),
                     };
-                    match is_logged {
-                        true => logged.push((key.bytes().clone(), record.value().clone())),
-                        false => ingest.add(&key, record)?,
+                    if is_logged {
+                        logged.push((key.bytes().clone(), record.value().clone()))
+                    } else {
+                        ingest.add(&key, record)?
                     }
                 }
             }

@@ -67,7 +67,7 @@ impl Syncs {
         trees.retain(|tree| {
             job.copied.get(&tree.id).is_none_or(|nodes| !plan.is_majority(tree, plan.target, nodes))
         });
-        let finished: u64 = (total - trees.len()) as u64;
+        let finished = (total - trees.len()) as u64;
         trees.retain(|tree| plan.awaited(tree).is_empty());
         if trees.is_empty() {
             return Ok(LeaderProgress { finished, obstacles: Obstacles::new() });

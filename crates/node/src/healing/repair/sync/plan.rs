@@ -60,7 +60,7 @@ impl Plan {
     /// partition, which spreads the work.
     pub(super) fn leader(&self, tree: &PlacedTree) -> Option<NodeIndex> {
         let mut owners: Vec<NodeIndex> = tree.complete_in(self.target).collect();
-        let first: usize = (tree.id.partition.0 as usize).checked_rem(owners.len())?;
+        let first = (tree.id.partition.0 as usize).checked_rem(owners.len())?;
         owners.rotate_left(first);
         owners.into_iter().find(|node| self.ready.contains_key(node))
     }
@@ -71,7 +71,7 @@ impl Plan {
         let has = |node: NodeIndex| {
             nodes.get(&node).is_some_and(|run| self.ready.get(&node) == Some(run))
         };
-        let count: usize = tree
+        let count = tree
             .complete_in(dc)
             .filter(|node| has(*node) && tree.replicas.partner(*node).is_none_or(has))
             .count();

@@ -59,7 +59,7 @@ impl Syncs {
             match answer {
                 Ok(led) => {
                     progress.synchronized += led.finished;
-                    let name: &str = view.node_name(leader).map_or("a peer", |name| name.as_str());
+                    let name = view.node_name(leader).map_or("a peer", |name| name.as_str());
                     obstacles.extend(
                         led.obstacles
                             .into_iter()
@@ -113,9 +113,10 @@ impl Syncs {
         lead: &Lead,
         deadline: MonoTime,
     ) -> Result<LeaderProgress, String> {
-        match node == self.deps.cluster.own() {
-            true => self.lead(lead).await,
-            false => self.call_peer(node, lead, self.halfway_to(deadline)).await,
+        if node == self.deps.cluster.own() {
+            self.lead(lead).await
+        } else {
+            self.call_peer(node, lead, self.halfway_to(deadline)).await
         }
     }
 

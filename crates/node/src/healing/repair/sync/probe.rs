@@ -45,9 +45,10 @@ impl Syncs {
         probe: &Probe,
         deadline: MonoTime,
     ) -> Result<Ready, String> {
-        match node == self.deps.cluster.own() {
-            true => self.answer_probe(probe).await,
-            false => self.call_peer(node, probe, deadline).await,
+        if node == self.deps.cluster.own() {
+            self.answer_probe(probe).await
+        } else {
+            self.call_peer(node, probe, deadline).await
         }
     }
 
@@ -64,7 +65,7 @@ impl Syncs {
                 keyspaces.iter().all(|id| cluster.admits(*id, **partition, probe.planned))
             }));
         }
-        let run: u64 = self.initiator.local.salt ^ replica.incarnation().0;
+        let run = self.initiator.local.salt ^ replica.incarnation().0;
         match replica.standing() {
             ServingState::Serving => {
                 Ok(Ready { run, keyspaces: cluster.view().sets_digest(), confirmed })

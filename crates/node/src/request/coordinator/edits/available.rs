@@ -52,8 +52,9 @@ pub(super) enum Deletion {
 
 impl Edits<'_> {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
-        let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
-        let fetched = Vec::from_iter(batch.iter().filter_map(|pending| pending.fetched.as_deref()));
+        let requests: Vec<_> = batch.iter().map(|pending| &pending.request).collect();
+        let fetched: Vec<_> =
+            batch.iter().filter_map(|pending| pending.fetched.as_deref()).collect();
         match self.run_round(&requests, &fetched).await {
             Ok((all, acknowledged)) => {
                 let reply = SerialReply { outcome: Outcome::Applied(Version(0)), acknowledged };
@@ -159,9 +160,12 @@ impl Edits<'_> {
         let has_script =
             all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
         let run = move |engine: &dyn ScriptEngine| {
-            let replies = Vec::from_iter(all.into_iter().map(|(rules, operations)| {
-                round.run(&operations, rules.with_data_types(true), engine)
-            }));
+            let replies: Vec<_> = all
+                .into_iter()
+                .map(|(rules, operations)| {
+                    round.run(&operations, rules.with_data_types(true), engine)
+                })
+                .collect();
             (round, replies)
         };
         let (round, replies) = if has_script {

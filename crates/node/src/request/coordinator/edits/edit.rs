@@ -48,7 +48,7 @@ impl Edits<'_> {
         session: Option<Preparation>,
         answer: Answer<(Edited, Acknowledged)>,
     ) {
-        let key_bytes: u32 = u32::try_from(call.target.key.len()).unwrap_or(0);
+        let key_bytes = u32::try_from(call.target.key.len()).unwrap_or(0);
         let finish = move |decided: Decided| result_of(decided, key_bytes);
         match call.into_change() {
             Ok(change) => self.route(

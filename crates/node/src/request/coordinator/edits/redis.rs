@@ -174,7 +174,7 @@ impl Edits<'_> {
     /// Runs a write while some nodes have an older release. Operations that those nodes do not support get an error reply, and
     /// the others are executed.
     fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let checks = Vec::from_iter(call.operations.iter().map(Operation::check_for_old_nodes));
+        let checks: Vec<_> = call.operations.iter().map(Operation::check_for_old_nodes).collect();
         if checks.iter().any(Result::is_err)
             && self.peers.supports(Party::Cluster, Feature::RedisExpiry) != Support::No
         {

@@ -41,7 +41,7 @@ impl Edits<'_> {
             Some(Reply::Item(item)) if item.status == ItemStatus::Done => {
                 self.copy(item, to, &get, rules).await?
             }
-            other => Vec::from_iter(other.cloned()),
+            other => other.cloned().collect::<Vec<_>>(),
         };
         if replies == [Reply::OK] {
             // The new key is written, so no failure may claim that the command had no effect.

@@ -137,11 +137,10 @@ impl Edits<'_> {
         if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {
             return Err(Invalid::UnknownKeyspace { name: first.keyspace.name.clone() }.into());
         }
-        let target = match Arc::ptr_eq(&view, &first.view) {
-            true => first.clone(),
-            false => {
-                Target::at((view, first.keyspace.clone()), first.key.clone(), first.stored.clone())
-            }
+        let target = if Arc::ptr_eq(&view, &first.view) {
+            first.clone()
+        } else {
+            Target::at((view, first.keyspace.clone()), first.key.clone(), first.stored.clone())
         };
         if !target.replicas.is_complete(self.cluster.own()) {
             return Err(self.node.not_serving("the key has moved to other nodes"));
@@ -163,13 +162,14 @@ impl Edits<'_> {
         let Self { cluster, peers, replica, queues, .. } = self;
         let (own, own_dc, now) = (cluster.own(), cluster.own_dc(), request.arrival.at);
         let is_contended = queues.is_contended(request.target.stored.token(), now);
-        let is_impaired = |node| match node == own {
-            true => {
+        let is_impaired = |node| {
+            if node == own {
                 cluster.health.is_impaired()
                     || replica.is_refusing()
                     || replica.standing() != ServingState::Serving
+            } else {
+                peers.is_avoided(node, now)
             }
-            false => peers.is_avoided(node, now),
         };
         let live = request
             .target

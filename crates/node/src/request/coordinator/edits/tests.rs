@@ -44,7 +44,7 @@ impl Bench {
 
     /// The first node of a cluster with one node in each datacenter.
     fn in_dcs(names: &[&str]) -> Self {
-        let mut text: String = "cluster = 'demo'\npartitions = 256\n".to_owned();
+        let mut text = "cluster = 'demo'\npartitions = 256\n".to_owned();
         text.extend(names.iter().map(|dc| {
             format!("[[dc]]\nname = '{dc}'\nreplication_factor = 1\n[[node]]\nid = '{dc}-1'\ndc = '{dc}'\nrack = 'a'\n")
         }));

@@ -25,7 +25,7 @@ impl LagTracker {
             return None;
         }
         let has_relay = |via| {
-            let relays = Vec::from_iter(topology.holders_in(via));
+            let relays: Vec<_> = topology.holders_in(via).collect();
             let is_relay = |node| relays.binary_search(&node).is_ok();
             topology.holders_in(dc).any(|target| peers.has_relay(target, is_relay))
         };

@@ -91,9 +91,10 @@ impl Coordinator {
     /// Applies [`blame_basis`](Self::blame_basis) to a request for one key. The failure of a serial key is left unchanged,
     /// because `Unavailable` makes that request continue at the key's proposer.
     pub(super) fn blame_lag(&self, target: &Target, failure: Failure) -> Failure {
-        match target.keyspace.id.is_serial() {
-            true => failure,
-            false => self.blame_basis(&self.basis_of(target), failure),
+        if target.keyspace.id.is_serial() {
+            failure
+        } else {
+            self.blame_basis(&self.basis_of(target), failure)
         }
     }
 

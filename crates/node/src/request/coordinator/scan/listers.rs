@@ -63,7 +63,7 @@ impl Listers {
         wanted.retain(|node| !self.asked.contains_key(node));
         let others = if self.asked.is_empty() { Told::Digests } else { whole };
         let details = std::iter::once(whole).chain(std::iter::repeat(others));
-        let asked = Vec::from_iter(wanted.into_iter().zip(details));
+        let asked: Vec<_> = wanted.into_iter().zip(details).collect();
         self.asked.extend(asked.iter().copied());
         Ok(asked)
     }

@@ -185,9 +185,10 @@ impl Coordinator {
             let partition = Partition(number);
             (at.partition, at.replicas) =
                 (partition, target.view.replicas(&scan.keyspace, partition));
-            let index = match window.is_batched {
-                true => *indices.entry(roles(&at.replicas, counts)).or_insert(parts.len()),
-                false => parts.len(),
+            let index = if window.is_batched {
+                *indices.entry(roles(&at.replicas, counts)).or_insert(parts.len())
+            } else {
+                parts.len()
             };
             if let Some(part) = parts.get_mut(index) {
                 match part.runs.last_mut() {

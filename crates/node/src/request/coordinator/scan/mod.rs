@@ -277,7 +277,7 @@ impl Coordinator {
             .fill_page(order, &scan)
             .await
             .map_err(|failure| self.blame_stale_topology(failure))?;
-        let beginning: &[u8] = order.beginning(&scan.range);
+        let beginning = order.beginning(&scan.range);
         let reached = page.items.last().map_or(beginning, |last| last.stored.as_bytes());
         let partitions = self.inner.replica.partitions();
         page.next = page.next.take().map(|next| place::for_client(next, reached, partitions));
@@ -305,7 +305,8 @@ impl Coordinator {
             PageBudget { items: scan.items_max, bytes: BYTES_MAX },
         );
         for found in read.map_err(|failure| self.blame_stale_topology(failure))? {
-            if !filling.add(ScanPage { items: Vec::from_iter(found), ..ScanPage::default() }, None)
+            if !filling
+                .add(ScanPage { items: found.into_iter().collect(), ..ScanPage::default() }, None)
             {
                 break;
             }

@@ -76,7 +76,7 @@ impl Coordinator {
         let (mut waiting, mut reads) = (keys.iter(), FuturesOrdered::new());
         let (mut results, mut bytes, mut largest) = (Vec::new(), 0, None);
         while bytes < BYTES_MAX {
-            let expected: u32 = largest.unwrap_or(scan.keyspace.record_bytes_max).max(1);
+            let expected = largest.unwrap_or(scan.keyspace.record_bytes_max).max(1);
             while reads.len() < (READ_BYTES_MAX / expected as usize).clamp(1, at_once)
                 && let Some(key) = waiting.next()
             {

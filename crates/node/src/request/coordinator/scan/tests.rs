@@ -101,7 +101,7 @@ impl Five {
 
     /// Stores `keys` on their owners, each with itself as the value. Returns them in scan order.
     async fn store(&self, keys: impl Iterator<Item = StoredKey>) -> Vec<StoredKey> {
-        let (mut keys, mut writes) = (Vec::from_iter(keys), Vec::new());
+        let (mut keys, mut writes) = (keys.into_iter().collect::<Vec<_>>(), Vec::new());
         for key in &keys {
             let body = CellBody::Value(key.user_key());
             let mut record = Record::empty(Conflict::Siblings);
@@ -235,8 +235,8 @@ async fn a_replica_reports_where_its_limit_has_ended_the_spans() {
     let own = keys(DEFAULT_KEYSPACE_ID).filter(|key| five.owners(partition(key)).contains(&0));
     let stored = five.store(own.take(2)).await;
     let span = |first, last| Span { first, last, list: 7, told: Told::Digests };
-    let spans =
-        Vec::from_iter(stored.iter().map(partition).map(|partition| span(partition, partition)));
+    let spans: Vec<_> =
+        stored.iter().map(partition).map(|partition| span(partition, partition)).collect();
     let range = StoredKey::range((Token(0), Token(u64::MAX)));
     let request = wire::RangeRequest {
         keyspace: DEFAULT_KEYSPACE_ID,

@@ -216,9 +216,10 @@ impl Coordinator {
 
     /// Runs a script or a change of a large collection outside the stripe, where it would delay other writes.
     async fn compute(&self, computation: Computation, deadline: MonoTime) -> Run {
-        match computation.has_script() {
-            true => self.scripts().with_engine(deadline, |engine| computation.run(engine)).await,
-            false => self.inner.env.blocking(|| computation.run(&NoScripts)).await,
+        if computation.has_script() {
+            self.scripts().with_engine(deadline, |engine| computation.run(engine)).await
+        } else {
+            self.inner.env.blocking(|| computation.run(&NoScripts)).await
         }
     }
 

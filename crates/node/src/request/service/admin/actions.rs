@@ -165,7 +165,7 @@ fn of_change(change: &Change, view: &View) -> Action {
 }
 
 fn of_edits(edits: &[Edit], view: &View) -> Action {
-    let described = Vec::from_iter(edits.iter().map(|edit| describe_edit(edit, view)));
+    let described: Vec<_> = edits.iter().map(|edit| describe_edit(edit, view)).collect();
     let action: Action = Action::new("topology.edit").with("edits", described.join("; "));
     let objects = edits.iter().filter_map(|edit| match edit {
         Edit::Add { node, .. }
@@ -176,7 +176,7 @@ fn of_edits(edits: &[Edit], view: &View) -> Action {
         Edit::AddDc { dc } | Edit::Scale { dc, .. } => Some(dc),
         _ => None,
     });
-    let objects: String = joined(objects);
+    let objects = joined(objects);
     if objects.is_empty() { action } else { action.on(objects) }
 }
 
@@ -209,7 +209,7 @@ fn of_alteration(edits: &[KeyspaceEdit]) -> Action {
 }
 
 fn of_removal(action: &str, object: &Name, removal: Removal) -> Action {
-    let removal: &str = match removal {
+    let removal = match removal {
         Removal::Leaving => "leaving",
         Removal::Lost => "lost",
         Removal::LostWithData => "lost-with-data",
@@ -220,11 +220,11 @@ fn of_removal(action: &str, object: &Name, removal: Removal) -> Action {
 /// The serial numbers on revocation lists, most recently revoked first.
 fn serials(pem: &str) -> String {
     let revoked: Revoked = Revoked::from_pem(pem.as_bytes()).unwrap_or_default();
-    let mut serials = Vec::from_iter(revoked.lists().iter().flat_map(|list| list.serials()));
+    let mut serials: Vec<_> = revoked.lists().iter().flat_map(|list| list.serials()).collect();
     serials.sort_by_key(|(_, since)| Reverse(**since));
-    Vec::from_iter(serials.into_iter().map(|(serial, _)| hex(serial))).join(",")
+    serials.into_iter().map(|(serial, _)| hex(serial)).collect::<Vec<_>>().join(",")
 }
 
 fn joined<'a>(names: impl IntoIterator<Item = &'a Name>) -> String {
-    Vec::from_iter(names.into_iter().map(Name::as_str)).join(",")
+    names.into_iter().map(Name::as_str).collect::<Vec<_>>().join(",")
 }

@@ -36,7 +36,7 @@ impl AdminService {
         reply_to: ReplyTo,
     ) {
         let (service, connection) = (self.clone(), reply_to.connection().clone());
-        let is_audited: bool = keyspace.is_none() && self.reports.audit.is_stored();
+        let is_audited = keyspace.is_none() && self.reports.audit.is_stored();
         let ask = async move {
             let synchronized = service.synchronize(level, deadline).await;
             let reply: Reply = synchronized

@@ -38,9 +38,10 @@ fn answer(
 ) -> Result<(Reply, Bytes), DocumentError> {
     let (view, answered_by) = (parts.deps.cluster.view(), parts.facts.node.clone());
     let topology = &*view.topology;
-    let keyspaces = match hides_keyspaces(topology, client) {
-        true => view.in_use.only(|keyspace| right_to(topology, keyspace.id, client).is_some()),
-        false => view.in_use.clone(),
+    let keyspaces = if hides_keyspaces(topology, client) {
+        view.in_use.only(|keyspace| right_to(topology, keyspace.id, client).is_some())
+    } else {
+        view.in_use.clone()
     };
     let form = routing_form(topology, parts.deps.cluster.own());
     let document = || documents.for_client(topology, form, known, &hidden_from(client));

@@ -40,8 +40,8 @@ impl AdminService {
         let plan = |_: &View| Ok(Plan { edits: vec![edit.clone()], ..Plan::default() });
         let (_, topology) = self.parts.changes.decide(plan, deadline).await.map_err(|error| {
             let name = &request.name;
-            let settings = Vec::from_iter(request.settings.extended().members().into_keys()).join(", ");
-            let fix: String = if has_data_types {
+            let settings = request.settings.extended().members().into_keys().collect::<Vec<_>>().join(", ");
+            let fix = if has_data_types {
                 format!("If `atoll keyspace show {name}` does not list them, drop the keyspace and create it again")
             } else {
                 format!("Set them with `atoll keyspace alter {name}`")
@@ -89,9 +89,10 @@ impl AdminService {
                 }
                 let is_known = wanted.name != called
                     && keyspaces.by_name(&wanted.name).is_some_and(|known| known.id == wanted.id);
-                match is_known {
-                    true => Ok(()),
-                    false => keyspaces.insert_new(wanted).map_err(|error| error.to_string()),
+                if is_known {
+                    Ok(())
+                } else {
+                    keyspaces.insert_new(wanted).map_err(|error| error.to_string())
                 }
             })
         });

@@ -28,7 +28,7 @@ impl Handler for FinalizeUpgrade {
             check_members(&status)?;
             let edit = SectionEdit::Finalize { version: status.latest }.to_edit();
             Ok(Plan {
-                edits: Vec::from_iter((!status.is_finalized()).then_some(edit)),
+                edits: (!status.is_finalized()).then_some(edit).into_iter().collect(),
                 ..Plan::default()
             })
         };
@@ -47,7 +47,7 @@ fn check_members(status: &UpgradeStatus) -> Result<(), Rejection> {
         Some(_) => format!("{} runs an older release", member.node),
         None => format!("{} is not connected", member.node),
     });
-    let blockers = Vec::from_iter(blockers).join(", ");
+    let blockers = blockers.collect::<Vec<_>>().join(", ");
     if blockers.is_empty() || seeded_bug(Mutant::FinalizedWithOldMember) {
         return Ok(());
     }

@@ -133,11 +133,11 @@ impl ClientService {
         key: &[u8],
         deadline: MonoTime,
     ) -> Result<Option<Slot>, Failure> {
-        match self.is_on_hold(request.class) {
-            // This hold has no time limit, so leave the client time for another node.
-            true if self.parts.directory.awaits_cluster() => {}
-            true => self.parts.deps.replica.decided(deadline).await,
-            false => self.parts.wait_for_start(deadline).await?,
+        if !self.is_on_hold(request.class) {
+            self.parts.wait_for_start(deadline).await?;
+        } else if !self.parts.directory.awaits_cluster() {
+            // The wait for a cluster has no time limit, so it is skipped: the client needs time for another node.
+            self.parts.deps.replica.decided(deadline).await;
         }
         self.check_view(
             &self.parts.deps.cluster.view(),
@@ -203,7 +203,7 @@ impl ClientService {
             _ if request.class == Class::Discovery => return Ok(None),
             Permission::Anyone | Permission::Admin(_) => None,
         };
-        let count: u32 = u32::try_from(request.count.clamp(1, BATCH_KEYS_MAX)).unwrap_or(u32::MAX);
+        let count = u32::try_from(request.count.clamp(1, BATCH_KEYS_MAX)).unwrap_or(u32::MAX);
         let is_local = view.topology.dcs().len() == 1
             || matches!(request.kind, Some(RequestKind::Get(level) | RequestKind::Put(level)) if level.is_local());
         let slow_after = if is_local { SLOW_LOCAL } else { SLOW_REMOTE };

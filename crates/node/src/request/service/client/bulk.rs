@@ -59,7 +59,7 @@ impl ClientService {
 
 /// Starts all requests, and pauses after each step until `latest`.
 async fn start_in_steps(env: &Env, pacer: &Pacer, mut starts: Starts<'_>, latest: MonoTime) {
-    let threads: u32 = u32::try_from(env.parallelism()).unwrap_or(u32::MAX).max(1);
+    let threads = u32::try_from(env.parallelism()).unwrap_or(u32::MAX).max(1);
     loop {
         let (began, mut bytes): (MonoTime, usize) = (env.mono(), 0);
         while bytes < STEP_BYTES

@@ -319,9 +319,10 @@ fn admin(request: AdminRequest) -> Operation {
 }
 
 fn edit_topology(edits: Vec<Edit>, form: Form) -> Operation {
-    admin(match edits.is_empty() {
-        true => AdminRequest::Topology(form),
-        false => AdminRequest::Change { change: Change::Edits(edits), expected: None, form },
+    admin(if edits.is_empty() {
+        AdminRequest::Topology(form)
+    } else {
+        AdminRequest::Change { change: Change::Edits(edits), expected: None, form }
     })
 }
 

@@ -47,9 +47,8 @@ impl RedisService {
             let (params, _slot) =
                 self.admit(client, &requirements, &[], env.mono().after(BATCH_TIMEOUT)).await?;
             let batch = keys.split_off(keys.len().saturating_sub(BATCH_KEYS));
-            let deletes = Vec::from_iter(
-                batch.iter().map(|key| self.start_delete(open, key.clone(), params)),
-            );
+            let deletes: Vec<_> =
+                batch.iter().map(|key| self.start_delete(open, key.clone(), params)).collect();
             let mut refusal = None;
             for (key, delete) in batch.into_iter().zip(deletes) {
                 match delete.await {

@@ -52,15 +52,15 @@ impl ClientService {
         let (asked, has_data_types) = (RequestKind::Get(get.level), get.target.has_data_types());
         let bytes_max = get.target.keyspace.record_bytes_max as usize;
         let again = (bytes_max > RECORD_BYTES_MAX_DEFAULT).then(|| {
-            let dropped_records: usize = self.parts.coordinator.read_memory().dropped_records();
+            let dropped_records = self.parts.coordinator.read_memory().dropped_records();
             Box::new(Repetition { service: self.clone(), read, dropped_records })
         });
         self.parts.coordinator.get(get, move |result| {
-            let bytes: usize = match &result {
+            let bytes = match &result {
                 Ok(found) => found.record.encoded_len(),
                 Err(_) => bytes_max,
             };
-            let fits: bool = result.is_err()
+            let fits = result.is_err()
                 || reply_to.memory.as_mut().is_none_or(|memory| memory.settle(bytes));
             if let Some(again) = again.filter(|again| !fits || again.was_dropped(&result)) {
                 reply_to.memory = None;

@@ -41,7 +41,7 @@ impl ClientService {
     ) -> Option<Load> {
         let KeyRequest { level, bytes, deadline, priority, is_step } = request;
         let has_one_dc = view.topology.dcs().len() == 1;
-        let cost: u32 = cost(count, bytes);
+        let cost = cost(count, bytes);
         // Skip the keyspace lookup for a plain read within one datacenter, whose class does not depend on the keyspace.
         match level.filter(|_| right == Right::Read && !is_step) {
             Some(Level::LocalOne) => return None,

@@ -32,7 +32,7 @@ impl RedisService {
         deadline: MonoTime,
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + Send + use<'a> {
         let (parts, expected) = (&self.0.parts, Some(ExpectedKeyspace::of(&open.keyspace)));
-        let is_read: bool = operations.iter().any(Operation::may_return_value);
+        let is_read = operations.iter().any(Operation::may_return_value);
         let begin =
             move |memory| self.begin(client, expected, request, operations, deadline, memory);
         if !is_read {

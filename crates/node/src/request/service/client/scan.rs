@@ -75,9 +75,10 @@ impl ClientService {
         params: RequestParams,
     ) -> Result<(Reply, Bytes), Failure> {
         let (scan, beginning) = self.begin_scan_in(order, request, params)?;
-        let page = match scan.range.start < scan.range.end {
-            true => self.parts.coordinator.scan_in(order, scan).await?,
-            false => ScanPage::default(),
+        let page = if scan.range.start < scan.range.end {
+            self.parts.coordinator.scan_in(order, scan).await?
+        } else {
+            ScanPage::default()
         };
         let now = self.parts.deps.env.wall();
         let with_values = page.items.iter().filter(|found| found.record.is_some());
@@ -195,7 +196,7 @@ fn position_in(beginning: &Cursor, cursor: Bytes) -> Result<Vec<u8>, Failure> {
 
 /// The refusal of a reverse scan whose keys are not sorted.
 fn not_a_group(keyspace: &Name, grouping: Grouping) -> Failure {
-    let fix: String = match grouping {
+    let fix = match grouping {
         Grouping::WholeKey => {
             format!("keyspace `{keyspace}` has no groups; create one with --group-by")
         }

@@ -71,7 +71,7 @@ impl Service {
         let (service, shared) = (self.clone(), view.clone());
         // Collect these metrics on a blocking thread, because they read files, or visit every partition or peer.
         let slow = move || {
-            let mut families = Vec::from_iter(of_process(&service.parts.deps.env));
+            let mut families: Vec<_> = of_process(&service.parts.deps.env).into_iter().collect();
             families.extend(service.of_cluster(&shared));
             families.extend(service.of_peers(&shared));
             families.extend(service.of_replication(&shared));

@@ -110,7 +110,7 @@ impl PeerService {
 
     fn close_span(&self, ticket: &Ticket, error: Option<&ReplicaError>) {
         let Some(span) = &ticket.span else { return };
-        let name: &str = if ticket.keyspace.is_serial() { "vote" } else { "apply" };
+        let name = if ticket.keyspace.is_serial() { "vote" } else { "apply" };
         self.parts.deps.tracer.close_write(span, |span| {
             span.named(name).of_kind(SpanKind::Server).failed(error.map(ToString::to_string))
         });

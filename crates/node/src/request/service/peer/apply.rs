@@ -142,9 +142,10 @@ impl PeerService {
     /// between, the result must not count.
     pub(super) fn check_admitted(&self, request: Planned) -> Result<(), ReplicaError> {
         let Planned { keyspace, partition, epoch } = request;
-        match self.parts.deps.cluster.admits(keyspace, partition, epoch) {
-            true => Ok(()),
-            false => Err(ReplicaError::Moved),
+        if self.parts.deps.cluster.admits(keyspace, partition, epoch) {
+            Ok(())
+        } else {
+            Err(ReplicaError::Moved)
         }
     }
 

@@ -60,8 +60,8 @@ impl PeerService {
         keys: Bytes,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        let has_room: bool = self.parts.coordinator.read_memory().peer(from.peer).has_room();
-        let bytes_max: usize = if has_room { RECORD_BYTES_MAX } else { SMALL_BYTES };
+        let has_room = self.parts.coordinator.read_memory().peer(from.peer).has_room();
+        let bytes_max = if has_room { RECORD_BYTES_MAX } else { SMALL_BYTES };
         let (reply, payload) = self.read_batch(keys, planned, bytes_max);
         (reply, self.count_unsent(from, payload))
     }

@@ -393,7 +393,7 @@ impl PeerService {
         let Asked { from: link, payload, params: RequestParams { deadline, .. }, planned } = asked;
         let (reports, pubsub, from) = (&*self.reports, &self.pubsub, link.peer);
         // A feed call may be a long poll, so it reserves nothing while it runs.
-        let is_feed: bool = call.method == atoll_protocol::feed::peer::METHOD;
+        let is_feed = call.method == atoll_protocol::feed::peer::METHOD;
         let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
         let (reply, payload) = call.serve().await;
         (reply, if is_feed { self.count_unsent(link, payload) } else { payload })
@@ -436,10 +436,12 @@ impl PeerService {
     ) -> Result<(), Failure> {
         let Deps { env, cluster, replica, .. } = &self.parts.deps;
         let now = env.mono();
-        let until = match replica.is_refusing() {
-            _ if seeded_bug(Mutant::ForwardedWriteAwaitsTopology) => deadline,
-            true => now,
-            false => now.after(deadline.since(now) / 4),
+        let until = if seeded_bug(Mutant::ForwardedWriteAwaitsTopology) {
+            deadline
+        } else if replica.is_refusing() {
+            now
+        } else {
+            now.after(deadline.since(now) / 4)
         };
         self.catch_up_with(from, planned, until).await;
         if cluster.view().topology.epoch() < planned {
@@ -496,9 +498,10 @@ fn decode<M: Message>(
     let mut decoded = wire::from_extended_frame::<M>(frame)?;
     let is_delta =
         allows_delta(&decoded.message) && std::mem::take(&mut decoded.extensions.is_delta);
-    let order: Order = match allows_reverse(&decoded.message) {
-        true => std::mem::take(&mut decoded.extensions.order),
-        false => Order::Forward,
+    let order: Order = if allows_reverse(&decoded.message) {
+        std::mem::take(&mut decoded.extensions.order)
+    } else {
+        Order::Forward
     };
     decoded = decoded.refuse_critical()?;
     decoded.extensions.order = order;

@@ -41,9 +41,10 @@ impl PeerService {
         let undecodable = |error: CodecError| ReplicaError::Storage(error.to_string());
         let token = StoredKey::head(&request.start).ok_or_else(malformed)?;
         let (keyspace, first) = (request.keyspace, replica.partitions().partition_of(token));
-        let spans: Vec<Span> = match payload.is_empty() {
-            true => vec![Span { first, last: first, list: 0, told: request.told }],
-            false => decode_payload(&payload).map_err(undecodable)?,
+        let spans: Vec<Span> = if payload.is_empty() {
+            vec![Span { first, last: first, list: 0, told: request.told }]
+        } else {
+            decode_payload(&payload).map_err(undecodable)?
         };
         if !replica.are_valid(&spans) || order == Order::Reverse && !payload.is_empty() {
             return Err(malformed());

@@ -175,10 +175,12 @@ impl PutRouter {
         let live =
             target.replicas.complete().filter(|(node, _)| peers.liveness(*node) == Liveness::Alive);
         let preferred = self.preferred_replica(target, local);
-        let mut candidates = Vec::from_iter(live.map(|(node, dc)| {
-            let rtt = peers.rtt(node).unwrap_or(Duration::MAX);
-            (peers.is_avoided(node, now), dc != local, Some(node) != preferred, rtt, node)
-        }));
+        let mut candidates: Vec<_> = live
+            .map(|(node, dc)| {
+                let rtt = peers.rtt(node).unwrap_or(Duration::MAX);
+                (peers.is_avoided(node, now), dc != local, Some(node) != preferred, rtt, node)
+            })
+            .collect();
         candidates.sort();
         candidates.into_iter().map(|(.., node)| node).collect()
     }

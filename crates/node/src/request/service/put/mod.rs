@@ -126,10 +126,11 @@ impl PutRouter {
         check_key(&put.key)?;
         let target = Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone())?;
         if let Err(changed) = params.check_keyspace(&target.keyspace) {
-            return Err(match self.parts.deps.peers.is_outdated(target.planned()) {
+            return Err(if self.parts.deps.peers.is_outdated(target.planned()) {
                 // The client may have seen a later topology than this node, so let it retry on another node.
-                true => self.parts.not_serving("it has not stored the latest topology yet"),
-                false => changed.into(),
+                self.parts.not_serving("it has not stored the latest topology yet")
+            } else {
+                changed.into()
             });
         }
         check_value(&target, put.body, value)?;

@@ -100,9 +100,10 @@ impl PutRouter {
             );
             return answer(Err(Invalid::Keyspace { detail }.into()));
         }
-        let change = match context.is_backfill() {
-            true => backfill(put.body),
-            false => Change::always(put.body.action(put.ttl)),
+        let change = if context.is_backfill() {
+            backfill(put.body)
+        } else {
+            Change::always(put.body.action(put.ttl))
         };
         let acknowledge = |Decided { reply, .. }| match reply.outcome {
             Outcome::ConditionFailed(_) => {

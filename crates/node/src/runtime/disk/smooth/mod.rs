@@ -129,7 +129,7 @@ impl Disk for SmoothDisk {
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        let is_gradual: bool =
+        let is_gradual =
             matches!(kind_of(path), SyncKind::Log | SyncKind::Table | SyncKind::Values)
                 && self.log.is_active()
                 && self.free_bytes().is_ok_and(|free| free >= SPARE_BYTES_MIN);
@@ -239,7 +239,7 @@ async fn free(file: File, directory: PathBuf, log: &LogUse) {
     while let Some(file) = rest {
         let (began, step) = (log.env.mono(), if log.is_active() { FREE_BYTES } else { u64::MAX });
         let truncate = move || {
-            let left: u64 = file.metadata().ok()?.len().saturating_sub(step);
+            let left = file.metadata().ok()?.len().saturating_sub(step);
             (file.set_len(left).is_ok() && left > 0).then_some(file)
         };
         rest = log.env.blocking(truncate).await;

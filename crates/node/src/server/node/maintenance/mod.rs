@@ -97,8 +97,8 @@ impl Maintenance {
     }
 
     fn start_helpers(&self, workers: &Workers, tasks: &Tasks) {
-        let allowed: usize = self.pacing.helpers_max(self.engine.options());
-        let count: usize = self.env.sizing().compaction_helpers().min(allowed);
+        let allowed = self.pacing.helpers_max(self.engine.options());
+        let count = self.env.sizing().compaction_helpers().min(allowed);
         let offered = Arc::new(Notify::new());
         for _ in 0..count {
             let helper = Helper { maintenance: self.clone(), offered: offered.clone() };
@@ -278,9 +278,10 @@ impl Maintenance {
         let is_overdue = self.engine.is_rewrite_overdue();
         let engine = self.engine.clone();
         let job = move || {
-            let progress = match may_rewrite || is_overdue {
-                true => engine.maintain(Budget::default()),
-                false => engine.maintain_without_rewrite(Budget::default()),
+            let progress = if may_rewrite || is_overdue {
+                engine.maintain(Budget::default())
+            } else {
+                engine.maintain_without_rewrite(Budget::default())
             };
             let is_paced = matches!(
                 progress,
@@ -298,9 +299,10 @@ impl Maintenance {
 
     async fn run_job<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         // Use normal priority if writers are about to stall on this job: under load, a low-priority job takes ten times as long.
-        match self.engine.is_rewrite_overdue() || self.pacing.is_near_bound(self.engine.debt()) {
-            true => self.env.blocking(job).await,
-            false => self.env.background(job).await,
+        if self.engine.is_rewrite_overdue() || self.pacing.is_near_bound(self.engine.debt()) {
+            self.env.blocking(job).await
+        } else {
+            self.env.background(job).await
         }
     }
 

@@ -51,7 +51,7 @@ mod tests {
         let added = [[2, 9], [3, 0], [2, 1], [1, 5], [2, 9]]
             .map(|key: [u8; 2]| list.insert(Token(key[0].into()), &key));
         assert_eq!(added, [true, true, true, true, false]);
-        assert_eq!(Vec::from_iter(list.range(&[1, 5], &[3, 0])), [[1, 5], [2, 1], [2, 9]]);
+        assert_eq!(list.range(&[1, 5], &[3, 0]).collect::<Vec<_>>(), [[1, 5], [2, 1], [2, 9]]);
         assert_eq!(list.range(&[3], &[2]).count(), 0);
     }
 }

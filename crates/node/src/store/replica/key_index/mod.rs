@@ -133,7 +133,7 @@ impl KeyIndex {
         for (number, part) in (first.0..).zip(self.parts.iter().skip(first.0 as usize)) {
             let Some((token, _)) = self.partitions.token_range(Partition(number)) else { break };
             let token = token.0.to_be_bytes();
-            let start: &[u8] = std::cmp::max(&token[..], &range.start[..]);
+            let start = std::cmp::max(&token[..], &range.start[..]);
             if range.end <= start {
                 break;
             }
@@ -230,7 +230,7 @@ impl KeyIndexer {
             // The scrub reports the damage.
             Err(_) => Partition(first.0 + 1),
         };
-        let has_more: bool = self.unfinished.range(self.next..).next().is_some();
+        let has_more = self.unfinished.range(self.next..).next().is_some();
         if !has_more {
             self.next = Partition(0);
             self.replica.inner.key_index.has_ended_pass.store(true, Ordering::Release);
@@ -320,7 +320,7 @@ impl Replica {
 impl Worker for KeyIndexer {
     async fn step(&mut self, report: &Report) -> Next {
         let began = self.replica.inner.env.mono();
-        let has_more: bool = self.advance().await;
+        let has_more = self.advance().await;
         report.pending((self.unfinished.len() + self.unverified.len()) as u64);
         if has_more {
             return Next::Rest(self.replica.pause(WorkClass::Cleanup, began));

@@ -20,9 +20,9 @@ async fn small_keyspaces_are_listed_once_the_stored_keys_were_read() {
             .partitions()
             .iter()
             .map(|partition| replica.stored_range(partition, partition).unwrap());
-        Vec::from_iter(
-            ranges.map(|range| index.keys(keyspace, &(&range.start[..]..&range.end[..]), 9)),
-        )
+        ranges
+            .map(|range| index.keys(keyspace, &(&range.start[..]..&range.end[..]), 9))
+            .collect::<Vec<_>>()
     };
     bench.put(&key("early"), b"", blind(&key("early"))).await;
     assert!(listed(large).iter().all(Option::is_none));

@@ -131,7 +131,7 @@ impl PurgeIndex {
         }
         // Copy the key, so that the index does not keep the whole buffer of a network message alive.
         let entry: (Leaf, Bytes) = (leaf, Bytes::copy_from_slice(key));
-        let reserve: usize = if listing.keys.len() < FEW_KEYS { 0 } else { self.bytes_max / 4 };
+        let reserve = if listing.keys.len() < FEW_KEYS { 0 } else { self.bytes_max / 4 };
         if let Some(due) = listing.keys.get_mut(&entry) {
             *due = at.min(*due);
         } else if self.bytes.load(Ordering::Relaxed) + weight(key) > self.bytes_max - reserve {

@@ -27,7 +27,7 @@ async fn assert_reads(bench: &Bench, keyspaces: &[KeyspaceId], expected: &[&Stor
     let (mut read, now) = (Vec::<Bytes>::new(), WallTime::from_micros(1));
     bench.replica.visit_dead(FIRST, ALL, &keyspaces, now, |key, _| read.push(key)).await.unwrap();
     read.sort();
-    assert_eq!(read, Vec::from_iter(expected.iter().map(|key| key.bytes().clone())));
+    assert_eq!(read, expected.iter().map(|key| key.bytes().clone()).collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ fn a_full_index_loses_no_key_and_has_space_for_another_keyspace() {
     let index = PurgeIndex::new(Partitions::new(1).unwrap(), 16_384);
     let (both, at) = (BTreeSet::from([KEYSPACE, OTHER]), WallTime::from_micros);
     index.take(FIRST, &ALL, &both, at(0));
-    let keys = Vec::from_iter((0..200_u8).map(|number| StoredKey::new(KEYSPACE, &[number])));
+    let keys: Vec<_> = (0..200_u8).map(|number| StoredKey::new(KEYSPACE, &[number])).collect();
     keys.iter().for_each(|key| index.note(key.as_bytes(), at(5), || at(0)));
     let rare = StoredKey::new(OTHER, b"rare");
     index.note(rare.as_bytes(), at(7), || at(0));
@@ -79,8 +79,8 @@ fn a_full_index_loses_no_key_and_has_space_for_another_keyspace() {
         let leaf = Leaf::of(key.token(), index.partitions);
         assert_ne!(taken.keys.contains(key.bytes()), taken.needs_scan(KEYSPACE, leaf));
     }
-    assert_eq!(Vec::from_iter(taken.unlisted.into_keys()), [KEYSPACE]);
-    assert_eq!(Vec::from_iter(taken.later.into_values()), [at(7)]);
+    assert_eq!(taken.unlisted.into_keys().collect::<Vec<_>>(), [KEYSPACE]);
+    assert_eq!(taken.later.into_values().collect::<Vec<_>>(), [at(7)]);
     assert_eq!(index.take(FIRST, &ALL, &both, at(7)).keys, [rare.bytes().clone()]);
     assert_eq!(index.bytes.load(Ordering::Relaxed), 0);
 }
@@ -90,16 +90,15 @@ fn early_expiries_displace_distant_ones_which_are_scanned_only_when_due() {
     let index = PurgeIndex::new(Partitions::new(4).unwrap(), 16_384);
     let (keyspaces, at) = (BTreeSet::from([KEYSPACE]), WallTime::from_micros);
     let take = |now| {
-        Vec::from_iter(
-            index
-                .partitions
-                .iter()
-                .map(|partition| index.take(partition, &ALL, &keyspaces, at(now))),
-        )
+        index
+            .partitions
+            .iter()
+            .map(|partition| index.take(partition, &ALL, &keyspaces, at(now)))
+            .collect::<Vec<_>>()
     };
     take(0);
-    let keys =
-        Vec::from_iter((0..500_u16).map(|number| StoredKey::new(KEYSPACE, &number.to_be_bytes())));
+    let keys: Vec<_> =
+        (0..500_u16).map(|number| StoredKey::new(KEYSPACE, &number.to_be_bytes())).collect();
     let (early, distant) = keys.split_at(50);
     distant.iter().for_each(|key| index.note(key.as_bytes(), at(1_000), || at(0)));
     early.iter().for_each(|key| index.note(key.as_bytes(), at(10), || at(0)));

@@ -196,7 +196,7 @@ impl Draft {
                 &mut self.pending[index]
             }
             Err(place) => {
-                let index: usize = self.pending.len();
+                let index = self.pending.len();
                 self.order.insert(place, (key.token(), index));
                 self.pending.push(Pending { key, write, is_minted: false });
                 &mut self.pending[index]

@@ -42,7 +42,7 @@ impl<T: Copy> KeyCache<T> {
 
     /// Sets or removes the value of `key`. Returns whether it had one.
     pub(super) fn set(&mut self, key: &StoredKey, value: Option<T>) -> bool {
-        let slots: usize = self.sets.len() * SET_SLOTS;
+        let slots = self.sets.len() * SET_SLOTS;
         if value.is_some() && self.used * 2 >= slots && slots < self.slots_max {
             self.grow();
         }
@@ -64,7 +64,7 @@ impl<T: Copy> KeyCache<T> {
     }
 
     fn replace(&mut self, hash: KeyHash, value: Option<T>) -> bool {
-        let index: usize = self.index(hash);
+        let index = self.index(hash);
         let Some(set) = self.sets.get_mut(index) else { return false };
         let own = set.iter().position(|slot| slot.is_some_and(|(cached, _)| cached == hash));
         if own.is_none() && value.is_none() {
@@ -96,7 +96,8 @@ mod tests {
     #[test]
     fn the_cache_is_bounded_and_never_confuses_keys() {
         let mut cache: KeyCache<u64> = KeyCache::new(NODE_SLOTS_MAX / 256);
-        let keys = Vec::from_iter((0..1_000).map(|number: u64| (number, key(&number.to_string()))));
+        let keys: Vec<_> =
+            (0..1_000).map(|number: u64| (number, key(&number.to_string()))).collect();
         for (number, key) in &keys {
             assert!(!cache.set(key, Some(0)));
             assert!(cache.set(key, Some(*number)));

@@ -117,9 +117,10 @@ impl Model {
         for epoch in state.epoch + 1..PLACEMENTS {
             let looks_unchanged =
                 epoch > state.epoch + 1 && self.roles[epoch] == self.roles[state.epoch];
-            let reset = match looks_unchanged {
-                true => Safeguard::ResetOnSkippedEpoch,
-                false => Safeguard::ResetOnNewPlacement,
+            let reset = if looks_unchanged {
+                Safeguard::ResetOnSkippedEpoch
+            } else {
+                Safeguard::ResetOnNewPlacement
             };
             next.push(State { epoch, is_cleared: state.is_cleared && !self.has(reset), ..state });
         }

@@ -129,7 +129,7 @@ fn request_ids_leave_room_for_other_additions() {
 fn a_full_ledger_recovers_although_all_edits_are_refused() {
     let request: Option<RequestId> = Some(RequestId::from_parts(at(600_000), 0));
     let long_field = |letter: &str| {
-        let name: String = letter.repeat(LEDGER_BYTES_MAX / 4);
+        let name = letter.repeat(LEDGER_BYTES_MAX / 4);
         let request: Option<RequestId> = addition(1, letter.as_bytes()[0].into()).request;
         let add = EditAction::Fields(Hash, vec![(name.into(), FieldEdit::Add("1".into()))]);
         [KeyEdit { request, ..KeyEdit::new(add) }.into(), command("del k")]

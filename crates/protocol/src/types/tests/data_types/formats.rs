@@ -101,7 +101,7 @@ fn golden_bytes_of_edits() {
 #[test]
 fn a_request_id_is_a_version_7_uuid() {
     // This is the example of RFC 9562.
-    let text: &str = "017f22e2-79b0-7cc3-98c4-dc0c0c07398f";
+    let text = "017f22e2-79b0-7cc3-98c4-dc0c0c07398f";
     let id = RequestId::from_parts(at(1_645_557_742_000), 0xcc3 << 62 | 0x18c4_dc0c_0c07_398f);
     assert_eq!((&*id.to_string(), text.to_uppercase().parse()), (text, Ok(id)));
     assert_eq!(id.deadline(), at(1_645_558_342_000));

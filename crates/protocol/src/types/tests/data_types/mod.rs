@@ -60,7 +60,7 @@ impl Replicas {
     }
 
     fn write(&mut self, replica: usize, lines: &str) -> Reply {
-        self.round(replica, &Vec::from_iter(lines.split(';').map(command))).pop().unwrap()
+        self.round(replica, &lines.split(';').map(command).collect::<Vec<_>>()).pop().unwrap()
     }
 
     fn edit(&mut self, replica: usize, edit: KeyEdit) -> Result<Edited, Failure> {

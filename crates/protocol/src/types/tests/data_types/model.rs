@@ -153,7 +153,7 @@ impl World {
 
     /// Returns the operation for `action`, the field changes that it makes, and the earlier ones that it removes if it sees them.
     fn plan(&mut self, action: Action) -> (Operation, Bits, Bits) {
-        let field: usize = self.random.index(FIELDS.len());
+        let field = self.random.index(FIELDS.len());
         let of_field: Bits = self.oracle.of_field(field);
         let (request, effect) = match action {
             Action::Delete => return (command("del k"), 0, Bits::MAX),
@@ -165,8 +165,8 @@ impl World {
                 (Some(id), effect)
             }
             Action::Once => {
-                let created: u64 = self.now + [20, 200][self.random.index(2)] - 600_000;
-                let effect: usize = self.oracle.push(field, None);
+                let created = self.now + [20, 200][self.random.index(2)] - 600_000;
+                let effect = self.oracle.push(field, None);
                 let id = RequestId::from_parts(at(created), effect as u128);
                 self.requests.push((id, effect));
                 (Some(id), effect)
@@ -175,24 +175,24 @@ impl World {
         };
         let (sign, removed) = if action == Action::Assign { ('=', of_field) } else { ('+', 0) };
         let oracle::Effect { field, amount } = self.oracle.effects[effect];
-        let change: String = format!("{}{sign}{}", FIELDS[field], number::decimal_text(amount));
+        let change = format!("{}{sign}{}", FIELDS[field], number::decimal_text(amount));
         (KeyEdit { request, ..edit_of(ValueType::Hash, &change) }.into(), 1 << effect, removed)
     }
 
     fn mint(&mut self, index: usize, get: &Get, action: Action) {
         let (read, ended) = self.oracle.check(&get.record, at(self.now + SKEW_MAX));
-        let is_new: bool = !read.cell.is_visible(at(get.clock));
+        let is_new = !read.cell.is_visible(at(get.clock));
         let created: WallTime = if is_new { at(get.clock) } else { read.ledger.created };
         let mut round = Round::new(&get.record, TYPES, at(get.clock), get.settled);
-        let is_v2: bool = read.ledger.is_v2() || self.now >= self.upgrades[index];
+        let is_v2 = read.ledger.is_v2() || self.now >= self.upgrades[index];
         if is_v2 {
             round = round.with_version_6();
         }
         let (operation, mut effects, mut removed) = self.plan(action);
         round.run(&[operation], TYPES, &NoScripts);
         if action == if is_new { Action::Limit } else { Action::Expire } {
-            let ttl: u64 = [8, 25, 80, 1 << 30][self.random.index(4)];
-            let end: u64 = get.clock.max(created.as_micros() / 1_000) + ttl;
+            let ttl = [8, 25, 80, 1 << 30][self.random.index(4)];
+            let end = get.clock.max(created.as_micros() / 1_000) + ttl;
             // A renewing edit must extend a TTL exactly as the command does.
             let expire: Operation = if !is_new && read.cell.end() < at(end) && index > 0 {
                 renewing("absent", end - get.clock).into()
@@ -218,7 +218,7 @@ impl World {
         let expired: Bits = if is_new || body.is_deletion() { known } else { 0 };
         let erased: Bits = known & removed | if is_v2 { 0 } else { expired | ended };
         // The removal of a field that is not shown does nothing.
-        let is_idle: bool = action == Action::Remove && (is_new || shown & removed == 0);
+        let is_idle = action == Action::Remove && (is_new || shown & removed == 0);
         let removed: Bits = if is_idle { 0 } else { known & removed };
         let is_longer = |end: &WallTime| is_v2 && !is_new && *end > read.cell.end();
         let incarnation: Incarnation = node.record.informed_actor(node.life, &context).unwrap();
@@ -282,7 +282,7 @@ impl World {
     }
 
     fn deliver(&mut self, _: usize) {
-        let recent: usize = if self.random.per_mille(700) { 6 } else { usize::MAX };
+        let recent = if self.random.per_mille(700) { 6 } else { usize::MAX };
         if let Some(messages) = self.messages.rchunks(recent).next() {
             let message = messages[self.random.index(messages.len())].clone();
             self.send(message);
@@ -290,7 +290,7 @@ impl World {
     }
 
     fn repair(&mut self, node: usize) {
-        let from: usize = self.random.index(NODES);
+        let from = self.random.index(NODES);
         self.send((from, node, self.nodes[from].synced.clone()));
     }
 
@@ -454,7 +454,7 @@ impl World {
     }
 
     fn on_some(&mut self, step: impl Fn(&mut Self, usize)) {
-        let first: usize = self.random.index(NODES);
+        let first = self.random.index(NODES);
         (0..=self.random.index(NODES)).for_each(|offset| step(self, (first + offset) % NODES));
     }
 
@@ -536,7 +536,7 @@ fn merges_agree_with_the_history() {
 #[expect(clippy::disallowed_methods, reason = "a longer search is started by hand")]
 fn merges_agree_with_many_histories() {
     let count: Option<String> = std::env::var("ATOLL_MODEL_SEEDS").ok();
-    let seeds: &str = count.as_deref().unwrap_or("64");
+    let seeds = count.as_deref().unwrap_or("64");
     let (first, end) = seeds.split_once("..").unwrap_or(("0", seeds));
     run_seeds(first.parse().unwrap()..end.parse().unwrap());
 }

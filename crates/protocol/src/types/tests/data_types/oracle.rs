@@ -64,7 +64,7 @@ pub(super) fn union(sets: impl Iterator<Item = Bits>) -> Bits {
 impl Oracle {
     /// Records a change of `field`, and returns its index. If `amount` is `None`, the field's nth change gets ±4^n.
     pub(super) fn push(&mut self, field: usize, amount: Option<i128>) -> usize {
-        let number: u32 = self.of_field(field).count_ones();
+        let number = self.of_field(field).count_ones();
         let next = || 4_i128.pow(number) * if number.is_multiple_of(3) { -1 } else { 1 };
         self.by_field[field] |= 1 << self.effects.len();
         self.effects.push(Effect { field, amount: amount.unwrap_or_else(next) });
@@ -95,8 +95,8 @@ impl Oracle {
         let elements: Vec<Bytes> = elements_of(data).unwrap();
         let hidden = merged.fields.origins.hidden.iter().map(|(name, value, _)| (name, value));
         for (name, value) in elements.chunks(2).map(|pair| (&pair[0], &pair[1])).chain(hidden) {
-            let wanted: usize = FIELDS.iter().position(|field| name == field).unwrap();
-            let mut rest: i128 = number::scaled(value).unwrap();
+            let wanted = FIELDS.iter().position(|field| name == field).unwrap();
+            let mut rest = number::scaled(value).unwrap();
             for (number, &Effect { field, amount }) in self.effects.iter().enumerate() {
                 if field == wanted && rest % (4 * amount) != 0 {
                     rest -= amount;
@@ -116,13 +116,13 @@ impl Oracle {
         let (shown, written) = (self.shown(&merged), self.effects_of(history));
         let values = || record.values(at(0));
         let created = values().map(|(dot, _)| self.write(dot).created).max().unwrap_or_default();
-        let is_renewed: bool = self.select(history).any(|write| write.renewal.is_some());
+        let is_renewed = self.select(history).any(|write| write.renewal.is_some());
         let lost: Bits = self.renewed(record, created) & !shown;
         assert_eq!(
             lost,
             0,
             "a renewal has lost contents: {:?}",
-            Vec::from_iter(self.select(history))
+            self.select(history).collect::<Vec<_>>()
         );
         let created = if is_renewed { created.min(merged.ledger.created) } else { created };
         assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
@@ -165,7 +165,7 @@ impl Oracle {
         }
         if !merged.cell.body.is_deletion() {
             let (end, expiries) = (merged.cell.end(), shown & self.of_field(EXPIRY));
-            let is_latest: bool = expiries & !expiring_by(end.as_micros()) == 0
+            let is_latest = expiries & !expiring_by(end.as_micros()) == 0
                 && expiries & !expiring_by(end.as_micros() - 1) != 0;
             assert!(expiries == 0 || is_latest, "an EXPIRE is lost");
             assert!(values().any(|(_, cell)| cell.end() >= end), "a merge has removed the TTL");
@@ -184,8 +184,7 @@ impl Oracle {
             let carried =
                 || self.select(history & !renewal.history).filter_map(|write| write.carried);
             let Some((end, _)) = carried().next() else { return 0 };
-            let is_covered: bool =
-                end > renewal.created && carried().all(|(expiry, _)| expiry == end);
+            let is_covered = end > renewal.created && carried().all(|(expiry, _)| expiry == end);
             // A renewal does not restore what had expired before its own lifetime.
             let over: Bits =
                 union(self.select(renewal.history).map(|write| write.expired)) & !renewal.shown;

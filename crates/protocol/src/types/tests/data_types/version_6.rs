@@ -18,7 +18,7 @@ fn a_renewal_keeps_the_contents() {
         ("hset k a 1", "hincrby k b 1", "del k; hset k c 1", "hash c 1"),
     ] {
         for renewal in ["persist k", "pexpireat k 900"] {
-            let first: String = format!("{first}; pexpireat k 50");
+            let first = format!("{first}; pexpireat k 50");
             let mut replicas = Replicas::concurrent(&first, "exists k", "exists k");
             replicas.write(0, renewal);
             replicas.write(1, before_expiry);
@@ -40,7 +40,7 @@ fn a_rename_leaves_the_expired_contents() {
     for (first, after_expiry, expected) in
         [("incrby k 100", "incr k", "string 100"), ("hset k a 1", "hset k b 2", "hash a 1")]
     {
-        let first: String = format!("{first}; pexpireat k 50");
+        let first = format!("{first}; pexpireat k 50");
         let mut replicas = Replicas::concurrent(&first, "exists k", "exists k");
         replicas.write(0, "persist k");
         replicas.clock = 60;
@@ -57,7 +57,7 @@ fn a_rename_leaves_the_expired_contents() {
 #[test]
 fn expired_contents_are_carried_for_seven_days() {
     for (days, expected) in [(6, "hash a 1 b 2 c 3"), (8, "hash c 3")] {
-        let first: &str = "hset k a 1; hincrby k b 2; pexpireat k 50";
+        let first = "hset k a 1; hincrby k b 2; pexpireat k 50";
         let mut replicas = Replicas::concurrent(first, "exists k", "exists k");
         replicas.write(0, "persist k");
         replicas.clock = days * 24 * HOUR;
@@ -233,12 +233,12 @@ fn pass_through_a_leaderboard(players: usize) {
         replicas.write(batch % 3, "zremrangebyrank k 0 -101");
         if batch % 3 == 2 {
             replicas.repair();
-            let bytes: usize = replicas.stored[0].encode().len();
+            let bytes = replicas.stored[0].encode().len();
             assert!(bytes < 160 << 10, "{bytes} bytes after batch {batch}");
         }
     }
     replicas.repair();
-    let best: String = format!("zremrangebyrank k 0 -101; zcount k {} inf", players - 100);
+    let best = format!("zremrangebyrank k 0 -101; zcount k {} inf", players - 100);
     assert_eq!(replicas.write(0, &best), Reply::Integer(100));
 }
 

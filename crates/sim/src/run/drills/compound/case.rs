@@ -72,7 +72,7 @@ impl CompoundFailure {
 
     /// The arguments of `cargo xtask sim` that run it.
     pub fn command(&self) -> String {
-        let (layout, kinds) = (word(&self.layout), Vec::from_iter(self.kinds.iter().map(word)));
+        let (layout, kinds) = (word(&self.layout), self.kinds.iter().map(word).collect::<Vec<_>>());
         format!("recover --layout {layout} --seed {} {}", self.seed, kinds.join(" "))
     }
 
@@ -105,8 +105,8 @@ impl CompoundFailure {
         };
         // A plan with this fault has a short scrub cycle.
         let damage = Fault { at_ms: 0, for_ms: 0, kind: FaultKind::TableDamage { node: 0 } };
-        let faults =
-            Vec::from_iter(self.kinds.contains(&FailureKind::DamagedTable).then_some(damage));
+        let faults: Vec<_> =
+            self.kinds.contains(&FailureKind::DamagedTable).then_some(damage).into_iter().collect();
         let (seed, tier) = (self.seed, Tier::Messages);
         Plan { seed, tier, shape, knobs, workload: no_workload(), faults, safety_ms: 0 }
     }

@@ -37,20 +37,20 @@ pub(in crate::run::drills) fn write_while_settling(world: &mut World) -> Option<
         let key = format!("slow-{number}");
         begin_settling(&mut regions, &key)?;
         delay_next_frames(&regions);
-        let early: bool = begins_era(&mut regions, &key, Level::All)?;
+        let early = begins_era(&mut regions, &key, Level::All)?;
         require(regions.world, RESET, "a get from before the fetch begins an era", |_| !early)?;
         regions.wait(SETTLING);
     }
-    let key: &str = "isolated";
+    let key = "isolated";
     begin_settling(&mut regions, key)?;
     regions.partition();
     regions.wait(SETTLING);
-    let early: bool = begins_era(&mut regions, key, Level::LocalQuorum)?;
+    let early = begins_era(&mut regions, key, Level::LocalQuorum)?;
     require(regions.world, RESET, "an era begins without a fetch from all owners", |_| !early)?;
     regions.reconnect()?;
     // Wait longer than usual, because a call that was lost in the partition takes ten seconds to time out.
     regions.wait(4 * SETTLING);
-    let has_begun: bool = begins_era(&mut regions, key, Level::All)?;
+    let has_begun = begins_era(&mut regions, key, Level::All)?;
     require(regions.world, MERGED, "no era begins after a partition", |_| has_begun)
 }
 

@@ -178,7 +178,7 @@ pub(super) fn reset_beside_folds(world: &mut World) -> Option<()> {
 /// Restarts an isolated node on a disk snapshot from before the counter existed, and adds through it. That write lacks the sum of
 /// the earlier additions, but must not be treated as a reset.
 fn add_on_older_disk(regions: &mut Regions<'_>, key: &str) -> Option<()> {
-    let before: i64 = regions.run(RIGHT, key, Level::All, &GET)?;
+    let before = regions.run(RIGHT, key, Level::All, &GET)?;
     regions.partition();
     regions.world.crash_all();
     regions.world.roll_back_disk(LEFT);
@@ -191,7 +191,7 @@ fn add_on_older_disk(regions: &mut Regions<'_>, key: &str) -> Option<()> {
 /// Checks that a counter stays small across restarts and moves. Every replica adds once after each restart. The first node then
 /// keeps adding until the old per-writer totals have been merged.
 pub(super) fn restart_and_move(world: &mut World) -> Option<()> {
-    let rounds: usize = (world.plan().workload.operations as usize).div_ceil(NODES.len());
+    let rounds = (world.plan().workload.operations as usize).div_ceil(NODES.len());
     let mut owners: [Name; 2] = [world.topology.nodes().first()?.name.clone(), name("spare")];
     let (mut regions, mut sum) = (Regions::new(world)?, 0);
     add_and_count_tallies(&mut regions, LEFT, &mut sum)?;
@@ -264,11 +264,11 @@ fn add_on_hanging_disk(regions: &mut Regions<'_>) -> Option<()> {
 
 /// Adds 1 through `node`, and checks the counter's sum and size. Returns its number of tallies (per-writer totals).
 fn add_and_count_tallies(regions: &mut Regions<'_>, node: usize, sum: &mut i64) -> Option<usize> {
-    let found: i64 = regions.run(node, KEY, Level::All, &Query::Edit(EditAction::Add(1), None))?;
+    let found = regions.run(node, KEY, Level::All, &Query::Edit(EditAction::Add(1), None))?;
     *sum += 1;
     require(regions.world, COUNTED, &format!("{sum} additions give {found}"), |_| found == *sum)?;
     let record = regions.newest_copy(KEY)?;
-    let bytes: usize = record.tally_bytes();
+    let bytes = record.tally_bytes();
     require(regions.world, MERGED, &format!("the tallies take {bytes} bytes"), |_| {
         bytes < TALLY_BYTES_MAX
     })?;

@@ -109,7 +109,7 @@ impl<'a> Regions<'a> {
         query: &Query,
         expected: i64,
     ) -> Option<()> {
-        let found: i64 = self.run(RIGHT, key, Level::All, query)?;
+        let found = self.run(RIGHT, key, Level::All, query)?;
         require(self.world, invariant, &format!("{key} is {found}, not {expected}"), |_| {
             found == expected
         })

@@ -56,7 +56,7 @@ impl Usage {
     /// Builds a transaction that reads the counter and then runs `commands`. The read tells the checker which additions a reset
     /// saw.
     fn read_and(self, commands: &str) -> Query {
-        let read: &str = match self {
+        let read = match self {
             Self::Cart => "hget n",
             Self::Score => "zscore n",
             Self::Total | Self::Stock | Self::Limiter => "get",
@@ -91,7 +91,7 @@ impl Usage {
     }
 
     fn redis_addition(self, number: u64) -> Query {
-        let amount: i64 = amount_of(number);
+        let amount = amount_of(number);
         self.read_and(&match self {
             Self::Total | Self::Stock => format!("incrby {amount}"),
             Self::Cart => format!("hincrby n {amount}"),
@@ -101,7 +101,7 @@ impl Usage {
     }
 
     pub(super) fn native_addition(self, number: u64, request: Option<RequestId>) -> Query {
-        let amount: i64 = amount_of(number);
+        let amount = amount_of(number);
         let fields = vec![(Bytes::from_static(b"n"), FieldEdit::Add(amount.to_string().into()))];
         let action: EditAction = match self {
             Self::Cart => EditAction::Fields(ValueType::Hash, fields),
@@ -117,7 +117,7 @@ impl Counter {
         // Begin a rate limiter's history with a synthetic expiry, so that the checker allows any of its additions to vanish.
         let effect = Effect::Expire(WINDOW_MS);
         let expiry = Operation { begin: 0, end: 0, reach: Reach::Quorum, effect, found: None };
-        let history = Vec::from_iter((usage == Usage::Limiter).then_some(expiry));
+        let history: Vec<_> = (usage == Usage::Limiter).then_some(expiry).into_iter().collect();
         Self { usage, resets_per_mille, additions: 0, requests: Vec::new(), history }
     }
 
@@ -206,11 +206,11 @@ impl Counter {
             return;
         };
         // Record for coverage whether tallies (partial sums) were merged. Until then, each request ID has its own.
-        let ids: usize = self.requests.iter().filter(|(number, _)| is_acked(*number)).count();
+        let ids = self.requests.iter().filter(|(number, _)| is_acked(*number)).count();
         if (usage, disks) == (Usage::Total, Disks::Intact) && record.tally_count() < ids {
             recorder.reach("counter with fewer tallies than request IDs");
         }
-        let is_endless: bool = portable(record, WallTime::default())
+        let is_endless = portable(record, WallTime::default())
             .iter()
             .any(|(_, cell)| cell.expires_at.is_none_or(|at| at == WallTime::MAX));
         if is_endless && (usage == Usage::Limiter || sums::was_given_ttl(&self.history, disks)) {

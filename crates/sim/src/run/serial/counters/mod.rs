@@ -52,13 +52,13 @@ pub(in crate::run) struct Counters {
 impl Counters {
     /// Creates the keyspace and starts its clients, if the plan has any.
     pub(in crate::run) fn start(world: &mut World) -> Option<Arc<Self>> {
-        let clients: u32 = world.plan().workload.data.counter_clients;
+        let clients = world.plan().workload.data.counter_clients;
         if clients == 0 {
             return None;
         }
         let mut prng = Prng::stream(world.plan().seed, "counters/workload");
         let field: Usage = *prng.pick(&[Usage::Cart, Usage::Score])?;
-        let resets: u32 = *prng.pick(&RESETS_PER_MILLE)?;
+        let resets = *prng.pick(&RESETS_PER_MILLE)?;
         let usages = [Usage::Total, Usage::Stock, field, Usage::Limiter];
         let counters = Arc::new(Self {
             keyspace: create(world)?,
@@ -80,7 +80,7 @@ impl Counters {
             return world.recorder.find("I13 liveness", "an addition did not end".to_owned());
         }
         let disks: Disks = disks_of(world);
-        let is_gone: bool = self.is_gone(world);
+        let is_gone = self.is_gone(world);
         let records: [Option<Record>; 4] = self.all.each_ref().map(|counter| {
             let usage: Usage = counter.lock().usage;
             if is_gone { None } else { self.converged_record(world, usage) }
@@ -158,10 +158,10 @@ async fn run(
         Reach::Quorum => Level::Quorum,
         Reach::All => Level::All,
     };
-    let key: String = counter.lock().usage.key();
+    let key = counter.lock().usage.key();
     let ((request, payload), begin) = (query.encode(&key, level), client.exec.now().as_nanos());
     let answer = client.ask(&request, payload).await;
-    let has_failed: bool = matches!(answer, None | Some((Reply::Failed(_), _)));
+    let has_failed = matches!(answer, None | Some((Reply::Failed(_), _)));
     let operation =
         Operation { begin, end: client.exec.now().as_nanos(), reach, effect, found: None };
     counter.lock().note(operation, query, answer, &client.recorder);

@@ -51,9 +51,8 @@ impl PeerService {
         let held = if form == Form::Digests {
             replica.digest_in_memory(&key).ok()?.map(Held::Digest)
         } else {
-            replica.row_in_memory(&key).ok()?.map(|(record, _)| match record.len() <= room {
-                true => Held::Record(record),
-                false => Held::Unknown,
+            replica.row_in_memory(&key).ok()?.map(|(record, _)| {
+                if record.len() <= room { Held::Record(record) } else { Held::Unknown }
             })
         };
         self.check_admitted(request).ok().map(|()| held.unwrap_or(Held::Absent))
