@@ -104,6 +104,7 @@ pub mod scrub {
 
 /// See [`atoll_node::request::coordinator`].
 pub mod coordinator {
+    #[expect(deprecated, reason = "released names")]
     pub use atoll_node::request::coordinator::{
         Answer, Coordinator, Decided, Found, GETS_PER_READ, Get, GetAnswer, IN_ADVANCE,
         OPERATIONS_MAX, OperationSlot, Operations, Put, RedisCall, RedisScan, Scan, ScanPage,

@@ -10,7 +10,7 @@ use atoll_client::admin::{
 };
 use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 
 /// The keyspace of a database, if it has to be created.
 pub(crate) struct NewKeyspace {

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use atoll_protocol::redis::{Kind, is_valid};
+use atoll_protocol::types::{Kind, is_valid};
 use atoll_rows::{Format, Input, Limits, Options, Source, Target};
 use libfuzzer_sys::fuzz_target;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use atoll_client::admin::{ListenerStatus, ListenersReport, Password, RejectionReason};
 use atoll_client::{Client, Error, Role};
 use atoll_protocol::ids::Name;
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{
     MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER, REDIS_LISTENER, REDIS_TLS_LISTENER,
 };

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use atoll_client::admin::{AcrossKeys, DatabaseModes, IfAbsent};
 use atoll_client::{Client, Error, Name};
 use atoll_node::server::config::{Config, GatewayConfig};
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 
 use super::layout::CLIENT;
 use crate::databases::{self, NewKeyspace};

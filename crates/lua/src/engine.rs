@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use atoll_protocol::redis::{Reply, Script, ScriptEngine};
+use atoll_protocol::redis::{Script, ScriptEngine};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Reply;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;

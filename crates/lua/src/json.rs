@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use atoll_protocol::redis::number;
+use atoll_protocol::types::number;
 use mlua::{Error, Lua, LuaString, Result, Value};
 use rmpv::Value as Document;
 

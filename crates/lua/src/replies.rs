@@ -1,6 +1,6 @@
 //! Converts between Lua values and commands or replies, by the rules of RESP2.
 
-use atoll_protocol::redis::{Reply, number};
+use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, Result, Table, Value};
 

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_protocol::redis::{Reply, Script, ScriptEngine};
+use atoll_protocol::redis::{Script, ScriptEngine};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::Reply;
 
 use crate::LuaEngine;
 

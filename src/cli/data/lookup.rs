@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use atoll_client::{Lookup, PartValue};
 use atoll_gateway::{LookupResult, score_text};
-use atoll_protocol::redis::{Part, RankOrder};
+use atoll_protocol::types::{Part, RankOrder};
 use bytes::Bytes;
 use clap::Args;
 

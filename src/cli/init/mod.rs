@@ -180,7 +180,8 @@ fn node_options(
     Ok(options)
 }
 
-/// For folders that need a cluster which has not answered. Refuses a repeated set-up command that has no new node to add.
+/// Suggests `--rebuild` when the cluster has not answered, because these folders can only join it. A repeated set-up command
+/// that adds no node fails.
 fn suggest_rebuild(
     args: &InitArgs,
     cluster: &Members,
@@ -191,7 +192,8 @@ fn suggest_rebuild(
     let fix = "if the cluster is lost, repeat the command with --rebuild";
     let is_set_up = args.topology.cluster.is_some();
     let adds = nodes.iter().any(|node| !cluster.removed.contains(&node.member.name));
-    if is_set_up && !adds && !args.offline && cluster.epoch.is_some() {
+    let expects_answer = cluster.epoch.is_some() && !args.offline;
+    if is_set_up && !adds && expects_answer {
         return Err(Error::usage(
             format!("the cluster does not answer, and {problem}"),
             format!("{fix}; if it is only unreachable, with --offline"),

@@ -6,8 +6,8 @@ use atoll_admin::plan::syntax::parse_replicas;
 use atoll_client::admin::{AcrossKeys, DatabaseModes, DatabaseReport, IfAbsent, Topology};
 use atoll_client::{Client, KeyspaceDefinition, Level, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::redis::Kind;
 use atoll_protocol::topology::Pipelines;
+use atoll_protocol::types::Kind;
 use atoll_protocol::units::parse_positive_span;
 use clap::Args;
 

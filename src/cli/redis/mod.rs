@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 use atoll_client::admin::{Change, DatabaseEdit, DatabaseReport};
 use atoll_client::{Client, Role};
-use atoll_protocol::redis::Kind;
 use atoll_protocol::topology::Pipelines;
+use atoll_protocol::types::Kind;
 use clap::{Args, Subcommand};
 use serde_json::json;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use atoll_client::admin::{AlterKeyspace, KeyspaceSettings};
 use atoll_client::{Client, KeyspaceDefinition, KeyspaceId};
-use atoll_protocol::redis::Kind;
 use atoll_protocol::topology::Pipelines;
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use crate::cli::exit::Error;

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use atoll_protocol::redis::{COMMANDS, Command, KeyPositions, Requirement};
+use atoll_protocol::redis::{COMMANDS, Command, KeyPositions};
+use atoll_protocol::types::Requirement;
 
 use super::connection::{Connection, Reply, encode};
 use super::grammar::{Grammar, assert_none, cases, rounds};

@@ -4,7 +4,7 @@
 
 use atoll_protocol::codec;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{Part, RankOrder, number};
+use atoll_protocol::types::{Part, RankOrder, number};
 use atoll_protocol::wire::{Failure, GetRequest, Reply, Request, TypedRead};
 use bytes::Bytes;
 

@@ -10,10 +10,11 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DirectoryId, Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use atoll_protocol::record::{Cell, CellBody, Record};
-use atoll_protocol::redis::{Edited, KeyEdit, Operation, encode_replies};
+use atoll_protocol::redis::Operation;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::{Addresses, ClusterId, DcEntry, NodeEntry, Topology, TopologyFile};
+use atoll_protocol::types::{Edited, KeyEdit, encode_replies};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{
     self, Acknowledged, CellMeta, ClusterClaim, ClusterView, Envelope, Failure, Features,

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Edited, FieldEdit, ValueType};
-use atoll_protocol::redis::KeyEdit;
+use atoll_protocol::types::KeyEdit;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

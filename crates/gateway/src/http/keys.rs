@@ -4,7 +4,7 @@ use atoll_client::{
     Added, BatchRequest, BatchResult, Client, Context, Error, ErrorKind, Keyspace, Session,
     Versions, Written,
 };
-use atoll_protocol::redis::{Part, RankOrder};
+use atoll_protocol::types::{Part, RankOrder};
 use bytes::Bytes;
 
 use super::edit::{EditRequest, EditResult};

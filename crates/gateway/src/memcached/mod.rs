@@ -3,7 +3,8 @@
 mod stats;
 pub(crate) mod codec;
 
-use atoll_protocol::redis::{Operation, Reply, Step};
+use atoll_protocol::redis::{Operation, Step};
+use atoll_protocol::types::Reply;
 use bytes::BytesMut;
 
 use crate::pipeline::{Context, Pending, Protocol, Response, Then};

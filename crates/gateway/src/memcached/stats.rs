@@ -1,6 +1,6 @@
 //! `stats` and its groups. Figures that Atoll does not have are left out.
 
-use atoll_protocol::redis::{Kind, Reply};
+use atoll_protocol::types::{Kind, Reply};
 
 use super::VERSION;
 use super::codec::StatsGroup;

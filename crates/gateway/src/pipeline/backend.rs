@@ -9,7 +9,7 @@ use atoll_node::server::config::GatewayProtocol;
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
 use atoll_protocol::ids::Name;
-use atoll_protocol::redis::Reply;
+use atoll_protocol::types::Reply;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::redis::Reply;
+use atoll_protocol::types::Reply;
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};

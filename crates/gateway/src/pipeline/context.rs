@@ -7,7 +7,7 @@ use atoll_node::request::service::{OpenDatabase, ReadQueue};
 use atoll_node::telemetry::audit::Action;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::Reply;
+use atoll_protocol::types::Reply;
 
 use super::database::{AtRateLimit, Halt};
 use super::lanes::Lanes;

@@ -15,9 +15,10 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{Operation, Reply, Rules, ScanOptions, Step};
+use atoll_protocol::redis::{Operation, ScanOptions, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Pipelines, Right};
+use atoll_protocol::types::{Reply, Rules};
 use atoll_protocol::wire::{Failure, RedisRequest};
 use bytes::Bytes;
 

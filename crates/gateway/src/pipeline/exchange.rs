@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::task::{self, Poll};
 
 use atoll_protocol::quota;
-use atoll_protocol::redis::Reply;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Reply;
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};

@@ -16,8 +16,9 @@ use std::task::{Context, Poll};
 
 use atoll_client::window::Window;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::redis::{Operation, Reply, Step};
+use atoll_protocol::redis::{Operation, Step};
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::Reply;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;

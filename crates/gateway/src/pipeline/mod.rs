@@ -22,7 +22,7 @@ mod key_counts;
 use std::task::{self, Poll};
 
 use atoll_node::request::service::Closed;
-use atoll_protocol::redis::Reply;
+use atoll_protocol::types::Reply;
 use bytes::BytesMut;
 
 pub(crate) use backend::{Backend, failure_reply, partly_applied};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use atoll_protocol::identity::Role;
-use atoll_protocol::redis::{Reply, number};
+use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use super::encode::Version;

@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write};
 
-use atoll_protocol::redis::Reply;
+use atoll_protocol::types::Reply;
 use bytes::{BufMut, BytesMut};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use atoll_node::request::service::{NodeStatistics, Topic};
 use atoll_node::server::config::GatewayConfig;
-use atoll_protocol::redis::{Kind, Reply};
+use atoll_protocol::types::{Kind, Reply};
 use bytes::Bytes;
 use futures_util::future::join_all;
 

@@ -1,7 +1,8 @@
 //! Commands that take several requests: scans, flushes and `RENAME`.
 
-use atoll_protocol::redis::{Item, ItemStatus, Kind, Operation, Reply, ScanOptions, Stamp, Step};
+use atoll_protocol::redis::{Operation, ScanOptions, Step};
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::{Item, ItemStatus, Kind, Reply, Stamp};
 use bytes::Bytes;
 
 use super::Redis;

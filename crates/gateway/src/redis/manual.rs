@@ -1,6 +1,7 @@
 //! Generates the command table of `docs/reference/redis-commands.md`.
 
-use atoll_protocol::redis::{COMMANDS, Requirement};
+use atoll_protocol::redis::COMMANDS;
+use atoll_protocol::types::Requirement;
 
 use super::table::BUILTINS;
 

@@ -23,7 +23,8 @@ use std::task::{self, Poll};
 
 use atoll_node::request::service::Closed;
 use atoll_node::server::config::GatewayConfig;
-use atoll_protocol::redis::{Command, Reply, accepts_count};
+use atoll_protocol::redis::{Command, accepts_count};
+use atoll_protocol::types::Reply;
 use bytes::{Bytes, BytesMut};
 
 use crate::pipeline::{Context, Database, Pending, Protocol, Response, Then};

@@ -5,7 +5,7 @@
 //! - A command that is too large is discarded as it arrives, and the connection stays usable.
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::redis::number;
+use atoll_protocol::types::number;
 use bytes::{Buf, Bytes, BytesMut};
 
 /// The longest inline command or length line, as in Redis.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::redis::{Command, KeyPositions, Operation, Reply, Step};
+use atoll_protocol::redis::{Command, KeyPositions, Operation, Step};
 use atoll_protocol::topology::{AcrossKeys, Right};
+use atoll_protocol::types::Reply;
 use bytes::Bytes;
 
 use crate::pipeline::{Context, Database, Pending, Then, partly_applied};

@@ -8,8 +8,9 @@ use std::task::{self, Poll, ready};
 
 use atoll_node::request::service::{Closed, Message, Subscriber, Topic};
 use atoll_protocol::pubsub::Publication;
-use atoll_protocol::redis::{Reply, ScanOptions};
+use atoll_protocol::redis::ScanOptions;
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::Reply;
 use bytes::Bytes;
 use parking_lot::Mutex;
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use atoll_lua::{SOURCE_BYTES_MAX, hex, sha1};
 use atoll_node::request::coordinator::ScriptId;
 use atoll_node::telemetry::audit::{Action, Outcome};
-use atoll_protocol::redis::{NoScripts, Reply, Script, Step, number};
+use atoll_protocol::redis::{NoScripts, Script, Step};
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use super::Redis;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::redis::{Reply, number};
+use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use crate::pipeline::{Context, Database};

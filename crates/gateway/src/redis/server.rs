@@ -1,6 +1,7 @@
 //! `CONFIG GET`, `ROLE`, `TIME` and `MEMORY USAGE`: what client libraries and tools ask about the server.
 
-use atoll_protocol::redis::{ItemStatus, Operation, Reply, Step, glob_matches, number};
+use atoll_protocol::redis::{Operation, Step, glob_matches};
+use atoll_protocol::types::{ItemStatus, Reply, number};
 use bytes::Bytes;
 
 use super::Redis;

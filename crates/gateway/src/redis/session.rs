@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use atoll_protocol::redis::{Reply, number};
+use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use super::clients::checked_name;

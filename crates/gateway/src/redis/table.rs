@@ -1,7 +1,8 @@
 //! The commands that the gateway handles itself, those that it refuses, and `COMMAND`.
 
-use atoll_protocol::redis::{COMMANDS, Command, KeyPositions, Reply};
+use atoll_protocol::redis::{COMMANDS, Command, KeyPositions};
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::Reply;
 use bytes::Bytes;
 
 use super::plan::{Plan, Planned, subcommand, unknown_subcommand};

@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Stamp, Step};
+use atoll_protocol::redis::{NoScripts, Operation, Step};
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::{Key, Merged, Reply, Stamp};
 use bytes::Bytes;
 use tokio::task::coop::consume_budget;
 

@@ -61,7 +61,7 @@ pub enum ErrorCode {
     TooManyTallies = 19,
     /// A put or delete would remove edits that its context has not seen.
     StaleContext = 20,
-    /// The request needs a keyspace with data types.
+    /// The request needs a merged keyspace.
     NeedsDataTypes = 21,
 }
 

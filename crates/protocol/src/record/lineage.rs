@@ -143,7 +143,7 @@ impl Lineage {
         Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
     }
 
-    /// Whether `encoded` is valid for a cell in a keyspace with data types: it has a sorted context, and is not a copy.
+    /// Whether `encoded` is valid for a cell in a merged keyspace: it has a sorted context, and is not a copy.
     pub(super) fn is_mergeable(encoded: &Bytes) -> bool {
         let is_valid = |Self { seen, history, .. }: Self| {
             seen.is_sorted_by(|left, right| left.incarnation < right.incarnation)

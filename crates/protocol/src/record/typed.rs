@@ -144,7 +144,7 @@ impl CellBody {
         }))
     }
 
-    /// A value or deletion in a keyspace with data types.
+    /// A value or deletion in a merged keyspace.
     pub(crate) fn mergeable(
         value: Option<(ValueType, Bytes)>,
         lineage: &Lineage,
@@ -159,7 +159,7 @@ impl CellBody {
         }))
     }
 
-    /// Whether this body has the metadata of a keyspace with data types.
+    /// Whether this body has the metadata of a merged keyspace.
     pub fn is_mergeable(&self) -> bool {
         self.encoded_ledger().is_some()
     }
@@ -307,7 +307,7 @@ impl Record {
         )
     }
 
-    /// Whether the record has a cell of a keyspace with data types. Readers then get one merged value.
+    /// Whether the record has a cell of a merged keyspace. Readers then get one merged value.
     pub fn is_mergeable(&self) -> bool {
         self.cells().any(|(_, cell)| cell.body.is_mergeable())
     }

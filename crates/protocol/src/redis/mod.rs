@@ -26,7 +26,6 @@ mod tests;
 
 pub use command::{Command, KeyPositions, accepts_count};
 pub use operation::{Operation, Step};
-pub use part::{Part, RankOrder};
 pub use payload::{decode_operations, encode_operations};
 pub use scan::{ScanOptions, glob_matches};
 pub use script::{NoScripts, Script, ScriptEngine};
@@ -34,6 +33,6 @@ pub use table::COMMANDS;
 
 pub use crate::types::{
     EditAction, Edited, FieldEdit, Item, ItemStatus, Key, KeyEdit, Kind, LineageVersion, Merged,
-    Reply, RequestId, RequestIdError, Requirement, Round, Rules, Stamp, Update, elements_of,
-    encode_collection, encode_replies, is_valid, number, portable, replacement,
+    Part, RankOrder, Reply, RequestId, RequestIdError, Requirement, Round, Rules, Stamp, Update,
+    elements_of, encode_collection, encode_replies, is_valid, number, portable, replacement,
 };

@@ -1,45 +1,18 @@
 //! Lookups: native reads of a part of a collection. Each runs one Redis command on the value that a get has found.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
-use super::{Command, Key, Kind, Reply, Rules};
+use super::Command;
 use crate::outcome::{ErrorCode, Failure};
 use crate::record::{Cell, CellBody, ValueType};
 use crate::time::WallTime;
 use crate::topology::IfAbsent;
+use crate::types::{Key, Kind, Part, RankOrder, Reply, Rules};
 use crate::version::Timestamp;
 
 /// Allows every read. The value is already merged, so the kind of its keyspace does not matter.
 const READING: Rules =
     Rules { kind: Kind::Serial, if_absent: IfAbsent::Refuse, bytes_max: 0, default_ttl: None };
-
-/// The part of a collection that a lookup reads.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Part {
-    /// The value of a field of a map.
-    Field(Bytes),
-    /// `1`, if a set has this member.
-    Contains(Bytes),
-    /// The score of a member of a sorted set.
-    Score(Bytes),
-    /// The position of a member of a sorted set, from 0.
-    Rank(Bytes, RankOrder),
-    /// The first members of a sorted set, each followed by its score.
-    Top(u32, RankOrder),
-}
-
-/// The end of a sorted set that has rank 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum RankOrder {
-    /// The highest score, as on a leaderboard.
-    #[default]
-    HighestFirst,
-    /// The lowest score.
-    LowestFirst,
-}
 
 impl Part {
     /// Reads this part of a stored value. Numbers are decimal text, and the result is empty if the element is missing.
@@ -60,7 +33,7 @@ impl Part {
         Ok(match (self, reply) {
             (Self::Contains(_), Reply::Integer(0)) => Vec::new(),
             (_, Reply::Pairs(pairs)) => pairs.into_iter().filter_map(text_of).collect(),
-            (_, reply) => text_of(reply).into_iter().collect::<Vec<_>>(),
+            (_, reply) => text_of(reply).into_iter().collect(),
         })
     }
 
@@ -77,8 +50,8 @@ impl Part {
         };
         let mut words: Vec<Bytes> = vec![Bytes::from(name), Bytes::from("key")];
         match self {
-            Self::Field(of) | Self::Contains(of) | Self::Score(of) | Self::Rank(of, _) => {
-                words.push(of.clone())
+            Self::Field(name) | Self::Contains(name) | Self::Score(name) | Self::Rank(name, _) => {
+                words.push(name.clone())
             }
             Self::Top(count, _) => {
                 // Both ends are inclusive, so an empty range must be reversed.

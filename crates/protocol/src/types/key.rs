@@ -36,7 +36,7 @@ pub struct Key {
     pub(crate) refusal: Option<Reply>,
     /// The last limit that a write exceeded, in the form of the failure that a `KeyEdit` returns.
     pub(super) exceeded: Option<Box<Failure>>,
-    /// Records the change to each field. Present only in a keyspace with data types, where operations run in a `Round`.
+    /// Records the change to each field. Present only in a merged keyspace, where operations run in a `Round`.
     pub(crate) journal: Option<Box<Journal>>,
     stored: CellBody,
     value: Option<Value>,

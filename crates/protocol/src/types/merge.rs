@@ -177,7 +177,7 @@ impl<'a> Merged<'a> {
     }
 
     /// The update that deletes only the visible value. A concurrent renewal can still restore the expired fields.
-    /// `None` if the key has none, so that an ordinary deletion does the same.
+    /// `None` if the key has no expired fields, in which case an ordinary deletion does the same.
     pub fn removal_sparing_expired(&self, now: WallTime) -> Option<Update> {
         let value_type @ (ValueType::Hash | ValueType::Set) = type_of(&self.cell)? else {
             return None;

@@ -104,7 +104,7 @@ pub struct Extensions {
     /// On a scan, and on its requests to replicas: the order of the keys. A receiver that does not know this extension refuses a
     /// reverse scan.
     pub order: Order,
-    /// On a typed get: the payload is a [`Part`](crate::redis::Part), and the reply has only that part, as a list. A receiver that
+    /// On a typed get: the payload is a [`Part`](crate::types::Part), and the reply has only that part, as a list. A receiver that
     /// does not know this extension refuses the message.
     pub is_lookup: bool,
 }

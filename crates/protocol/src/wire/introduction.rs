@@ -78,7 +78,7 @@ pub enum Feature {
     PubSubResend = 34,
     /// Cluster version 4, keyspace sizes, storage quotas, and anti-entropy that sends only deletions to a full replica.
     Quotas = 37,
-    /// Cluster version 5, keyspaces with data types, and native edits.
+    /// Cluster version 5, merged keyspaces, and native edits.
     DataTypes = 38,
     /// The node keeps the last record of a key from each sender, so that the sender can send just the difference from it.
     SenderBases = 39,

@@ -7,7 +7,7 @@
 use std::io::{self, Read};
 
 use atoll_protocol::record::ValueType;
-use atoll_protocol::redis::encode_collection;
+use atoll_protocol::types::encode_collection;
 use bytes::Bytes;
 
 use super::commands::number;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use atoll_protocol::record::TAG_BYTES;
-use atoll_protocol::redis::elements_of;
 use atoll_protocol::serial::{Action, Outcome, Version};
+use atoll_protocol::types::elements_of;
 use bytes::Bytes;
 
 use super::fields::{self, Effect, Reach};

@@ -163,7 +163,7 @@ impl Pair {
     pub(super) fn arrive(&mut self, side: usize, frame: Frame, now: MonoTime) -> Vec<Waker> {
         let (here, there) = self.ends_from(side);
         there.flying = there.flying.saturating_sub(1);
-        let mut wakers: Vec<_> = there.slot_waker.take().collect();
+        let mut wakers: Vec<_> = there.slot_waker.take().into_iter().collect();
         if here.speaks() {
             here.heard = now;
             here.inbox.push_back(frame);

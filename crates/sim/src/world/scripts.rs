@@ -1,6 +1,7 @@
 //! The script engine of simulated nodes, in place of Lua.
 
-use atoll_protocol::redis::{Reply, Script, ScriptEngine};
+use atoll_protocol::redis::{Script, ScriptEngine};
+use atoll_protocol::types::Reply;
 use bytes::Bytes;
 
 /// Every script adds its first argument to its key. If the sum is below the second argument, it is stopped and must have no effect.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use atoll_client::admin::DatabaseReport;
 use atoll_client::{Client, Error as ClientError};
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 use clap::Args;
 use indicatif::ProgressBar;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_client::ValueType;
 use atoll_node::runtime::env::{Env, RealEnv};
-use atoll_protocol::redis::{elements_of, encode_collection, number};
+use atoll_protocol::types::{elements_of, encode_collection, number};
 use bytes::Bytes;
 
 use super::source::{Flat, Source, not_redis};

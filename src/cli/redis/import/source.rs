@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::redis::number;
+use atoll_protocol::types::number;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use rustls::{ClientConfig, RootCertStore};

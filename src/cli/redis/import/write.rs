@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use atoll_client::window::{Slot, Window, feedback_of};
 use atoll_client::{Error as ClientError, ErrorCode, Invalid, Keyspace, Level, Put};
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 use futures_util::StreamExt;
 
 use super::read::Entry;

@@ -15,8 +15,8 @@ use atoll_client::{
     ValueType, Versions,
 };
 use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
-use atoll_protocol::redis::{Part, RankOrder};
 use atoll_protocol::scan::{Order, SEGMENTS_MAX, Segment};
+use atoll_protocol::types::{Part, RankOrder};
 use bytes::Bytes;
 use hyper::HeaderMap;
 use serde_json::{Value, json};

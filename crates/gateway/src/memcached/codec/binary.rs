@@ -6,7 +6,7 @@
 
 use atoll_protocol::quota;
 use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
-use atoll_protocol::redis::{Item, ItemStatus, Reply, number};
+use atoll_protocol::types::{Item, ItemStatus, Reply, number};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{Action, KEY_BYTES_MAX, Request, StatsGroup, delayed_flush, stats};

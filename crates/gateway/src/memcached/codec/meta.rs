@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
-use atoll_protocol::redis::{ItemStatus, Reply, number};
+use atoll_protocol::types::{ItemStatus, Reply, number};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};

@@ -7,8 +7,8 @@ mod meta;
 mod text;
 
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::redis::Reply;
 use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
+use atoll_protocol::types::Reply;
 use bytes::{Buf, Bytes, BytesMut};
 
 /// The longest key, as in memcached.

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
-use atoll_protocol::redis::{Item, ItemStatus, Reply, number};
+use atoll_protocol::types::{Item, ItemStatus, Reply, number};
 use bytes::{Bytes, BytesMut};
 
 use super::{Action, KEY_BYTES_MAX, Request, StatsGroup, delayed_flush, stats};

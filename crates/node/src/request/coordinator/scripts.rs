@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use atoll_protocol::redis::{Reply, Script, ScriptEngine};
+use atoll_protocol::redis::{Script, ScriptEngine};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Reply;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, SetOnce};

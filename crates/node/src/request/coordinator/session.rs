@@ -8,7 +8,7 @@
 //! replica that is new or has lost data answers no reads until it has caught up. So the other replicas can answer if the local
 //! record is damaged.
 //!
-//! In a keyspace with data types, a put cancels the additions in the local record, because a context contains no totals. It first
+//! In a merged keyspace, a put cancels the additions in the local record, because a context contains no totals. It first
 //! reads the key at its own level, so that it cancels every addition that a get would have shown.
 
 use atoll_protocol::limits::Limit;

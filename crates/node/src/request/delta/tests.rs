@@ -4,11 +4,10 @@ use atoll_prng::SplitMix64;
 use atoll_protocol::ids::{Incarnation, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::Cell;
-use atoll_protocol::redis::{
-    Key, Kind, LineageVersion, Merged, NoScripts, Operation, Rules, Step, Update,
-};
+use atoll_protocol::redis::{NoScripts, Operation, Step};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::types::{Key, Kind, LineageVersion, Merged, Rules, Update};
 use atoll_protocol::version::{Dot, Timestamp};
 
 use super::bases::{BYTES_MAX, RECORDS_MAX, SENT_AGE_MAX};

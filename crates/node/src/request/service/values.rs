@@ -5,9 +5,9 @@
 //! - A mergeable record has at most one value, which is computed from all its siblings.
 
 use atoll_protocol::record::{Cell, PIECE_BYTES_MAX, Record, ValueType};
-use atoll_protocol::redis::Part;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::types;
+use atoll_protocol::types::Part;
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::{CellMeta, Failure};
 use bytes::Bytes;
@@ -106,8 +106,9 @@ pub(super) fn visible_part(
 mod tests {
     use atoll_protocol::ids::{Incarnation, KeyspaceId};
     use atoll_protocol::keyspace::Conflict;
-    use atoll_protocol::redis::{Kind, NoScripts, Operation, Round, Rules, Step, Update};
+    use atoll_protocol::redis::{NoScripts, Operation, Step};
     use atoll_protocol::topology::IfAbsent;
+    use atoll_protocol::types::{Kind, Round, Rules, Update};
     use atoll_protocol::version::Timestamp;
 
     use super::*;

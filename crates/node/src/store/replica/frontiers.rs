@@ -40,7 +40,7 @@ pub struct Frontiers {
     cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
     /// For each partition, the timestamp up to which the Paxos terms of serial keys have ended.
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
-    /// For keyspaces with data types, the times up to which counter values may be compacted. This lock is taken before that of
+    /// For merged keyspaces, the times up to which counter values may be compacted. This lock is taken before that of
     /// `cuts`.
     settled: RwLock<BTreeMap<(KeyspaceId, Partition), Timestamp>>,
     /// The keyspaces and partitions in which a writer has asked for `settled` to advance, so that it can compact counter values.

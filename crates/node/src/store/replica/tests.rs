@@ -10,14 +10,13 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::{Cell, CellBody, Record, RoundId, Term};
-use atoll_protocol::redis::{
-    EditAction, KeyEdit, Kind, NoScripts, RequestId, Round, Rules, Update,
-};
+use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::lease::{LeaseMachine, LeaseRequest};
 use atoll_protocol::serial::{Proposal, Version};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partitions;
 use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::types::{EditAction, KeyEdit, Kind, RequestId, Round, Rules, Update};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_storage::{Durability, Engine, Options, RealDisk};
 use bytes::Bytes;

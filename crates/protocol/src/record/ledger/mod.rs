@@ -1,4 +1,4 @@
-//! The *ledger* of a cell in a keyspace with data types: the metadata for merging its counters and its expiry.
+//! The *ledger* of a cell in a merged keyspace: the metadata for merging its counters and its expiry.
 //!
 //! A *tally* is one writer's running total for one field. Time is divided into *eras*, and a writer starts a new tally in each.
 //! *Folding* compacts the tallies of old eras into one sum per field. A *reset* is the removal or assignment of a field.

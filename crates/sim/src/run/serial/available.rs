@@ -11,7 +11,7 @@ use atoll_node::store::replica::StoredKey;
 use atoll_prng::Prng;
 use atoll_protocol::ids::{DcIndex, KeyspaceId, Name};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::Reply;
+use atoll_protocol::types::Reply;
 use parking_lot::Mutex;
 
 use super::client::{SerialClient, number};

@@ -6,9 +6,10 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::TAG_BYTES;
 use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
-use atoll_protocol::redis::{ItemStatus, Operation, Reply, Script, Step};
+use atoll_protocol::redis::{Operation, Script, Step};
 use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
 use atoll_protocol::topology::{Database, DatabaseEdit, DatabaseModes, Right};
+use atoll_protocol::types::{ItemStatus, Reply};
 use atoll_protocol::wire::{self, RedisRequest, Request};
 use bytes::Bytes;
 

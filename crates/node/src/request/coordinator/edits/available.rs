@@ -19,7 +19,7 @@ use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
 use bytes::Bytes;
 
-use super::{Decided, Edits, Pending, SerialChange};
+use super::{Decided, Edits, KeyChange, Pending};
 use crate::cluster::features::{Party, Support};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Put, Target, answer_of};
@@ -71,7 +71,7 @@ impl Edits<'_> {
     /// Runs `requests` on the result of a get, joined with the records that were `fetched` for their sessions.
     pub(super) async fn run_round(
         &self,
-        requests: &[&SerialChange],
+        requests: &[&KeyChange],
         fetched: &[&Record],
     ) -> Result<Answers, Failure> {
         let Some(last) = requests.iter().max_by_key(|request| request.deadline) else {
@@ -84,8 +84,8 @@ impl Edits<'_> {
     }
 
     /// A get with the key, level and deadline of `request`.
-    pub(super) fn get_for(&self, request: &SerialChange) -> Result<Get, Failure> {
-        let SerialChange { ref target, level, deadline, arrival, .. } = *request;
+    pub(super) fn get_for(&self, request: &KeyChange) -> Result<Get, Failure> {
+        let KeyChange { ref target, level, deadline, arrival, .. } = *request;
         Ok(Get::plain(self.retarget(target)?, level, self.cluster.own_dc(), deadline, arrival))
     }
 
@@ -275,7 +275,7 @@ impl Edits<'_> {
     }
 }
 
-pub(super) fn commands_of(request: &SerialChange) -> Commands {
+pub(super) fn commands_of(request: &KeyChange) -> Commands {
     let Action::Redis(rules) = request.change.action else {
         unreachable!("other changes need a serial keyspace")
     };

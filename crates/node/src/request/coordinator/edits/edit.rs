@@ -1,6 +1,6 @@
-//! Native edits of counters, maps and sets. An edit is a Redis operation that needs no database, and takes the same route.
+//! Native edits of counters, maps and sets. An edit is a change of its key, and needs no Redis database.
 //!
-//! In a keyspace with data types, the expiry is merged like a field, so touches and the deletion of expired keys are edits too.
+//! In a merged keyspace, the expiry is merged like a field, so touches and the deletion of expired keys are edits too.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, Invalid};
 
-use super::{Decided, Edits, Preparation, RedisCall, SerialChange};
+use super::{Decided, Edits, KeyChange, Preparation};
 use crate::cluster::features::Party;
 use crate::healing::purge::KeySweeper;
 use crate::request::coordinator::failure::not_applied;
@@ -33,10 +33,10 @@ pub(crate) struct EditCall {
 }
 
 impl EditCall {
-    fn into_change(self) -> Result<SerialChange, Failure> {
+    fn into_change(self) -> Result<KeyChange, Failure> {
         let Self { target, edit, level, deadline, arrival } = self;
-        let (rules, operations) = (target.rules(IfAbsent::Refuse), vec![edit.into()]);
-        RedisCall { target, rules, operations, level, deadline, arrival }.into_change()
+        let rules = target.rules(IfAbsent::Refuse);
+        KeyChange::of_operations(target, rules, &[edit.into()], level, deadline, arrival)
     }
 }
 

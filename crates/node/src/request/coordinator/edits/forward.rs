@@ -16,7 +16,7 @@ use atoll_protocol::wire::{
 };
 use parking_lot::Mutex;
 
-use super::{Decided, Edits, Pending, Preparation, SerialChange};
+use super::{Decided, Edits, KeyChange, Pending, Preparation};
 use crate::cluster::features::{Party, Support};
 use crate::cluster::net::{CallError, ForwardAnswer, ForwardCall};
 use crate::mutants::{Mutant, seeded_bug};
@@ -67,7 +67,7 @@ impl Edits<'_> {
     fn try_proposer(&self, proposer: Option<NodeIndex>, route: Route) {
         match proposer {
             None => {
-                let SerialChange { target, level, .. } = &route.pending.request;
+                let KeyChange { target, level, .. } = &route.pending.request;
                 let failure =
                     route.refusal.unwrap_or_else(|| self.node.no_coordinator(target, *level));
                 (route.pending.answer)(Err(failure));
@@ -84,7 +84,7 @@ impl Edits<'_> {
 
     /// Proposes a change that `forward` has routed to this node. If local storage fails, the remaining `candidates` are tried.
     fn propose_or_forward(&self, mut pending: Pending, candidates: Vec<NodeIndex>) {
-        let request = SerialChange {
+        let request = KeyChange {
             target: pending.request.target.clone(),
             value: pending.request.value.clone(),
             // Undo the hop to this node, because `forward` increments the count again if the change is retried.
@@ -105,7 +105,7 @@ impl Edits<'_> {
     }
 
     fn propose_at(&self, proposer: NodeIndex, route: Route) {
-        let SerialChange { ref target, level, change, ref value, hops, deadline, arrival } =
+        let KeyChange { ref target, level, change, ref value, hops, deadline, arrival } =
             route.pending.request;
         let (keyspace, key) = (target.keyspace.name.clone(), target.key.clone());
         let request = SerialRequest { keyspace, key, level, change, trace: arrival.trace };
@@ -133,7 +133,7 @@ impl Edits<'_> {
     /// The result that a peer's `answer` gives for `request`; `None` if the request may be sent to another peer instead.
     fn forwarded_result(
         &self,
-        request: &SerialChange,
+        request: &KeyChange,
         answer: ForwardAnswer,
     ) -> Option<Result<Decided, Failure>> {
         let action = request.change.action;

@@ -23,10 +23,11 @@ use std::sync::Arc;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::serial::Change;
+use atoll_protocol::redis::{Operation, encode_operations};
+use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::types::Reply;
-use atoll_protocol::wire::{Extensions, SerialReply};
+use atoll_protocol::types::{Reply, Rules};
+use atoll_protocol::wire::{Extensions, Failure, Invalid, SerialReply};
 use bytes::Bytes;
 
 use super::slots::OperationSlot;
@@ -51,8 +52,8 @@ pub(crate) struct Edits<'a> {
     replica: &'a Replica,
 }
 
-/// A change of a serial key, or an edit of any other.
-pub struct SerialChange {
+/// A write that depends on the current value of its key: a change of a serial key, Redis operations, or a native edit.
+pub struct KeyChange {
     /// The key.
     pub target: Target,
     /// The consistency level. For a serial key it is raised to at least `QUORUM`.
@@ -69,13 +70,17 @@ pub struct SerialChange {
     pub arrival: Arrival,
 }
 
+/// The released name of [`KeyChange`].
+#[deprecated(note = "renamed to `KeyChange`")]
+pub type SerialChange = KeyChange;
+
 /// The result of a change.
 pub struct Decided {
     /// The reply for the client.
     pub reply: SerialReply,
     /// The key after the change, if the change returns it.
     pub record: Option<Record>,
-    /// The replies of its Redis operations.
+    /// The replies of its operations.
     pub replies: Vec<Reply>,
 }
 
@@ -91,12 +96,29 @@ pub(crate) enum Preparation {
 
 /// An admitted change.
 pub(super) struct Pending {
-    pub(super) request: SerialChange,
+    pub(super) request: KeyChange,
     pub(super) answer: Answer<Decided>,
     preparation: Option<Preparation>,
     /// The writes that were fetched for its session.
     fetched: Option<Box<Record>>,
     _slot: OperationSlot,
+}
+
+impl KeyChange {
+    /// The change that runs `operations`, which are Redis commands or one native edit. The wire format has one action for both.
+    fn of_operations(
+        target: Target,
+        rules: Rules,
+        operations: &[Operation],
+        level: Level,
+        deadline: MonoTime,
+        arrival: Arrival,
+    ) -> Result<Self, Failure> {
+        let value = encode_operations(operations)
+            .map_err(|error| Invalid::Message { detail: error.to_string() })?;
+        let change = Change::always(Action::Redis(rules));
+        Ok(Self { target, level, change, value, hops: 0, deadline, arrival })
+    }
 }
 
 impl Preparation {
@@ -118,7 +140,7 @@ impl Preparation {
 
 impl Coordinator {
     /// Begins a change of a serial key, here or at another replica. Returns at once.
-    pub fn change(&self, request: SerialChange, answer: Answer<Decided>) {
+    pub fn change(&self, request: KeyChange, answer: Answer<Decided>) {
         self.edits().route(request, None, answer);
     }
 

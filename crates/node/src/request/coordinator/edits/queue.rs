@@ -13,7 +13,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use parking_lot::Mutex;
 
-use super::{Pending, SerialChange};
+use super::{KeyChange, Pending};
 use crate::request::coordinator::needs_other_dcs;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
@@ -54,7 +54,7 @@ impl EditQueues {
     /// Queues a change for its key; `own` is this node's datacenter. If no proposal is running for that queue, returns the `Turn`
     /// with which the caller must start one.
     pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
-        let SerialChange { target, level, .. } = &pending.request;
+        let KeyChange { target, level, .. } = &pending.request;
         let is_remote =
             target.has_data_types() && needs_other_dcs(&target.view, &target.keyspace, *level, own);
         let queues = if is_remote { &self.remote_edits } else { &self.queues };

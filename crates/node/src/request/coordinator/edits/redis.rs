@@ -3,16 +3,16 @@
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::{NoScripts, Operation, ScanOptions, ScriptEngine, encode_operations};
-use atoll_protocol::serial::{Action, Change, is_settled, write_level};
+use atoll_protocol::redis::{NoScripts, Operation, ScanOptions, ScriptEngine};
+use atoll_protocol::serial::{is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::types::{Key, Merged, Reply, Rules};
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::wire::{Failure, Feature};
 use bytes::Bytes;
 
 use super::available::RELEASES_UNKNOWN;
-use super::{Edits, SerialChange};
+use super::{Edits, KeyChange};
 use crate::cluster::features::{Party, Support};
 use crate::request::coordinator::{Answer, Coordinator, Found, Get, Scan, Target};
 use crate::store::replica::StoredKey;
@@ -48,12 +48,9 @@ pub struct RedisScan {
 }
 
 impl RedisCall {
-    pub(super) fn into_change(self) -> Result<SerialChange, Failure> {
+    pub(super) fn into_change(self) -> Result<KeyChange, Failure> {
         let Self { target, rules, operations, level, deadline, arrival } = self;
-        let value = encode_operations(&operations)
-            .map_err(|error| Invalid::Message { detail: error.to_string() })?;
-        let change = Change::always(Action::Redis(rules));
-        Ok(SerialChange { target, level, change, value, hops: 0, deadline, arrival })
+        KeyChange::of_operations(target, rules, &operations, level, deadline, arrival)
     }
 }
 

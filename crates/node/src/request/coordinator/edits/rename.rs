@@ -8,14 +8,14 @@
 //! - All steps share one deadline, because purging and the compaction of counters assume that a round has ended by then.
 //! - The round is outside the old key's queue. Otherwise two renames in opposite directions would wait for each other.
 
-use atoll_protocol::redis::{Item, ItemStatus, Operation, Step};
+use atoll_protocol::redis::{Operation, Step};
 use atoll_protocol::serial::{Outcome, Version};
-use atoll_protocol::types::{Reply, Rules};
+use atoll_protocol::types::{Item, ItemStatus, Reply, Rules};
 use atoll_protocol::wire::{Failure, SerialReply};
 use bytes::Bytes;
 
 use super::available::{Deletion, Draft, commands_of, unwritten};
-use super::{Decided, Edits, Preparation, RedisCall, SerialChange};
+use super::{Decided, Edits, KeyChange, Preparation, RedisCall};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Get, Target, answer_of};
 use crate::store::replica::StoredKey;
@@ -32,7 +32,7 @@ impl Edits<'_> {
 
     pub(super) async fn run_rename(
         &self,
-        request: &SerialChange,
+        request: &KeyChange,
         to: Bytes,
     ) -> Result<Decided, Failure> {
         let (get, (rules, _)) = (self.get_for(request)?, commands_of(request));
@@ -41,7 +41,7 @@ impl Edits<'_> {
             Some(Reply::Item(item)) if item.status == ItemStatus::Done => {
                 self.copy(item, to, &get, rules).await?
             }
-            other => other.cloned().collect::<Vec<_>>(),
+            other => other.cloned().into_iter().collect::<Vec<_>>(),
         };
         if replies == [Reply::OK] {
             // The new key is written, so no failure may claim that the command had no effect.

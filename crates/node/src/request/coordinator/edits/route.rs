@@ -12,7 +12,7 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use super::forward::is_of_one_node;
-use super::{Decided, Edits, Pending, Preparation, SerialChange};
+use super::{Decided, Edits, KeyChange, Pending, Preparation};
 use crate::cluster::state::PerReplica;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Source, Target};
@@ -24,7 +24,7 @@ impl Edits<'_> {
     /// Begins a change, here or at another replica. Returns at once.
     pub(crate) fn route(
         &self,
-        mut request: SerialChange,
+        mut request: KeyChange,
         mut preparation: Option<Preparation>,
         answer: Answer<Decided>,
     ) {
@@ -91,11 +91,7 @@ impl Edits<'_> {
         }
     }
 
-    async fn fetch_session(
-        &self,
-        request: &SerialChange,
-        context: &[u8],
-    ) -> Result<Record, Failure> {
+    async fn fetch_session(&self, request: &KeyChange, context: &[u8]) -> Result<Record, Failure> {
         let session = Context::decode(context, request.target.stored.binding())
             .map_err(|error| Invalid::Context { detail: error.to_string() })?;
         self.node.fetch(self.get_for(request)?, &session).await
@@ -111,7 +107,7 @@ impl Edits<'_> {
         });
     }
 
-    fn check_proposer(&self, request: &SerialChange) -> Result<(), Failure> {
+    fn check_proposer(&self, request: &KeyChange) -> Result<(), Failure> {
         if request.change.action != Action::Read {
             self.node.check_clock(&request.target)?;
         }
@@ -150,15 +146,15 @@ impl Edits<'_> {
 
     /// Whether a peer has chosen this replica as the proposer. The peer has already skipped the more preferred replicas, so its
     /// choice stands unless the key is contended.
-    fn is_chosen(&self, request: &SerialChange) -> bool {
-        let SerialChange { target, hops, arrival, .. } = request;
+    fn is_chosen(&self, request: &KeyChange) -> bool {
+        let KeyChange { target, hops, arrival, .. } = request;
         *hops > 0
             && target.replicas.is_complete(self.cluster.own())
             && !self.queues.is_contended(target.stored.token(), arrival.at)
     }
 
     /// The live replicas, the best proposer first.
-    fn proposers(&self, request: &SerialChange) -> PerReplica<NodeIndex> {
+    fn proposers(&self, request: &KeyChange) -> PerReplica<NodeIndex> {
         let Self { cluster, peers, replica, queues, .. } = self;
         let (own, own_dc, now) = (cluster.own(), cluster.own_dc(), request.arrival.at);
         let is_contended = queues.is_contended(request.target.stored.token(), now);

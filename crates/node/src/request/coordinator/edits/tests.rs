@@ -6,19 +6,18 @@ use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Record};
-use atoll_protocol::redis::{
-    EditAction, KeyEdit, NoScripts, Operation, Reply, RequestId, Round, Step, Update, portable,
-};
+use atoll_protocol::redis::{NoScripts, Operation, Step};
 use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{Edit, IfAbsent, KeyspaceSettings};
+use atoll_protocol::types::{EditAction, KeyEdit, Reply, RequestId, Round, Update, portable};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{self, Envelope, ErrorCode, Failure, PeerReply};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
-use super::{EditCall, Pending, Preparation, RedisCall, SerialChange};
+use super::{EditCall, KeyChange, Pending, Preparation, RedisCall};
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of;
@@ -243,7 +242,7 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
     let forward = |deadline: MonoTime| {
         let Get { target, level, arrival, .. } = bench.get.clone();
         let (change, value) = (Change::always(Action::Delete), Bytes::new());
-        let request = SerialChange { target, level, change, value, hops: 0, deadline, arrival };
+        let request = KeyChange { target, level, change, value, hops: 0, deadline, arrival };
         let (sender, failure) = tokio::sync::oneshot::channel::<Failure>();
         let pending = Pending {
             request,

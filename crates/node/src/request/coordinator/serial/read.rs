@@ -8,7 +8,7 @@ use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
 use crate::request::coordinator::failure::not_applied;
-use crate::request::coordinator::{Answer, Coordinator, Decided, Get, GetAnswer, SerialChange};
+use crate::request::coordinator::{Answer, Coordinator, Decided, Get, GetAnswer, KeyChange};
 
 impl Get {
     /// Whether the get must return a result decided by consensus, including whether the value has expired. Such a result also
@@ -65,7 +65,7 @@ impl Coordinator {
             Ok(GetAnswer { record, answered: reply.acknowledged.acked, touched_at: None })
         };
         let request =
-            SerialChange { target, level, change, value: Bytes::new(), hops: 0, deadline, arrival };
+            KeyChange { target, level, change, value: Bytes::new(), hops: 0, deadline, arrival };
         self.change(
             request,
             Box::new(move |decided| answer(decided.map_err(not_applied).and_then(found))),

@@ -235,7 +235,7 @@ impl Operation {
     }
 }
 
-/// The level at which `request` runs. An addition needs no majority in a keyspace with data types.
+/// The level at which `request` runs. An addition needs no majority in a merged keyspace.
 pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
     let is_edit = matches!(request.change.action, Action::Add(_))
         && view

@@ -7,6 +7,7 @@ mod flush;
 mod statistics;
 mod redis_request;
 mod redis;
+mod edit;
 mod feed;
 mod records;
 mod scan;
@@ -185,8 +186,8 @@ impl ClientService {
             Operation::Records(records, form) => self.records(records, form, params, reply_to),
             Operation::Feed(feed) => self.feed(feed, params, reply_to),
             Operation::CancelFeed(cancel) => feed::cancel(cancel, reply_to),
-            Operation::Redis(redis, session) => {
-                self.redis_from_frame(redis, &payload, params, session, reply_to)
+            Operation::Redis(request, session) => {
+                self.operations_from_frame(request, &payload, params, session, reply_to)
             }
             Operation::Admin(request) => self.admin.execute(*request, params.deadline, reply_to),
         }

@@ -1,4 +1,4 @@
-//! Requests of Redis databases, from a frame or directly from a gateway. Native edits use the same request, without a database.
+//! Requests of Redis databases, from a frame or directly from a gateway. A native edit has the same message; it goes to `edit.rs`.
 //!
 //! Invariant: both ways pass `ClientService::admit`, and take the settings of a database from the topology.
 
@@ -11,9 +11,10 @@ use atoll_protocol::dispatch::Window;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{KeyEdit, Kind, Operation, Reply, ScanOptions, Step, encode_replies};
+use atoll_protocol::redis::{Operation, ScanOptions, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Database, Pipelines, Right};
+use atoll_protocol::types::{Kind, Reply, encode_replies};
 use atoll_protocol::wire::{
     self, Failure, Invalid, Pace, PeerRequest, RedisRequest, ScanRequest, Wanted,
 };
@@ -22,6 +23,7 @@ use futures_util::future::join_all;
 
 use super::ClientService;
 use super::admission::{NotAdmitted, Requirements, kind_of};
+use super::edit::EditRequest;
 use super::load::{KeyRequest, bytes_of};
 use crate::cluster::state::View;
 use crate::request::accounts::Slot;
@@ -174,7 +176,8 @@ impl RedisService {
         operations: Vec<Operation>,
         params: RequestParams,
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + use<> {
-        let replies = answer_of(|answer| self.0.redis(request, operations, params, None, answer));
+        let replies =
+            answer_of(|answer| self.0.run_operations(request, operations, params, None, answer));
         async move {
             replies.await.unwrap_or_else(|_| {
                 Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })
@@ -336,7 +339,7 @@ impl RedisService {
 }
 
 impl ClientService {
-    pub(super) fn redis_from_frame(
+    pub(super) fn operations_from_frame(
         &self,
         request: RedisRequest,
         payload: &[u8],
@@ -345,17 +348,22 @@ impl ClientService {
         reply_to: ReplyTo,
     ) {
         match codec::decode_payload(payload) {
-            Ok(operations) => {
-                self.redis(request, operations, params, session, move |result| match result {
+            Ok(operations) => self.run_operations(
+                request,
+                operations,
+                params,
+                session,
+                move |result| match result {
                     Ok(replies) => reply_to.send(&wire::Reply::Redis, encode_replies(replies)),
                     Err(failure) => reply_to.fail(failure),
-                })
-            }
+                },
+            ),
             Err(error) => reply_to.fail(Invalid::Message { detail: error.to_string() }.into()),
         }
     }
 
-    fn redis(
+    /// Passes a native edit to its handler, and runs anything else as Redis commands.
+    fn run_operations(
         &self,
         request: RedisRequest,
         operations: Vec<Operation>,
@@ -368,7 +376,9 @@ impl ClientService {
             && let Some(edit) = operation.as_edit()
             && right >= operation.right()
         {
-            return self.edit(request, edit.clone(), params, session, Box::new(answer));
+            let RedisRequest { keyspace, key, level, .. } = request;
+            let request = EditRequest { keyspace, key, level, edit: edit.clone(), session };
+            return self.edit(request, params, Box::new(answer));
         }
         let call = match self.check_redis(request, operations, params) {
             Ok(call) => call,
@@ -404,45 +414,6 @@ impl ClientService {
         let result = decided.await.unwrap_or_else(|_| Err(Failure::nothing_acked(level)));
         self.parts.record_latency(RequestKind::Put(level), at, result.as_ref().err());
         result.map(|decided| decided.replies)
-    }
-
-    /// Runs a native edit. Its errors are failures of the request, and not Redis replies.
-    fn edit(
-        &self,
-        request: RedisRequest,
-        edit: KeyEdit,
-        params: RequestParams,
-        session: Option<Preparation>,
-        answer: Answer<Vec<Reply>>,
-    ) {
-        let RedisRequest { keyspace, key, level, .. } = request;
-        let located: Result<Target, Invalid> = check_key(&key)
-            .and_then(|()| Target::locate(&self.parts.deps.cluster, &keyspace, key))
-            .and_then(|target| params.check_keyspace(&target.keyspace).map(|()| target));
-        let target: Target = match located {
-            Ok(target) => target,
-            Err(invalid) => return answer(Err(invalid.into())),
-        };
-        let level: Level = level.unwrap_or_else(|| target.kind().level());
-        let parts = self.parts.clone();
-        self.puts.edit(
-            target,
-            edit,
-            level,
-            params,
-            session,
-            Box::new(move |result| {
-                parts.record_latency(
-                    RequestKind::Put(level),
-                    params.arrival.at,
-                    result.as_ref().err(),
-                );
-                answer(result.map(|(mut edited, acknowledged)| {
-                    edited.acknowledged = Some(acknowledged);
-                    vec![edited.to_reply()]
-                }));
-            }),
-        );
     }
 
     /// Refuses the operations that may add data, and runs the others. A script is refused once it tries to add data.

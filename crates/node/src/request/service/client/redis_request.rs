@@ -5,8 +5,9 @@
 
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
-use atoll_protocol::redis::{Operation, Reply};
+use atoll_protocol::redis::Operation;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Reply;
 use atoll_protocol::wire::{Failure, RedisRequest};
 use futures_util::FutureExt;
 use futures_util::future::Either;

@@ -1,4 +1,4 @@
-//! Validates native edits, and turns `add` into an edit in a keyspace with data types.
+//! Validates native edits, and turns `add` into an edit in a merged keyspace.
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Operation;
@@ -31,7 +31,7 @@ impl PutRouter {
         self.parts.coordinator.edits().edit(call, session, answer);
     }
 
-    /// Runs a serial request in a keyspace with data types, where only a plain addition is possible.
+    /// Runs a serial request in a merged keyspace, where only a plain addition is possible.
     pub(super) fn add(
         &self,
         target: Target,
@@ -62,7 +62,7 @@ impl PutRouter {
 
     fn check_edit(&self, target: &Target, edit: &KeyEdit) -> Result<(), Failure> {
         edit.check(target.kind())?;
-        // Skip the version check for a keyspace with data types, which can exist only once all nodes support edits.
+        // Skip the version check for a merged keyspace, which can exist only once all nodes support edits.
         if !target.has_data_types() {
             self.parts.features().require(Feature::DataTypes, &[])?;
         }

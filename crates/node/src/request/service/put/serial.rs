@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::PutRouter;
 use crate::request::check::{check_key, check_size, check_typed};
-use crate::request::coordinator::{Answer, Decided, Preparation, SerialChange, Target};
+use crate::request::coordinator::{Answer, Decided, KeyChange, Preparation, Target};
 use crate::request::service::params::RequestParams;
 
 /// The parameters that accompany a change forwarded by a peer.
@@ -73,7 +73,7 @@ impl PutRouter {
                 }
                 let hops = forwarded.map_or(0, |by| by.hops);
                 self.parts.coordinator.edits().route(
-                    SerialChange { hops, ..self.bounded(target, level, change, value, params) },
+                    KeyChange { hops, ..self.bounded(target, level, change, value, params) },
                     preparation,
                     answer,
                 );
@@ -125,10 +125,10 @@ impl PutRouter {
         change: Change,
         value: Bytes,
         params: RequestParams,
-    ) -> SerialChange {
+    ) -> KeyChange {
         let RequestParams { deadline, arrival, .. } = params;
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
-        SerialChange { target, level, change, value, hops: 0, deadline, arrival }
+        KeyChange { target, level, change, value, hops: 0, deadline, arrival }
     }
 }
 

@@ -191,7 +191,7 @@ impl World {
         let (operation, mut effects, mut removed) = self.plan(action);
         round.run(&[operation], TYPES, &NoScripts);
         if action == if is_new { Action::Limit } else { Action::Expire } {
-            let ttl = [8, 25, 80, 1 << 30][self.random.index(4)];
+            let ttl = [8_u64, 25, 80, 1 << 30][self.random.index(4)];
             let end = get.clock.max(created.as_micros() / 1_000) + ttl;
             // A renewing edit must extend a TTL exactly as the command does.
             let expire: Operation = if !is_new && read.cell.end() < at(end) && index > 0 {

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::EditAction;
 use atoll_protocol::topology::Edit;
+use atoll_protocol::types::EditAction;
 use atoll_protocol::wire::{ErrorCode, PutBody, PutRequest, QuorumKind, Reply, Request};
 use bytes::Bytes;
 

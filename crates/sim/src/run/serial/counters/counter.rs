@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use atoll_prng::Prng;
 use atoll_protocol::record::{Record, ValueType};
-use atoll_protocol::redis::{EditAction, FieldEdit, RequestId, portable};
 use atoll_protocol::time::WallTime;
+use atoll_protocol::types::{EditAction, FieldEdit, RequestId, portable};
 use atoll_protocol::wire::Reply;
 use bytes::Bytes;
 

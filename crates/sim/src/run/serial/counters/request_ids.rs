@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::RequestId;
+use atoll_protocol::types::RequestId;
 use atoll_protocol::wire::Reply;
 
 use super::Counters;

@@ -3,7 +3,8 @@
 use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{Cell, CellBody};
-use atoll_protocol::redis::{self, encode_replies};
+use atoll_protocol::redis::{self};
+use atoll_protocol::types::encode_replies;
 use atoll_protocol::version::{Dot, Timestamp};
 
 use super::*;
