@@ -164,8 +164,8 @@ mod tests {
         let budget = Budget::new(100 << 20);
         let share = |name: &str| budget.share(Some(&Role::Client { name: name.parse().unwrap() }));
         let fill = |name| std::iter::from_fn(move || share(name).reserve(1 << 20).ok());
-        let mut first: Vec<_> = fill("first").into_iter().collect();
-        let mut second: Vec<_> = fill("second").into_iter().collect();
+        let mut first: Vec<_> = fill("first").collect();
+        let mut second: Vec<_> = fill("second").collect();
         assert_eq!([first.len(), second.len()], [66, 22]);
         for _ in 0..50 {
             first.pop();

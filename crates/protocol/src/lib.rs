@@ -54,4 +54,6 @@ pub mod time;
 pub mod units;
 mod text;
 #[doc(hidden)]
+pub mod collections;
+#[doc(hidden)]
 pub mod mutants;

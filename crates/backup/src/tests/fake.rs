@@ -119,7 +119,7 @@ impl Fake {
                 .filter(|_| detail == RecordDetail::Values)
                 .inspect(|value| payload.extend_from_slice(value));
             let values: Vec<_> =
-                sent.map(|value| (value.len().try_into().unwrap(), None)).collect();
+                sent.map(|value| (value.len().try_into().unwrap(), None)).into_iter().collect();
             RecordItem {
                 key,
                 digest: value.map_or(0, |value| xxh3_64(value)),

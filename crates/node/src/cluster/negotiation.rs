@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{Feature, Features, PeerReply, PeerRequest};
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::features::Party;
@@ -15,6 +15,7 @@ use super::net::Peers;
 use super::state::Cluster;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
+use crate::runtime::join::join_all;
 
 /// How many peers a node in a large cluster asks at once. Replies are large: they list every node.
 const ASKED_MAX: usize = 2;
@@ -77,7 +78,10 @@ impl Negotiation {
     }
 
     /// Keeps asking while a member is unknown. Never returns.
-    pub(crate) async fn watch<F: Future>(&self, store: impl Fn(Reported) -> F) {
+    pub(crate) async fn watch<F: Future<Output: Send + 'static> + Send>(
+        &self,
+        store: impl Fn(Reported) -> F + Sync,
+    ) {
         let (Self { env, cluster, .. }, store) = (self, &store);
         loop {
             let topology = cluster.view().topology.clone();
@@ -86,7 +90,7 @@ impl Negotiation {
                 let mut peers: Vec<_> = topology.node_indices().collect();
                 peers.retain(|node| self.peers.is_connected(*node));
                 if env.thresholds().is_large(&topology) {
-                    peers.sort_by_cached_key(|_| env.random_u64());
+                    sort::by_cached_key(&mut peers, |_| env.random_u64());
                     peers.truncate(ASKED_MAX);
                     pause = ASK_SOME_EVERY;
                 }

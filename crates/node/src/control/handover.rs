@@ -4,12 +4,12 @@
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Feature;
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::net::PeerMethod;
 use crate::cluster::state::Impairment;
 use crate::deps::Deps;
+use crate::runtime::join::join_all;
 
 /// Both the request and the reply of the handover call. Neither carries any data.
 #[derive(Serialize, Deserialize)]

@@ -6,6 +6,7 @@ pub mod throttle;
 pub mod pacer;
 pub mod per_node;
 pub mod tasks;
+pub(crate) mod join;
 pub mod disk;
 pub(crate) mod sharded;
 pub mod env;

@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 
-use crate::runtime::env::Env;
+use crate::runtime::env::{BoxFuture, Env};
 
 /// Spawner of one node. Cheap to clone; all clones share the same tasks.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl Tasks {
         // Use combinators, because an async block would store the future twice, and the futures of requests are large.
         let guarded = AssertUnwindSafe(task).catch_unwind().map(move |result| {
             if let Err(panic) = result {
-                env.exit(&format!("task `{name}` panicked: {}", panic_text(&*panic)));
+                exit_after_panic(&env, name, &*panic);
             }
         });
         self.env.spawn(name, Box::pin(self.tracker.track_future(guarded)));
@@ -50,8 +50,12 @@ impl Tasks {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
+        self.spawn_boxed_until_stopped(name, Box::pin(task));
+    }
+
+    /// Not generic, so that it is compiled once.
+    fn spawn_boxed_until_stopped(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let cancelled = self.cancelled();
-        let task = Box::pin(task);
         self.spawn(name, async move {
             tokio::select! {
                 biased;
@@ -95,6 +99,11 @@ pub(crate) async fn yield_to_ready() {
         Poll::Pending
     })
     .await;
+}
+
+#[cold]
+fn exit_after_panic(env: &Env, name: &str, panic: &(dyn Any + Send)) -> ! {
+    env.exit(&format!("task `{name}` panicked: {}", panic_text(panic)))
 }
 
 /// The message of a panic, or a placeholder.

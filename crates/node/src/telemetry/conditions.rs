@@ -5,9 +5,9 @@
 //!
 //! Invariant: a condition costs a line of log when it changes, never one per request.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{CONDITIONS_MAX, Condition, Severity, cut_reason};
 use parking_lot::Mutex;
@@ -87,7 +87,7 @@ pub enum ConditionKind {
 #[derive(Clone, Debug)]
 pub struct Conditions {
     env: Env,
-    raised: Arc<Mutex<BTreeMap<Key, Raised>>>,
+    raised: Arc<Mutex<VecMap<Key, Raised>>>,
 }
 
 /// The kind and subject of a condition.
@@ -187,16 +187,12 @@ impl Conditions {
         let detail = cut_reason(detail.into());
         let mut raised = self.raised.lock();
         let since = self.env.mono();
-        let is_new = match raised.entry((trouble, subject.to_owned())) {
-            std::collections::btree_map::Entry::Occupied(mut known) => {
-                known.get_mut().detail.clone_from(&detail);
-                false
-            }
-            std::collections::btree_map::Entry::Vacant(new) => {
-                new.insert(Raised { detail: detail.clone(), since });
-                true
-            }
-        };
+        let mut is_new = false;
+        let known = raised.entry((trouble, subject.to_owned())).or_insert_with(|| {
+            is_new = true;
+            Raised { detail: String::new(), since }
+        });
+        known.detail.clone_from(&detail);
         drop(raised);
         if is_new {
             tracing::warn!(condition = trouble.code(), "{detail}");
@@ -228,7 +224,7 @@ impl Conditions {
             since: now.since(raised.since),
         };
         let mut all: Vec<Condition> = raised.iter().map(condition).collect();
-        all.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
+        sort::by_key(&mut all, |condition| std::cmp::Reverse(condition.severity));
         all.truncate(CONDITIONS_MAX);
         all
     }

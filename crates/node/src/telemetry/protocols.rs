@@ -2,11 +2,11 @@
 
 #![expect(clippy::cast_precision_loss, reason = "metrics are floats")]
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::wire::ListenerStatus;
 use parking_lot::{Mutex, RwLock};
 
@@ -42,7 +42,7 @@ pub struct GatewayMeter {
     protocol: &'static str,
     listener: ListenerStatus,
     /// Request latencies by operation and result. The labels are static strings, which bounds the number of series.
-    durations: RwLock<BTreeMap<(&'static str, &'static str), DurationHistogram>>,
+    durations: RwLock<VecMap<(&'static str, &'static str), DurationHistogram>>,
     connections: AtomicU64,
     evictions: AtomicU64,
 }

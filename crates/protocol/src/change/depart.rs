@@ -5,10 +5,9 @@
 //!    there are lowered. A node that merely leaves never lowers one.
 //! 3. When every keyspace fits again, the shrinking ends. When a retiring node holds no data, it is removed.
 
-use std::collections::BTreeMap;
-
 use super::factors::{fit_all, most_in, name_of, target};
 use super::{Action, NewNode, Plan, Reason, Rejection, Removal, edited};
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
 use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
@@ -402,7 +401,7 @@ fn count_partitions(
         };
         u32::try_from(topology.partitions().iter().filter(is_counted).count()).unwrap_or(u32::MAX)
     };
-    let mut by_pairs = BTreeMap::new();
+    let mut by_pairs = VecMap::new();
     let counts = keyspaces.iter().map(|keyspace| {
         (keyspace.id, *by_pairs.entry(keyspace.pairs(topology).collect()).or_insert_with_key(count))
     });

@@ -1,6 +1,7 @@
 //! Replication factors in changes: setting them, fitting them to the nodes that remain, and checking that enough nodes remain.
 
 use super::{Action, Plan, Rejection};
+use crate::collections::tree_of;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Name};
 use crate::keyspace::{Keyspace, KeyspaceMap};
 use crate::mutants::{Mutant, seeded_bug};
@@ -14,7 +15,7 @@ pub(super) fn name_of<'a>(keyspace: &'a Keyspace, topology: &'a Topology) -> &'a
 /// The factors that `keyspace` has once a change in progress is complete.
 pub(super) fn target(keyspace: &Keyspace, topology: &Topology) -> Factors {
     let next = topology.next_factors(keyspace.id).map(|next| next.factors.clone());
-    next.unwrap_or_else(|| keyspace.pairs(topology).collect())
+    next.unwrap_or_else(|| tree_of(keyspace.pairs(topology)))
 }
 
 /// The most replicas that `keyspace` has in `dc`, now or after a change in progress.
@@ -53,8 +54,7 @@ pub(super) fn fit_all(topology: &Topology, keyspaces: &KeyspaceMap, plan: &mut P
     let fitted = |keyspace: &Keyspace| {
         let fitted =
             target(keyspace, topology).into_iter().map(|(dc, factor)| (dc, factor.min(nodes(dc))));
-        Some(fitted.filter(|(_, factor)| *factor > 0).collect::<Factors>())
-            .filter(|left| !left.is_empty())
+        Some(tree_of(fitted.filter(|(_, factor)| *factor > 0))).filter(|left| !left.is_empty())
     };
     let single =
         || topology.dc_indices().find(|dc| nodes(*dc) > 0).map(|dc| Factors::from([(dc, 1)]));

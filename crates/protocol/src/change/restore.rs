@@ -14,6 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Plan, Reason, Rejection};
+use crate::collections::VecSet;
 use crate::ids::{KeyspaceId, Name};
 use crate::keyspace::{Keyspace, KeyspaceMap};
 use crate::limits::RECORD_BYTES_MAX_CEILING;
@@ -106,7 +107,7 @@ pub(super) fn plan(
             add(*id, begin(*marker, keyspace.ok_or_else(|| changed(name))?, topology)?);
         }
         RestoreStep::Publish { marker, keyspaces, passwords } => {
-            let mut names = BTreeSet::new();
+            let mut names = VecSet::new();
             for wanted in keyspaces {
                 if !names.insert(&wanted.name)
                     || in_use.by_name(&wanted.name).is_some_and(|other| other.id != wanted.id)

@@ -9,11 +9,12 @@
 //! - I40: once the anchor is confirmed, it takes two clocks to move it.
 //! - One stepped clock costs every other node one query.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{agree, agreed, are_close, base};
+use crate::collections::VecMap;
 use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::{MonoTime, WallTime};
@@ -45,7 +46,7 @@ pub struct ClockAnchor {
     /// The value of `machine` after the last clock jump that is no longer in doubt, because it was compared with a peer or
     /// because `DOUBT_MAX` has passed.
     checked: i64,
-    readings: BTreeMap<NodeIndex, Reading>,
+    readings: VecMap<NodeIndex, Reading>,
     /// The peers whose reading may be outdated.
     due: BTreeSet<NodeIndex>,
     /// The peers whose request has triggered a clock query that has had no precise reply yet. On a slow link, queries would
@@ -53,7 +54,7 @@ pub struct ClockAnchor {
     questioned: BTreeSet<NodeIndex>,
     /// The peers whose clock has jumped ahead of the estimated cluster time while they were running.
     jumped: BTreeSet<NodeIndex>,
-    boots: BTreeMap<NodeIndex, u64>,
+    boots: VecMap<NodeIndex, u64>,
     /// The most clocks that have agreed with the estimated cluster time at once.
     support: usize,
     /// When all peers were last asked.
@@ -105,11 +106,11 @@ impl ClockAnchor {
             machine,
             stepped_at: MonoTime::ZERO,
             checked: machine,
-            readings: BTreeMap::new(),
+            readings: VecMap::new(),
             due: BTreeSet::new(),
             questioned: BTreeSet::new(),
             jumped: BTreeSet::new(),
-            boots: BTreeMap::new(),
+            boots: VecMap::new(),
             support: 0,
             round_at: MonoTime::ZERO,
             peer_stepped_at: MonoTime::ZERO,
@@ -320,7 +321,7 @@ impl ClockAnchor {
 
     /// The time on which most clocks agree, according to each peer's latest reading, however old it is.
     fn majority(&self) -> Option<i64> {
-        agreed(&self.clocks().into_iter().collect::<Vec<_>>())
+        agreed(&self.clocks().collect::<Vec<_>>())
     }
 
     fn count_votes(&mut self, machine: i64, now: MonoTime) {

@@ -8,6 +8,7 @@
 
 mod anchor;
 
+use crate::collections::sort;
 use crate::time::{MonoTime, WallTime};
 
 pub use anchor::ClockAnchor;
@@ -46,7 +47,7 @@ pub fn agreed(bases: &[i64]) -> Option<i64> {
         return None;
     }
     let mut sorted = bases.to_vec();
-    sorted.sort_unstable();
+    sort::ascending(&mut sorted);
     // Any majority of agreeing clocks includes the median of all clocks, so look for those that agree with it.
     let middle = *sorted.get(sorted.len() / 2)?;
     let with_it: Vec<i64> = sorted.into_iter().filter(|base| agree(*base, middle)).collect();

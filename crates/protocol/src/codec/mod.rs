@@ -7,6 +7,8 @@
 //! Invariants
 //! - Decoding never panics and never allocates beyond [`META_BYTES_MAX`].
 
+use bincode::enc::write::Writer;
+use bincode::error::EncodeError;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -43,6 +45,72 @@ pub enum CodecError {
     },
 }
 
+/// The destination of all encoding. With a single type of writer, the encoder of each message is compiled once.
+struct Buffer {
+    /// The bytes that have left `recent`.
+    earlier: Vec<u8>,
+    recent: [u8; SHORT_BYTES],
+    recent_length: usize,
+    /// What `earlier` reserves at its first use.
+    capacity: usize,
+}
+
+impl Buffer {
+    fn new(capacity: usize) -> Self {
+        Self { earlier: Vec::new(), recent: [0; SHORT_BYTES], recent_length: 0, capacity }
+    }
+
+    fn encode<M: Serialize + ?Sized>(&mut self, message: &M) -> Result<(), CodecError> {
+        // The limit of a configuration applies only to decoding.
+        bincode::serde::encode_into_writer(message, self, configuration()).map_err(malformed)
+    }
+
+    /// Moves `recent` and then `bytes` to the heap.
+    #[inline(never)]
+    fn spill(&mut self, bytes: &[u8]) {
+        let (recent, _) = self.recent.split_at(std::mem::take(&mut self.recent_length));
+        let length = recent.len() + bytes.len();
+        if self.earlier.is_empty() {
+            self.earlier.reserve_exact(length.max(self.capacity));
+        }
+        self.earlier.extend_from_slice(recent);
+        self.earlier.extend_from_slice(bytes);
+    }
+
+    fn finish(
+        &mut self,
+        suffix: &[u8],
+        part: &'static str,
+        limit: usize,
+    ) -> Result<Bytes, CodecError> {
+        self.spill(suffix);
+        match self.earlier.len() {
+            got if got > limit => Err(CodecError::TooLarge { part, got, limit }),
+            _ => Ok(Bytes::from(std::mem::take(&mut self.earlier))),
+        }
+    }
+}
+
+impl Writer for Buffer {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+        let end = self.recent_length.wrapping_add(bytes.len());
+        match self.recent.get_mut(self.recent_length..end) {
+            Some(free) => {
+                free.copy_from_slice(bytes);
+                self.recent_length = end;
+            }
+            None => self.spill(bytes),
+        }
+        Ok(())
+    }
+}
+
+#[cold]
+fn malformed(error: impl ToString) -> CodecError {
+    CodecError::Malformed { detail: error.to_string() }
+}
+
 fn configuration() -> impl bincode::config::Config {
     bincode::config::legacy().with_limit::<META_BYTES_MAX>()
 }
@@ -60,21 +128,9 @@ pub(crate) fn encode_with_suffix<M: Serialize>(
     message: &M,
     suffix: &[u8],
 ) -> Result<Bytes, CodecError> {
-    let mut short = [0; SHORT_BYTES];
-    let length = bincode::serde::encode_into_slice(message, &mut short, configuration());
-    let bytes = match length.ok().and_then(|length| short.get(..length)) {
-        Some(encoded) => [encoded, suffix].concat(),
-        None => {
-            let mut bytes = bincode::serde::encode_to_vec(message, configuration())
-                .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
-            bytes.extend_from_slice(suffix);
-            bytes
-        }
-    };
-    if bytes.len() > META_BYTES_MAX {
-        return Err(CodecError::TooLarge { part: "meta", got: bytes.len(), limit: META_BYTES_MAX });
-    }
-    Ok(Bytes::from(bytes))
+    let mut buffer = Buffer::new(0);
+    buffer.encode(message)?;
+    buffer.finish(suffix, "meta", META_BYTES_MAX)
 }
 
 /// Decodes one message that fills `bytes` exactly.
@@ -106,15 +162,9 @@ pub(crate) fn encode_payload_with_capacity<M: Serialize + ?Sized>(
     document: &M,
     capacity: usize,
 ) -> Result<Bytes, CodecError> {
-    let mut bytes: Vec<u8> = Vec::with_capacity(capacity.min(PAYLOAD_BYTES_MAX));
-    bincode::serde::encode_into_std_write(document, &mut bytes, payload_configuration())
-        .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
-    match bytes.len() {
-        got if got > PAYLOAD_BYTES_MAX => {
-            Err(CodecError::TooLarge { part: "payload", got, limit: PAYLOAD_BYTES_MAX })
-        }
-        _ => Ok(Bytes::from(bytes)),
-    }
+    let mut buffer = Buffer::new(capacity.min(PAYLOAD_BYTES_MAX));
+    buffer.encode(document)?;
+    buffer.finish(&[], "payload", PAYLOAD_BYTES_MAX)
 }
 
 /// Decodes what [`encode_payload`] has produced.
@@ -123,7 +173,7 @@ pub(crate) fn encode_payload_with_capacity<M: Serialize + ?Sized>(
 /// [`CodecError`] for anything else.
 pub fn decode_payload<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, CodecError> {
     let (document, used) = bincode::serde::borrow_decode_from_slice(bytes, payload_configuration())
-        .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
+        .map_err(malformed)?;
     match bytes.len() - used {
         0 => Ok(document),
         extra => Err(CodecError::Trailing { extra }),
@@ -135,8 +185,8 @@ pub fn decode_payload<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, CodecError
 /// # Errors
 /// [`CodecError`] if they do not begin with such a message.
 pub fn decode_prefix<M: DeserializeOwned>(bytes: &[u8]) -> Result<(M, usize), CodecError> {
-    let (message, used) = bincode::serde::borrow_decode_from_slice(bytes, configuration())
-        .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
+    let (message, used) =
+        bincode::serde::borrow_decode_from_slice(bytes, configuration()).map_err(malformed)?;
     assert!(used <= bytes.len(), "the codec reads what it was given");
     Ok((message, used))
 }

@@ -24,6 +24,7 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::Access;
+use crate::collections::sort;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::quorum::Level;
 use crate::topology::Topology;
@@ -221,7 +222,7 @@ pub(super) fn connected_neighbours(nodes: &impl Nodes) -> Vec<Candidate> {
 /// [`connected_neighbours`].
 pub(super) fn all_candidates(nodes: &impl Nodes) -> Vec<Candidate> {
     let mut all: Vec<_> = reachable_dcs(nodes).flat_map(|dc| candidates_in(nodes, dc)).collect();
-    all.sort_by_key(|candidate| candidate.node);
+    sort::by_key(&mut all, |candidate| candidate.node);
     all
 }
 

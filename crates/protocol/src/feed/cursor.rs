@@ -21,6 +21,7 @@ use super::expiry::Stamp;
 use super::peer::List;
 use super::position::Position;
 use crate::codec::{self, CodecError};
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::Level;
@@ -46,7 +47,7 @@ pub struct Cursor {
     scope: Scope,
     /// When the last complete pass over the keys began, or the first pass if none is complete. `None` before the first page.
     stamp: Option<Stamp>,
-    positions: BTreeMap<NodeIndex, Position>,
+    positions: VecMap<NodeIndex, Position>,
     /// The nodes that answered every page of the last pass over the keys, and whose position was not lowered by `hold`.
     current: BTreeSet<NodeIndex>,
     pass: Option<Pass>,
@@ -55,7 +56,7 @@ pub struct Cursor {
     /// The highest sequence number that each node has reported, for detecting rollbacks. It is omitted if another field already
     /// stores it. Empty before cluster version 3.
     #[serde(skip)]
-    latest: BTreeMap<NodeIndex, Position>,
+    latest: VecMap<NodeIndex, Position>,
 }
 
 /// The state of an unfinished pass: one walk over the feed's key range, page by page.
@@ -65,7 +66,7 @@ struct Pass {
     /// The stored key at which the next page starts.
     place: Bytes,
     /// The sequence numbers from which the next pass will list changes, for the nodes that have answered every page so far.
-    next: BTreeMap<NodeIndex, Position>,
+    next: VecMap<NodeIndex, Position>,
     /// The nodes whose next position was lowered by `hold`, so that the next pass lists an undelivered write again.
     held: BTreeSet<NodeIndex>,
     /// The datacenters that every page has covered.
@@ -135,11 +136,11 @@ impl Cursor {
         Self {
             scope,
             stamp: None,
-            positions: BTreeMap::new(),
+            positions: VecMap::new(),
             current: BTreeSet::new(),
             pass: None,
             wait: 0,
-            latest: BTreeMap::new(),
+            latest: VecMap::new(),
         }
     }
 

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use super::{GetEffect, GetMachine, ReadReason, ReplicaState};
+use crate::collections::sort;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::put::Replica;
 use crate::quorum::Tally;
@@ -135,7 +136,7 @@ impl GetMachine {
         let own = self.position(self.plan.coordinator).and_then(|at| self.plan.replicas.get(at));
         let own_dc = own.map_or(self.plan.spec.local(), |own| own.dc);
         let avoided = if seeded_bug(Mutant::GetSpeculatesOnce) { &[][..] } else { &overdue };
-        candidates.sort_by_key(|(_, replica)| {
+        sort::by_key(&mut candidates, |(_, replica)| {
             let nearness = nearness_to_overdue(replica, avoided);
             (replica.partner.is_some(), if replica.dc == own_dc { nearness / 2 } else { nearness })
         });

@@ -19,12 +19,13 @@
 //! `KEYSPACES_MAX` is enforced only on creation, because a merge that dropped definitions would not be a join. Both sides of a
 //! network partition can therefore each add up to the limit. The frame size bounds a decoded map.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Keyspace;
+use crate::collections::{VecMap, VecSet};
 use crate::ids::{DcIndex, KeyspaceId, Name};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::Topology;
@@ -34,8 +35,8 @@ use crate::topology::digest::Canonical;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<Arc<Keyspace>>", into = "Vec<Arc<Keyspace>>")]
 pub struct KeyspaceMap {
-    by_name: BTreeMap<Name, Arc<Keyspace>>,
-    by_id: BTreeMap<KeyspaceId, Arc<Keyspace>>,
+    by_name: VecMap<Name, Arc<Keyspace>>,
+    by_id: VecMap<KeyspaceId, Arc<Keyspace>>,
 }
 
 /// The effect of a merge on one name.
@@ -186,7 +187,7 @@ impl KeyspaceMap {
     /// their aliases, which may conflict in turn.
     fn join(&mut self, keyspace: &Arc<Keyspace>) {
         let mut waiting = vec![Arc::clone(keyspace)];
-        let mut visited = BTreeSet::new();
+        let mut visited = VecSet::new();
         while let Some(keyspace) = waiting.pop() {
             let Some(known) = self.by_name(&keyspace.name).map(Arc::clone) else {
                 self.put(keyspace);

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::tree_of;
 use crate::ids::{DcIndex, KeyspaceId, Name};
 use crate::limits::RECORD_BYTES_MAX_DEFAULT;
 use crate::topology::digest::Canonical;
@@ -109,7 +110,7 @@ impl Keyspace {
             id: DEFAULT_KEYSPACE_ID,
             name: name.expect("a constant that the tests check"),
             created: 0,
-            replication_factor: topology.dcs().iter().map(replicas).collect(),
+            replication_factor: tree_of(topology.dcs().iter().map(replicas)),
             conflict: Conflict::Siblings,
             ttl: None,
             record_bytes_max: DEFAULT_RECORD_BYTES_MAX,
@@ -148,7 +149,7 @@ impl Keyspace {
         let name = |(dc, factor)| Some((topology.dc(dc)?.name.clone(), factor));
         let replication_factor = match topology.factors_of(self.id) {
             None => self.replication_factor.clone(),
-            Some(_) => self.pairs(topology).filter_map(name).collect(),
+            Some(_) => tree_of(self.pairs(topology).filter_map(name)),
         };
         Self {
             name: topology.name_of(self.id).unwrap_or(&self.name).clone(),

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
+use crate::collections::VecMap;
 use crate::limits::KEYSPACES_MAX;
 use crate::topology::{Addresses, TopologyFile};
 
@@ -259,7 +260,7 @@ fn joined(a: &KeyspaceMap, b: &KeyspaceMap) -> KeyspaceMap {
 
 /// The merge of commit `3dc9da8`, which keeps the earlier definition of each name and adds no aliases.
 fn joined_by_released_node(a: &KeyspaceMap, b: &KeyspaceMap) -> KeyspaceMap {
-    let mut definitions: BTreeMap<Name, Arc<Keyspace>> = BTreeMap::new();
+    let mut definitions: VecMap<Name, Arc<Keyspace>> = VecMap::new();
     for keyspace in a.iter().chain(b.iter()) {
         let known = definitions.entry(keyspace.name.clone()).or_insert_with(|| keyspace.clone());
         if keyspace.precedes(known) {

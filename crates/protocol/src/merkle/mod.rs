@@ -28,6 +28,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
+use crate::collections::sort;
 use crate::ids::DcIndex;
 use crate::token::{Partition, Partitions, Token};
 
@@ -77,7 +78,7 @@ impl PlacementGroup {
     /// The group for these (datacenter, replication factor) pairs.
     pub fn of(factors: impl IntoIterator<Item = (DcIndex, u8)>) -> Self {
         let mut sorted: Vec<_> = factors.into_iter().filter(|(_, factor)| *factor > 0).collect();
-        sorted.sort_unstable();
+        sort::ascending(&mut sorted);
         let bytes: Vec<u8> = sorted.iter().flat_map(|(dc, factor)| [dc.0, *factor]).collect();
         Self(xxh3_64(&bytes))
     }

@@ -23,6 +23,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::flow::{Flow, Member, Rank};
 use super::target::{self, Weighted};
 use super::{Candidate, Handing, Table};
+use crate::collections::sort;
 use crate::ids::{Name, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::token::{Partition, Partitions};
@@ -67,11 +68,11 @@ impl Draft {
         previous: Option<&Table>,
     ) -> Self {
         let mut sorted: Vec<&Candidate> = candidates.iter().collect();
-        sorted.sort_by_key(|candidate| candidate.node);
+        sort::by_key(&mut sorted, |candidate| candidate.node);
         let nodes: Vec<NodeIndex> = sorted.iter().map(|candidate| candidate.node).collect();
         assert!(nodes.is_sorted_by(|a, b| a < b), "every node is a candidate once");
         let mut racks: Vec<&Name> = sorted.iter().map(|candidate| &candidate.rack).collect();
-        racks.sort();
+        sort::ascending(&mut racks);
         racks.dedup();
 
         let previous = previous.filter(|table| table.partitions == partitions);

@@ -23,6 +23,8 @@
 
 #![expect(clippy::indexing_slicing, reason = "positions come from enumerating the same slices")]
 
+use crate::collections::sort;
+
 /// One node, as input for `targets`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Weighted {
@@ -189,7 +191,7 @@ fn round(shares: &Shares, held: &[u64], total: u64) -> Vec<u64> {
     let mut order: Vec<usize> = (0..rounded.len())
         .filter(|&position| !shares.numerators[position].is_multiple_of(shares.denominator))
         .collect();
-    order.sort_by_key(|&position| {
+    sort::by_key(&mut order, |&position| {
         let would_lose = held[position] > rounded[position];
         let remainder = shares.numerators[position] % shares.denominator;
         (!would_lose, std::cmp::Reverse(remainder), position)

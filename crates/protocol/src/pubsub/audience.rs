@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Announcer, Counts, InterestUpdate, ScopedTopic};
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::wire::{Effect, Method, Rule};
@@ -56,9 +57,9 @@ pub struct RelayedInterest {
 #[derive(Debug, Default)]
 pub struct Audience {
     /// The datacenters of the peers that support [`RelayedInterest`].
-    group_of: BTreeMap<NodeIndex, DcIndex>,
-    groups: BTreeMap<DcIndex, Group>,
-    direct: BTreeMap<NodeIndex, Announcer>,
+    group_of: VecMap<NodeIndex, DcIndex>,
+    groups: VecMap<DcIndex, Group>,
+    direct: VecMap<NodeIndex, Announcer>,
 }
 
 #[derive(Debug, Default)]

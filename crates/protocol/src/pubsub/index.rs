@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 
 use super::{Counts, Interest, InterestUpdate, ScopedTopic};
+use crate::collections::VecMap;
 use crate::ids::NodeIndex;
 
 /// This node's copies of its peers' subscriber counts.
 #[derive(Debug, Default)]
 pub struct InterestIndex {
-    copies: BTreeMap<NodeIndex, Interest>,
+    copies: VecMap<NodeIndex, Interest>,
     topics: BTreeMap<ScopedTopic, BTreeMap<NodeIndex, u64>>,
 }
 

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::ScopedTopic;
+use crate::collections::tree_of;
 use crate::wire::{Effect, Method, Rule};
 
 /// The maximum number of changed topics tracked for one peer, which take up to 8 MiB. Beyond it, the peer gets a full snapshot.
@@ -95,9 +96,9 @@ impl Announcer {
         if std::mem::take(&mut self.needs_snapshot) {
             debug_assert!(self.changed.is_empty(), "a snapshot replaces the delta");
             let update = InterestUpdate { boot, base: None, version };
-            return Some((update, subscribers.keys().map(count).collect()));
+            return Some((update, tree_of(subscribers.keys().map(count))));
         }
-        let counts: Counts = std::mem::take(&mut self.changed).iter().map(count).collect();
+        let counts = tree_of(std::mem::take(&mut self.changed).iter().map(count));
         let update = InterestUpdate { boot, base: Some(self.confirmed), version };
         (!counts.is_empty()).then_some((update, counts))
     }

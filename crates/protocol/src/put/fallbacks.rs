@@ -6,9 +6,8 @@
 //!
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.6.
 
-use std::collections::BTreeSet;
-
 use super::{PutEffect, PutMachine, PutPlan, ReplicaState, Stage};
+use crate::collections::VecSet;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::time::MonoTime;
 
@@ -104,7 +103,7 @@ impl Fallbacks {
     fn are_distinct(&self) -> bool {
         let nodes: Vec<NodeIndex> =
             self.slots.iter().flatten().map(|fallback| fallback.node).collect();
-        nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len()
+        nodes.iter().collect::<VecSet<_>>().len() == nodes.len()
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) mod tests;
 
 use smallvec::SmallVec;
 
+use crate::collections::sort;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::{Tally, Verdict};
@@ -174,7 +175,7 @@ impl PutMachine {
                 }
                 nodes.push(replica.node);
             }
-            nodes.sort_unstable();
+            sort::ascending(&mut nodes);
             Some((dc, nodes)).filter(|(_, nodes)| !nodes.is_empty())
         };
         dcs.filter_map(replicas).collect()

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::collections::sort;
 use crate::time::WallTime;
 use crate::token::Token;
 
@@ -130,7 +131,7 @@ impl Sample {
             all.select_nth_unstable_by_key(count, rank);
             all.truncate(count);
         }
-        all.sort_unstable_by_key(rank);
+        sort::by_key(&mut all, rank);
         all.into_iter()
             .filter_map(|(key, entry)| {
                 Some((entry.revision, *key, entry.unverified.as_deref()?.to_vec()))

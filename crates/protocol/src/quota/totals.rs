@@ -3,10 +3,11 @@
 //! A datacenter's size is the sum of its nodes' figures, divided by the number of copies that these nodes own. That needs no
 //! special case for silent nodes, moves or factor changes. The largest datacenter counts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
 use crate::token::Partitions;
 
@@ -51,14 +52,14 @@ pub struct SizeUpdate {
 #[non_exhaustive]
 pub struct SizeTable {
     cursor: SizeCursor,
-    rows: BTreeMap<KeyspaceId, (u64, Share)>,
+    rows: VecMap<KeyspaceId, (u64, Share)>,
 }
 
 /// The keyspace sizes that each node has reported, and the totals computed from them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Collector {
-    nodes: BTreeMap<NodeIndex, Reported>,
+    nodes: VecMap<NodeIndex, Reported>,
     totals: SizeTable,
 }
 
@@ -66,7 +67,7 @@ pub struct Collector {
 struct Reported {
     dc: DcIndex,
     cursor: SizeCursor,
-    rows: BTreeMap<KeyspaceId, Share>,
+    rows: VecMap<KeyspaceId, Share>,
 }
 
 impl Share {
@@ -79,7 +80,7 @@ impl Share {
 impl SizeTable {
     /// An empty table of the process with the random ID `boot`.
     pub fn new(boot: u64) -> Self {
-        Self { cursor: SizeCursor { boot, revision: 0 }, rows: BTreeMap::new() }
+        Self { cursor: SizeCursor { boot, revision: 0 }, rows: VecMap::new() }
     }
 
     /// Records the size of `keyspace`.
@@ -104,7 +105,7 @@ impl SizeTable {
 impl Collector {
     /// A collector in the process with the random ID `boot`.
     pub fn new(boot: u64) -> Self {
-        Self { nodes: BTreeMap::new(), totals: SizeTable::new(boot) }
+        Self { nodes: VecMap::new(), totals: SizeTable::new(boot) }
     }
 
     /// The cursor to send to `node`, so that it reports only the sizes that have changed since its last reply.
@@ -140,7 +141,7 @@ impl Collector {
     }
 
     fn total(&self, keyspace: KeyspaceId, partitions: u64) -> Option<Share> {
-        let mut sums: BTreeMap<DcIndex, Share> = BTreeMap::new();
+        let mut sums: VecMap<DcIndex, Share> = VecMap::new();
         for node in self.nodes.values() {
             if let Some(share) = node.rows.get(&keyspace).filter(|share| share.partitions > 0) {
                 let sum: &mut Share = sums.entry(node.dc).or_default();

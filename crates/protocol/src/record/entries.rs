@@ -7,6 +7,7 @@
 use smallvec::SmallVec;
 
 use super::Entry;
+use crate::collections::sort;
 use crate::ids::Incarnation;
 
 /// Entries by incarnation.
@@ -55,7 +56,7 @@ impl Entries {
             }
         }
         if self.sorted.len() > known {
-            self.sorted.sort_by_key(|(incarnation, _)| *incarnation);
+            sort::by_key(&mut self.sorted, |(incarnation, _)| *incarnation);
         }
         debug_assert!(self.sorted.is_sorted_by(|(a, _), (b, _)| a < b), "no incarnation twice");
     }

@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 
 use super::Cell;
+use crate::collections::sort;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// Floor and live cells of one incarnation. Cells are sorted by (counter, cell), without duplicates.
@@ -35,7 +36,7 @@ impl Entry {
         let count_before = self.cells.len();
         self.cells.extend(newer.cloned());
         if self.cells.len() > count_before {
-            self.cells.sort();
+            sort::ascending(&mut self.cells);
             self.cells.dedup();
             self.keep_latest_expiries();
         }

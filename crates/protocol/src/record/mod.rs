@@ -42,6 +42,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::collections::sort;
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
@@ -161,7 +162,7 @@ impl Record {
                     first = Some(first.map_or(at, |first| first.min(at)));
                 }
             }
-            entry.cells.sort();
+            sort::ascending(&mut entry.cells);
         }
         self.assert_invariants();
         let lives_on = |(_, cell): (Dot, &Cell)| cell.expires_at.is_none_or(|at| at >= until);
@@ -301,7 +302,7 @@ impl Record {
                 None => distinct.push((dot, cell)),
             }
         }
-        distinct.sort_unstable_by_key(|(dot, _)| *dot);
+        sort::by_key(&mut distinct, |(dot, _)| *dot);
         debug_assert!(distinct.len() <= self.sibling_count(), "each is a live cell");
         distinct
     }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::keys::split;
 use super::scan::scan_whole;
 use super::{Key, Reply, number};
+use crate::collections::tree_of;
 use crate::record::ValueType::Hash;
 use crate::record::{Field, Range};
 use crate::types::reply::Outcome;
@@ -12,7 +13,7 @@ use crate::types::reply::Outcome;
 pub(super) fn hset(key: &mut Key, args: &[Bytes], command: &str) -> Outcome {
     let (pairs, []) = args.as_chunks::<2>() else { return Err(Reply::wrong_arity(command)) };
     assert!(!pairs.is_empty(), "the arity was checked");
-    let added = key.upsert(Hash, pairs.iter().cloned().map(Into::into).collect())?;
+    let added = key.upsert(Hash, tree_of(pairs.iter().cloned().map(Into::into)))?;
     key.note_fields(Hash, args.iter().step_by(2));
     Ok(Reply::count(added))
 }

@@ -6,13 +6,14 @@ use super::entries::{at_least, distinct_positions, pop_count};
 use super::keys::split;
 use super::scan::scan_whole;
 use super::{Key, Reply};
+use crate::collections::tree_of;
 use crate::record::ValueType::Set;
 use crate::types::reply::Outcome;
 
 pub(super) fn sadd(key: &mut Key, members: &[Bytes]) -> Outcome {
     let set = key.read(Set)?;
     let new = members.iter().filter(|member| set.position(member).is_none());
-    let added = key.upsert(Set, new.map(|member| (member.clone(), Bytes::new())).collect())?;
+    let added = key.upsert(Set, tree_of(new.map(|member| (member.clone(), Bytes::new()))))?;
     assert!(key.exists(), "the set has a member");
     // Rewrite existing members too: another region may be removing them concurrently.
     key.note_fields(Set, members);

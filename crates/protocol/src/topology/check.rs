@@ -11,7 +11,6 @@
 //! - A topology is returned if and only if no problem was recorded.
 //! - The order of the file's entries does not affect the topology.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +18,7 @@ use super::file::{LinkEntry, NodeEntry, TopologyFile};
 use super::problem::{Problems, fix_for_unknown};
 use super::values::{nearest_powers, parse_rtt, replication_factor_problem};
 use super::{CAPACITY_MAX, Dc, Link, Member, Node, Topology};
+use crate::collections::{VecMap, sort};
 use crate::ids::{DcIndex, Epoch, Name};
 use crate::limits::{DCS_MAX, NODES_MAX, PARTITIONS_MAX, REPLICATION_FACTOR_MAX};
 use crate::token::Partitions;
@@ -85,20 +85,20 @@ impl TopologyFile {
                 finalization: None,
                 agreed: None,
             };
-            topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
+            sort::by(&mut topology.dcs, |a, b| a.name.cmp(&b.name));
             topology.nodes = nodes
                 .into_iter()
                 .filter_map(|(dc, node)| {
                     topology.dc_by_name(&dc).map(|(dc, _)| Node { dc, ..node })
                 })
                 .collect();
-            topology.nodes.sort_by(|a, b| (a.dc, &a.name).cmp(&(b.dc, &b.name)));
+            sort::by(&mut topology.nodes, |a, b| (a.dc, &a.name).cmp(&(b.dc, &b.name)));
             topology.membership.members = vec![Member::default(); topology.nodes.len()];
             topology.membership.reindex();
             topology.membership.voters = topology.choose_voters();
             topology.links =
                 links.into_iter().filter_map(|link| numbered(&topology, &link)).collect();
-            topology.links.sort_by_key(|link| link.between);
+            sort::by_key(&mut topology.links, |link| link.between);
             topology
         });
         check.problems.or(topology)
@@ -151,11 +151,11 @@ impl Check<'_> {
     }
 
     /// Validates the datacenter names, and maps each to its position in the file.
-    fn dcs(&mut self) -> BTreeMap<Name, usize> {
+    fn dcs(&mut self) -> VecMap<Name, usize> {
         if self.file.dc.is_empty() {
             self.problems.add("dc", "no datacenter", "add a [[dc]] with a name");
         }
-        let mut positions = BTreeMap::new();
+        let mut positions = VecMap::new();
         for (position, dc) in self.file.dc.iter().enumerate() {
             let path = format!("dc[{position}].name");
             let Some(name) = self.name(&path, &dc.name) else {
@@ -177,8 +177,8 @@ impl Check<'_> {
         if count == 0 {
             self.problems.add("node", "no node", "add a [[node]] with id, dc and rack");
         }
-        let mut ids = BTreeMap::new();
-        let mut known_addresses = BTreeMap::new();
+        let mut ids = VecMap::new();
+        let mut known_addresses = VecMap::new();
         let mut nodes = Vec::with_capacity(count);
         for (position, entry) in self.file.node.iter().enumerate() {
             let path = |field| format!("node[{position}].{field}");
@@ -249,7 +249,7 @@ impl Check<'_> {
     }
 
     /// The datacenters with their final replication factors.
-    fn replication_factors(&mut self, positions: BTreeMap<Name, usize>) -> Vec<Dc> {
+    fn replication_factors(&mut self, positions: VecMap<Name, usize>) -> Vec<Dc> {
         let mut dcs = Vec::with_capacity(positions.len());
         for (name, position) in positions {
             let here = |node: &&NodeEntry| node.dc == name.as_str();
@@ -276,7 +276,7 @@ impl Check<'_> {
     }
 
     fn links(&mut self) -> Vec<NamedLink> {
-        let mut pairs = BTreeMap::new();
+        let mut pairs = VecMap::new();
         let mut links = Vec::new();
         for (position, entry) in self.file.link.iter().enumerate() {
             let between = self.link_ends(&format!("link[{position}].between"), entry);

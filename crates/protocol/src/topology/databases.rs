@@ -4,7 +4,6 @@
 //! - A keyspace has at most one number.
 //! - None exists until all nodes have [`Feature::Redis`](crate::wire::Feature::Redis).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::digest::Canonical;
 use super::{Edit, InternalEdit, Refusal, Topology};
 use crate::codec;
+use crate::collections::VecMap;
 use crate::ids::KeyspaceId;
 use crate::quorum::Level;
 
@@ -69,7 +69,7 @@ pub enum DatabaseEdit {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Databases(BTreeMap<u16, Database>);
+pub(super) struct Databases(VecMap<u16, Database>);
 
 impl AcrossKeys {
     /// Its name on the command line.

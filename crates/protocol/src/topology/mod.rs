@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::sort;
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::placement::{self, Candidate};
@@ -301,7 +302,7 @@ impl Topology {
     pub fn rack_count(&self, dc: DcIndex) -> usize {
         let mut racks: Vec<&Name> =
             self.holders_in(dc).filter_map(|index| Some(&self.node(index)?.rack)).collect();
-        racks.sort();
+        sort::ascending(&mut racks);
         racks.dedup();
         racks.len()
     }

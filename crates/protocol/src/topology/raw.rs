@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::member::{Member, Membership};
 use super::{CAPACITY_MAX, Dc, Link, Node, Topology};
+use crate::collections::sort;
 use crate::ids::{DcIndex, Epoch, Name};
 use crate::limits::{
     DCS_MAX, NODE_NUMBERS_MAX, NODES_MAX, RATE_LIMITS_MAX, REPLICATION_FACTOR_MAX,
@@ -62,7 +63,7 @@ impl RawTopology {
     fn holders_of(topology: &Topology) -> Self {
         let mut order: Vec<DcIndex> = topology.dc_indices().collect();
         let name_of = |dc: &DcIndex| topology.dc(*dc).map(|dc| dc.name.clone());
-        order.sort_by_key(name_of);
+        sort::by_key(&mut order, name_of);
         let place = |dc: DcIndex| order.iter().position(|candidate| *candidate == dc);
         let renumbered = |dc| DcIndex(place(dc).and_then(|at| u8::try_from(at).ok()).unwrap_or(0));
         let mut raw = Self::with_nodes(topology, Vec::new());
@@ -80,12 +81,12 @@ impl RawTopology {
                 raw.nodes.push(Node::standing_for(dc, index));
             }
         }
-        raw.nodes.sort_by(|a, b| (a.dc, &a.name).cmp(&(b.dc, &b.name)));
+        sort::by(&mut raw.nodes, |a, b| (a.dc, &a.name).cmp(&(b.dc, &b.name)));
         for link in &mut raw.links {
             let (a, b) = (renumbered(link.between.0), renumbered(link.between.1));
             link.between = (a.min(b), a.max(b));
         }
-        raw.links.sort_by_key(|link| link.between);
+        sort::by_key(&mut raw.links, |link| link.between);
         raw
     }
 
@@ -186,7 +187,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
     };
     let legal_link = |link: &Link| link.between.0 < link.between.1 && in_range(&link.between.1);
     let are_unique = |mut names: Vec<&Name>| {
-        names.sort();
+        sort::ascending(&mut names);
         names.is_sorted_by(|a, b| a < b)
     };
     let rules = [

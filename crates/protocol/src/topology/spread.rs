@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 
 use super::{ClusterVersion, Topology};
+use crate::collections::sort;
 use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -70,7 +71,7 @@ impl Topology {
             });
             chosen.push(next?.1);
         }
-        chosen.sort_unstable();
+        sort::ascending(&mut chosen);
         Some(chosen)
     }
 

@@ -10,12 +10,12 @@
 //! - A table's nodes all belong to the pair's datacenter in the topology that it was computed from.
 //! - A table depends on the topology alone: a node that learns of a keyspace late computes the same.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Topology;
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::placement::{Table, assign};
 use crate::token::Partition;
@@ -24,7 +24,7 @@ use crate::token::Partition;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// By datacenter and *requested* replication factor; the table's own may be less where nodes are few.
-    tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
+    tables: VecMap<(DcIndex, u8), Arc<Table>>,
 }
 
 impl Placement {

@@ -10,6 +10,7 @@
 //! change is exempt: one node computes it, and the others fetch the result.
 
 use super::{ClusterVersion, DirectoryVersion, Edit, Member, Refusal, Topology};
+use crate::collections::sort;
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -190,7 +191,7 @@ impl Topology {
         let holders = |dc| nodes(dc).filter(|node| !lost.contains(node)).collect();
         let mut dcs: Vec<(DcIndex, Vec<NodeIndex>)> =
             self.dc_indices().map(|dc| (dc, holders(dc))).collect();
-        dcs.sort_by_key(|(dc, nodes)| (std::cmp::Reverse(nodes.len()), *dc));
+        sort::by_key(&mut dcs, |(dc, nodes)| (std::cmp::Reverse(nodes.len()), *dc));
         let wanted = voter_count(dcs.iter().map(|(_, nodes)| nodes.len()).sum());
         let mut voters = Vec::with_capacity(wanted);
         while voters.len() < wanted {
@@ -201,7 +202,7 @@ impl Topology {
             }
         }
         assert_eq!(voters.len(), wanted, "there are as many nodes as voters");
-        voters.sort();
+        sort::ascending(&mut voters);
         debug_assert!(voters.is_sorted_by(|a, b| a < b), "no node has two votes");
         assert!(voters.len() <= VOTERS_MAX && voters.len() % 2 == usize::from(wanted > 0));
         voters

@@ -3,7 +3,7 @@
 //! An *aim* is the list of all nodes' capacities. It determines placement, so reverting to an earlier aim moves data like any
 //! other capacity change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use super::digest::Canonical;
 use super::edit::Refusal;
 use super::{ClusterVersion, Topology};
 use crate::codec::{self, CodecError};
+use crate::collections::{VecMap, sort};
 use crate::ids::{Epoch, Name, NodeIndex};
 
 /// The maximum number of entries in the capacity history.
@@ -41,7 +42,7 @@ struct Aim {
     /// The number of node indices at that time.
     indices: u16,
     /// The nonzero capacities, in hundredths.
-    capacities: BTreeMap<NodeIndex, u32>,
+    capacities: VecMap<NodeIndex, u32>,
 }
 
 /// The encoding before cluster version 3, with a capacity for every node index.
@@ -185,7 +186,7 @@ impl Topology {
             }
         }
         // Apply the largest capacities first, so that no intermediate state has too few nodes in a datacenter.
-        wanted.sort_by_key(|(_, capacity)| std::cmp::Reverse(*capacity));
+        sort::by_key(&mut wanted, |(_, capacity)| std::cmp::Reverse(*capacity));
         wanted.iter().try_for_each(|(name, capacity)| self.weigh(name, *capacity).map(drop))
     }
 }

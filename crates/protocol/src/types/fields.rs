@@ -15,6 +15,7 @@ use bytes::{BufMut, Bytes};
 
 use super::collection::{Collection, put_entry};
 use super::hyperloglog;
+use crate::collections::sort;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{
     Cell, ExpiredFields, FieldOrigins, INDEX_BYTES, Ledger, Lineage, ORIGIN_BYTES, Origin, Record,
@@ -80,7 +81,7 @@ impl MergedFields {
             cells.iter().filter(|cell| !cell.data.is_empty()).map(|cell| cell.expires_at);
         let expires_at = expiries.max_by_key(|at| at.unwrap_or(WallTime::MAX)).flatten();
         let mut layers = layers_of(cells, value_type);
-        layers.sort_by_key(|layer| Reverse(layer.end));
+        sort::by_key(&mut layers, |layer| Reverse(layer.end));
         let alive_until = alive_until(&layers);
 
         let mut shown = Vec::new();

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::value::Value;
 use super::{RequestHorizon, RequestId, sums};
+use crate::collections::VecMap;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{ErrorCode, Failure, Invalid};
 use crate::record::{Field, Ledger, Range, ValueType};
@@ -77,7 +78,7 @@ pub(super) struct Change {
     pub(super) is_reset: bool,
     /// The value that was last assigned to the field; `None` if the field was removed.
     pub(super) value: Option<Bytes>,
-    pub(super) amounts: BTreeMap<Option<RequestId>, i128>,
+    pub(super) amounts: VecMap<Option<RequestId>, i128>,
     pub(crate) range: Range,
 }
 

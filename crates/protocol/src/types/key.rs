@@ -16,6 +16,7 @@ use super::journal::Journal;
 use super::reply::{Outcome, VALUE_TOO_LARGE};
 use super::value::Value;
 use super::{Item, ItemStatus, Kind, Reply, Rules, default_ttl};
+use crate::collections::tree_of;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{Failure, Invalid};
 use crate::record::{AccountEntry, Cell, CellBody, Field, Range, ValueType};
@@ -181,7 +182,7 @@ impl Key {
         if !field.value_type.is_collection() {
             return self.replace_bytes(value);
         }
-        self.upsert(field.value_type, [(field.name.clone(), value)].into())?;
+        self.upsert(field.value_type, tree_of([(field.name.clone(), value)]))?;
         self.note_fields(field.value_type, [&field.name]);
         Ok(())
     }

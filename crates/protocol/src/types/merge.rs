@@ -18,6 +18,7 @@ use super::Key;
 use super::fields::MergedFields;
 use super::key::Written;
 use super::tallied::type_of;
+use crate::collections::sort;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, CellBody, ExpiryHistory, Lineage, Origin, Record, ValueType};
@@ -76,7 +77,7 @@ impl<'a> Merged<'a> {
             record.values(WallTime::default()).filter(|(_, cell)| !record.is_outdated_copy(cell));
         let mut values: SmallVec<[_; 2]> =
             values.map(|(dot, cell)| (origin_of(dot, cell), cell)).collect();
-        values.sort_unstable_by_key(|&(origin, cell)| {
+        sort::by_key(&mut values, |&(origin, cell)| {
             Reverse((origin, cell.expires_at.unwrap_or(WallTime::MAX), cell))
         });
         let mut tried = SmallVec::<[ValueType; 2]>::new();

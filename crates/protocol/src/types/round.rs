@@ -14,6 +14,7 @@ use super::journal::{Journal, LEDGER_BYTES_MAX, Start};
 use super::tallied::{Bases, Tallied, type_of};
 use super::value::Value;
 use super::{Key, Kind, RequestHorizon, RequestId, Rules, Update};
+use crate::collections::{VecSet, tree_of};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{ErrorCode, Failure};
 use crate::record::{
@@ -187,7 +188,7 @@ impl Round {
             let written = journal.resets(value_type).map(|(field, _)| field.name.clone()).collect();
             fields = self.fields.expired_after(value_type, &written, journal.now);
         }
-        let mut times: BTreeSet<WallTime> = ledger.past_expiries();
+        let mut times: VecSet<WallTime> = ledger.past_expiries();
         times.extend(fields.iter().map(|expired| expired.expired_at));
         let has_room = ledger.is_v2() && journal.ledger_bytes < LEDGER_BYTES_MAX;
         let is_kept = |at: &WallTime| {
@@ -348,10 +349,9 @@ fn add_amounts(ledger: &mut Ledger, journal: &Journal, bases: &Bases) -> BTreeMa
         accounts.insert(field.clone(), account);
     }
     ledger.accounts.store(&accounts);
-    accounts
-        .into_iter()
-        .map(|(field, account)| (field.name, account.shown(field.value_type)))
-        .collect()
+    tree_of(
+        accounts.into_iter().map(|(field, account)| (field.name, account.shown(field.value_type))),
+    )
 }
 
 fn account_of(ledger: &Ledger, field: &Field) -> Account {

@@ -18,6 +18,7 @@ use super::collection::{Collection, put_entry};
 use super::fields::{MergedFields, layout_of};
 use super::hyperloglog;
 use super::value::Value;
+use crate::collections::sort;
 use crate::record::{AccountEntry, Cell, CellBody, Ledger, Lineage, Origin, Record, ValueType};
 use crate::time::WallTime;
 use crate::version::Dot;
@@ -64,7 +65,7 @@ impl Tallied {
             let fields = fields_of((dot, cell), &ledger, &lineage, value_type);
             return Self { cell: cell.clone(), fields, ledger };
         }
-        cells.sort_by_key(|(dot, cell)| (cell.timestamp, *dot));
+        sort::by_key(&mut cells, |(dot, cell)| (cell.timestamp, *dot));
         let mut lineages: Vec<Lineage> =
             cells.iter().map(|(_, cell)| cell.body.lineage()).collect();
         let mut siblings: Vec<(&Cell, Ledger)> =

@@ -2,12 +2,11 @@
 //!
 //! Invariant: a stored collection is never empty.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::collection::{Collection, has_values, put_entry};
 use super::number;
+use crate::collections::tree_of;
 use crate::record::ValueType;
 
 #[derive(Clone, Debug)]
@@ -38,7 +37,7 @@ pub fn encode_collection(value_type: ValueType, elements: Vec<Bytes>) -> Option<
         .map(entry)
         .collect::<Option<_>>()?;
     if value_type != ValueType::List {
-        entries = BTreeMap::from_iter(entries).into_iter().collect();
+        entries = tree_of(entries).into_iter().collect();
     }
     let mut data = Vec::new();
     entries.iter().for_each(|(name, value)| put_entry(&mut data, value_type, [name, value]));

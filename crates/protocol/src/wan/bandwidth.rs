@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::collections::sort;
 use crate::sharing::TokenBucket;
 use crate::time::MonoTime;
 
@@ -18,7 +19,7 @@ pub fn fair_share(limit: u64, own: u64, mut neighbours: Vec<u64>) -> u64 {
     let mut nodes = neighbours.len() as u64 + 1;
     let equal = limit / nodes;
     let mut left = limit;
-    neighbours.sort_unstable();
+    sort::ascending(&mut neighbours);
     for demand in neighbours {
         if demand >= left / nodes {
             break;

@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, CodecError};
+use crate::collections::VecMap;
 use crate::frame::{Frame, FrameHeader, HEADER_BYTES};
 use crate::ids::Epoch;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
@@ -128,7 +129,7 @@ pub struct Reassembler {
 
 #[derive(Debug, Default)]
 struct Partial {
-    fragments: BTreeMap<usize, Bytes>,
+    fragments: VecMap<usize, Bytes>,
     received: usize,
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use crate::collections::sort;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::time::{MonoTime, WallTime};
 
@@ -29,7 +30,7 @@ impl ReplicaSets {
         self.sets.values_mut().for_each(|until| *until = now.min(*until));
         for (dc, mut nodes) in current {
             assert!(!nodes.is_empty(), "a datacenter without replicas lacks nothing");
-            nodes.sort_unstable();
+            sort::ascending(&mut nodes);
             self.sets.insert((dc, nodes), WallTime::MAX);
         }
     }

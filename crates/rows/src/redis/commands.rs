@@ -51,8 +51,8 @@ impl<R: BufRead> Commands<R> {
     }
 
     fn array(&mut self, line: u64, count: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
-        let count =
-            number(count).ok_or_else(|| Stop::syntax(line, "expected a number after `*`"))?;
+        let count = number::<usize>(count)
+            .ok_or_else(|| Stop::syntax(line, "expected a number after `*`"))?;
         let cut_off = || Stop::syntax(line, "the command is cut off");
         let (mut words, mut room) = (Vec::new(), self.bytes_max);
         for _ in 0..count.min(WORDS_MAX + 1) {

@@ -4,10 +4,10 @@
 
 mod comparison;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::clocks::{ClockAnchor, agree, agreed, base};
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
@@ -22,7 +22,7 @@ pub(crate) use comparison::ClockComparison;
 pub struct Clocks {
     anchor: Mutex<ClockAnchor>,
     /// The members that have answered since the start. Never locked while `anchor` is.
-    names: Mutex<BTreeMap<NodeIndex, Name>>,
+    names: Mutex<VecMap<NodeIndex, Name>>,
 }
 
 impl Default for Clocks {
@@ -77,7 +77,7 @@ impl Clocks {
 
     /// Forgets the clocks of nodes that have left the cluster.
     fn retain(&self, conditions: &Conditions, is_member: impl Fn(NodeIndex) -> bool) {
-        for (node, name) in self.names.lock().extract_if(.., |node, _| !is_member(*node)) {
+        for (node, name) in self.names.lock().extract_if(|node, _| !is_member(*node)) {
             self.anchor().forget(node);
             conditions.clear(ConditionKind::ClockWrong, name.as_str());
         }
@@ -85,7 +85,7 @@ impl Clocks {
 
     /// Raises a health condition for each clock that differs from the majority, and clears it for the others.
     pub fn look(&self, env: &Env, conditions: &Conditions) {
-        let others: BTreeMap<NodeIndex, i64> = self.anchor().precise_readings().collect();
+        let others: VecMap<NodeIndex, i64> = self.anchor().precise_readings().collect();
         let names = self.names.lock().clone();
         let own = base(env.machine_wall(), env.mono());
         let mut bases: Vec<i64> = others.values().copied().collect();

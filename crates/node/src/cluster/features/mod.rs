@@ -14,11 +14,12 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::change::{Reason, Rejection};
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{Failure, Feature, Features, Invalid};
@@ -70,8 +71,8 @@ struct State {
     own: Features,
     /// This node's index, and its topology.
     members: Option<(NodeIndex, Arc<Topology>)>,
-    announced: BTreeMap<NodeIndex, Features>,
-    reported: BTreeMap<NodeIndex, Features>,
+    announced: VecMap<NodeIndex, Features>,
+    reported: VecMap<NodeIndex, Features>,
     connected: BTreeSet<NodeIndex>,
 }
 

@@ -5,6 +5,7 @@
 //!
 //! Invariant: if the live nodes agree on which are silent, each is a witness of about as many nodes as it has witnesses.
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::NodeIndex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -25,7 +26,7 @@ pub(super) fn witnesses(
 /// Truncates the list of nodes for which this node announces a hint backlog. One announcement is enough to defer repair with a
 /// target, and each node keeps a different sample.
 pub(super) fn sample(own: NodeIndex, targets: &mut Vec<NodeIndex>, count: usize) {
-    targets.sort_by_cached_key(|node| xxh3_64_with_seed(&node.0.to_le_bytes(), own.0.into()));
+    sort::by_cached_key(targets, |node| xxh3_64_with_seed(&node.0.to_le_bytes(), own.0.into()));
     targets.truncate(count);
 }
 

@@ -6,12 +6,12 @@
 //!
 //! A large cluster paces its attempts (`dial_pacer`), gives each more time, and abandons one when the peer connects first.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
@@ -45,7 +45,7 @@ const REMOVED_LINGER: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The signal that wakes the dial task of each peer.
-type DialTasks = BTreeMap<NodeIndex, Arc<Notify>>;
+type DialTasks = VecMap<NodeIndex, Arc<Notify>>;
 
 impl Membership {
     /// Starts the dial tasks, and the task that supervises them.

@@ -4,20 +4,22 @@
 //! A founder that is reinstalled from its original configuration knows only the topology file, and would found a second cluster.
 //! The handshake gives it the current topology while it still waits (`healing/data_dir/founding.rs`), and then refuses its link.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Feature;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 
 use super::Membership;
 use super::dial::DIAL_DEADLINE;
 use crate::cluster::net::{LinkClose, PeerAddress};
 use crate::cluster::state::removal_reason;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// The pause between dialling rounds. With the 2 s dial timeout, an attempt starts at least every 3 s, and so falls within the 5
 /// s for which a reinstalled founder waits to be contacted.
@@ -67,8 +69,8 @@ impl Membership {
         moved.collect()
     }
 
-    fn members_by_address<'a>(&self, topology: &'a Topology) -> BTreeMap<&'a str, Vec<NodeIndex>> {
-        let mut members = BTreeMap::<_, Vec<_>>::new();
+    fn members_by_address<'a>(&self, topology: &'a Topology) -> VecMap<&'a str, Vec<NodeIndex>> {
+        let mut members = VecMap::<_, Vec<_>>::new();
         for member in topology.node_indices() {
             if let Some(address) = topology.address_from(self.cluster.own_dc(), member) {
                 members.entry(address).or_default().push(member);

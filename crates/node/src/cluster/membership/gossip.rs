@@ -3,9 +3,9 @@
 //! A peer in another datacenter gets unchanged gossip less often, because its connection has heartbeats. Under a bandwidth limit,
 //! neighbours gossip more often, to divide it. Long lists are abridged (`abridge.rs`).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
@@ -42,7 +42,7 @@ pub(super) struct Gossiper {
     membership: Membership,
     /// The epoch last announced to the peers.
     announced: Epoch,
-    remote: BTreeMap<NodeIndex, Sent>,
+    remote: VecMap<NodeIndex, Sent>,
     /// The earliest time for the next round.
     rests_until: MonoTime,
 }
@@ -60,7 +60,7 @@ struct Sent {
 impl Gossiper {
     pub(super) fn new(membership: Membership) -> Self {
         let announced = membership.cluster.view().topology.epoch();
-        Self { membership, announced, remote: BTreeMap::new(), rests_until: MonoTime::ZERO }
+        Self { membership, announced, remote: VecMap::new(), rests_until: MonoTime::ZERO }
     }
 
     /// Applies the link settings. Returns the bytes per second that this node wants on each link that has a bandwidth limit.

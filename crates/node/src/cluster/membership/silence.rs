@@ -6,9 +6,10 @@
 //! 3. Marking a node down takes at least [`observers_needed`] observers. A node that hears no peer marks none down, because it
 //!    may be the one that is cut off.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 
@@ -32,9 +33,9 @@ pub(super) struct SilenceReports {
     /// Silence before this time is ignored, because this process was not running.
     counted_from: MonoTime,
     /// The peers that this node does not hear, and for how long.
-    silent: BTreeMap<NodeIndex, Duration>,
+    silent: VecMap<NodeIndex, Duration>,
     /// The latest report of each peer.
-    reports: BTreeMap<NodeIndex, BTreeSet<NodeIndex>>,
+    reports: VecMap<NodeIndex, BTreeSet<NodeIndex>>,
     /// An index of `reports`, as (silent node, reporter) pairs.
     reported: BTreeSet<(NodeIndex, NodeIndex)>,
 }
@@ -45,8 +46,8 @@ impl SilenceReports {
         Self {
             own,
             counted_from: now,
-            silent: BTreeMap::new(),
-            reports: BTreeMap::new(),
+            silent: VecMap::new(),
+            reports: VecMap::new(),
             reported: BTreeSet::new(),
         }
     }
@@ -107,7 +108,7 @@ impl SilenceReports {
         let heard = reporters.filter(|reporter| !self.silent.contains_key(reporter));
         let own = self.silent.contains_key(&node).then_some(self.own);
         let mut observers: Vec<_> = own.into_iter().chain(heard).take(OBSERVERS_MAX).collect();
-        observers.sort_unstable();
+        sort::ascending(&mut observers);
         observers
     }
 }

@@ -11,10 +11,11 @@
 //! Invariants
 //! - No I/O and no clock: foca's output is collected in the caller's [`Runtime`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{DATAGRAM_HEADER_BYTES, Datagram, Pool};
 use atoll_quic::DATAGRAM_BYTES_MAX;
@@ -88,7 +89,7 @@ pub(super) struct Swim {
     nodes: BTreeSet<NodeIndex>,
     foca: Foca<Member, SwimCodec, Pcg64, NoCustomBroadcast>,
     /// The state of each node by index, because foca's list is unordered.
-    states: BTreeMap<NodeIndex, MemberState>,
+    states: VecMap<NodeIndex, MemberState>,
     /// A copy of foca's member list from the last update of `states`, used to detect changes.
     listed: Vec<foca::Member<Member>>,
     /// The suspect that was notified last.
@@ -110,7 +111,7 @@ impl Swim {
             pool,
             nodes: BTreeSet::new(),
             foca: Foca::new(own, config(pool), Pcg64::seed_from_u64(seed), SwimCodec),
-            states: BTreeMap::new(),
+            states: VecMap::new(),
             listed: Vec::new(),
             notified: own.node,
         }

@@ -1,8 +1,9 @@
 //! Runs several detectors in one thread, with a simulated network and clock.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Datagram, Pool, SuspicionState};
@@ -23,8 +24,8 @@ const GOSSIP_STEPS: u64 = 100;
 /// Some detectors and the network between them.
 struct Cluster {
     now: MonoTime,
-    place: BTreeMap<NodeIndex, DcIndex>,
-    nodes: BTreeMap<NodeIndex, Node>,
+    place: VecMap<NodeIndex, DcIndex>,
+    nodes: VecMap<NodeIndex, Node>,
     /// The pairs of nodes between which messages are dropped, each in one direction.
     cuts: BTreeSet<(NodeIndex, NodeIndex)>,
     flying: Vec<(NodeIndex, NodeIndex, Bytes)>,
@@ -35,8 +36,8 @@ struct Cluster {
 struct Node {
     detector: Detector,
     seen: Suspicions,
-    judged: BTreeMap<NodeIndex, PeerHealth>,
-    heard: BTreeMap<NodeIndex, MonoTime>,
+    judged: VecMap<NodeIndex, PeerHealth>,
+    heard: VecMap<NodeIndex, MonoTime>,
     is_paused: bool,
 }
 
@@ -54,7 +55,7 @@ impl Cluster {
         let mut cluster = Self {
             now: MonoTime::from_nanos(1),
             place: (0..).map(index).zip(place).collect(),
-            nodes: BTreeMap::new(),
+            nodes: VecMap::new(),
             cuts: BTreeSet::new(),
             flying: Vec::new(),
             steps: 0,
@@ -77,8 +78,8 @@ impl Cluster {
             seed += 1;
             seed
         });
-        let (seen, judged) = (Suspicions::default(), BTreeMap::new());
-        let new = Node { detector, seen, judged, heard: BTreeMap::new(), is_paused: false };
+        let (seen, judged) = (Suspicions::default(), VecMap::new());
+        let new = Node { detector, seen, judged, heard: VecMap::new(), is_paused: false };
         self.nodes.insert(node, new);
         let others: Vec<NodeIndex> =
             self.nodes.keys().copied().filter(|other| *other != node).collect();
@@ -203,7 +204,7 @@ impl Cluster {
         self.kill(node);
         self.place.remove(&index(node));
         self.place.extend(dc.map(|dc| (index(node), dc)));
-        for (own, there) in &mut self.nodes {
+        for (own, there) in self.nodes.iter_mut() {
             let place = OwnPlace { own: *own, dcs: self.place.clone() };
             there
                 .detector
@@ -256,9 +257,10 @@ impl Cluster {
     fn marked_down_after(&mut self, victim: u16, within: Duration) -> Duration {
         let began = self.now;
         while self.now.since(began) < within {
-            let all = self.nodes.keys().filter(|node| **node != index(victim));
             let down = Some(SuspicionState::Convicted);
-            if all.clone().all(|node| self.state_of(node.0, victim) == down) {
+            let agrees =
+                |node: &NodeIndex| *node == index(victim) || self.state_of(node.0, victim) == down;
+            if self.nodes.keys().all(agrees) {
                 return self.now.since(began);
             }
             self.step();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_format::bit_rate;
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::Name;
 use atoll_protocol::wire::{FaultCommand, LinkFault};
 use atoll_quic::{Blocked, LinkEmulator, LinkRule};
@@ -55,7 +56,7 @@ pub enum FaultPolicy {
 pub struct EmulatedLinks {
     policy: FaultPolicy,
     emulator: Arc<LinkEmulator>,
-    links: Mutex<BTreeMap<Name, (Peer, LinkRule)>>,
+    links: Mutex<VecMap<Name, (Peer, LinkRule)>>,
     /// The emulated rate limits; each peer is subject to at most one. Lock `links` before this mutex.
     bottlenecks: Mutex<Vec<Bottleneck>>,
 }
@@ -112,7 +113,7 @@ impl EmulatedLinks {
     }
 
     /// Installs the bottlenecks in the emulator, using the current addresses of their peers.
-    fn apply_bottlenecks(&self, links: &BTreeMap<Name, (Peer, LinkRule)>) {
+    fn apply_bottlenecks(&self, links: &VecMap<Name, (Peer, LinkRule)>) {
         self.bottlenecks.lock().retain_mut(|Bottleneck { nodes, bytes_per_second }| {
             nodes.retain(|node| links.contains_key(node));
             let peers = nodes.iter().filter_map(|node| links.get(node));

@@ -7,10 +7,10 @@
 //! - At most one lookup per name is in flight, because each one occupies a thread.
 //! - Results are not cached, because a name's addresses may change at any time.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ type Answer = Result<Arc<[SocketAddr]>, String>;
 /// The lookups in flight.
 #[derive(Default)]
 pub(super) struct Names {
-    lookups: Mutex<BTreeMap<String, Shared<BoxFuture<'static, Answer>>>>,
+    lookups: Mutex<VecMap<String, Shared<BoxFuture<'static, Answer>>>>,
 }
 
 impl Names {

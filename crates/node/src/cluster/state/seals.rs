@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
@@ -39,8 +40,8 @@ impl Seals {
         }
         Self {
             floors,
-            partitions: Sealed(RwLock::new(partitions.collect())),
-            keyspaces: Sealed(RwLock::new(keyspaces.collect())),
+            partitions: Sealed(RwLock::new(tree_of(partitions))),
+            keyspaces: Sealed(RwLock::new(tree_of(keyspaces))),
         }
     }
 }

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
@@ -30,7 +31,7 @@ pub struct View {
     /// The keyspaces visible to clients, with their current settings.
     pub in_use: KeyspaceMap,
     pub(super) placement: Placement,
-    groups: BTreeMap<KeyspaceId, PlacementGroup>,
+    groups: VecMap<KeyspaceId, PlacementGroup>,
     sets_digest: u64,
     /// How often the placement groups have changed since this process started.
     regroupings: u64,
@@ -38,7 +39,7 @@ pub struct View {
     placed_in: Epoch,
     stable_since: Epoch,
     /// The placement tables (datacenter and replication factor) of each keyspace. Omits IDs that conflicting definitions share.
-    tables: BTreeMap<KeyspaceId, Vec<TableId>>,
+    tables: VecMap<KeyspaceId, Vec<TableId>>,
     tables_in_use: BTreeSet<TableId>,
     /// The placement tables whose owners are known to be current. Keyspaces that use any other table are hidden from clients.
     tables_served: BTreeSet<TableId>,
@@ -75,7 +76,7 @@ impl View {
             let (now, next) = (keyspace.pairs(&topology), keyspace.next_pairs(&topology));
             (keyspace.id, PlacementGroup::of_change(now, next))
         };
-        let groups: BTreeMap<_, _> = keyspaces.iter().map(sets_of).collect();
+        let groups: VecMap<_, _> = keyspaces.iter().map(sets_of).collect();
         let all = groups.iter().flat_map(|(id, group)| [id.0, group.0]);
         let bytes: Vec<u8> = all.flat_map(u64::to_le_bytes).collect();
         let keyspaces_digest = keyspaces.digest();
@@ -281,11 +282,8 @@ impl View {
     }
 }
 
-fn tables_by_id(
-    keyspaces: &KeyspaceMap,
-    topology: &Topology,
-) -> BTreeMap<KeyspaceId, Vec<TableId>> {
-    let mut tables: BTreeMap<_, Vec<_>> = keyspaces
+fn tables_by_id(keyspaces: &KeyspaceMap, topology: &Topology) -> VecMap<KeyspaceId, Vec<TableId>> {
+    let mut tables: VecMap<_, Vec<_>> = keyspaces
         .iter()
         .map(|keyspace| (keyspace.id, keyspace.pairs(topology).collect()))
         .collect();

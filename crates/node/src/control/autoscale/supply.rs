@@ -7,12 +7,12 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::scale::{DcScaling, Stage};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Provided, Topology};
-use futures_util::future::join_all;
 
 use super::{Machine, Order, Orders, PROVIDER_VERSION, Provider, Scaling, WantedMachine};
 use crate::control::topology::ChangeError;
 use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the topology is checked.

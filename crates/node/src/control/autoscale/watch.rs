@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::bottleneck::Resource;
+use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::scale::{
     DcScaling, Decision, Group, History, Moment, Overloads, ScaleChange, ScaleEdit, Signals, decide,
@@ -11,7 +12,6 @@ use atoll_protocol::scale::{
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest, ScaleReply, ScaleRequest, ScalingStatus};
-use futures_util::future::join_all;
 
 use super::event_times::EventTimes;
 use super::problems::Problems;
@@ -19,6 +19,7 @@ use super::{Scaling, WATCHERS};
 use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::control::overload::{HAS_DISK_QUEUE, bottleneck_in};
+use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the nodes are polled.
@@ -72,7 +73,7 @@ impl Watcher {
             let reported = deps.peers.invoke(node, &request, until).read(read).await;
             reported.ok().map(|signals| (node, signals))
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        tree_of(join_all(asked).await.into_iter().flatten())
     }
 
     /// Asks each node that has refused requests which resource is its bottleneck.
@@ -97,8 +98,7 @@ impl Watcher {
             };
             Some((node, bottleneck_in(&conditions)?))
         });
-        let mut found: BTreeMap<NodeIndex, Resource> =
-            join_all(asked).await.into_iter().flatten().collect();
+        let mut found = tree_of(join_all(asked).await.into_iter().flatten());
         // If one node refuses requests because of its disk, also count the nodes that merely have a disk queue. The refusals may
         // be all that keeps their disks from being overloaded too.
         if found.values().any(|resource| *resource == Resource::Disk) {

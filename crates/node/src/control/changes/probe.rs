@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use atoll_protocol::change::{Reason, Rejection};
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Feature, PeerReply, PeerRequest};
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 
 use super::{Changes, names};
 use crate::cluster::features::Party;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// The maximum wait for a probe: a round trip of 300 ms, and as much again for a busy machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
@@ -72,7 +74,7 @@ impl Changes {
         let mut witnesses: Vec<NodeIndex> =
             view.topology.node_indices().filter(can_probe).collect();
         let dc_of = |node| view.topology.node(node).map(|node| node.dc);
-        witnesses.sort_by_key(|witness| dc_of(*witness) != dc_of(node));
+        sort::by_key(&mut witnesses, |witness| dc_of(*witness) != dc_of(node));
         let (request, until) =
             (PeerRequest::Reach(node), deadline.min(env.mono().after(PROBE_TIMEOUT * 2)));
         let asked = witnesses

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{DcPartition, Edit, Topology};
@@ -69,7 +70,7 @@ impl StepPlanner {
     pub(super) fn next_steps(
         &mut self,
         topology: &Topology,
-        reported: &BTreeMap<NodeIndex, MoveProgress>,
+        reported: &VecMap<NodeIndex, MoveProgress>,
         is_missing: impl Fn(NodeIndex, DcPartition) -> bool,
         now: MonoTime,
     ) -> Vec<Edit> {
@@ -140,13 +141,13 @@ impl Observations {
         &mut self,
         deps: &Deps,
         view: &View,
-        mut reported: BTreeMap<NodeIndex, MoveProgress>,
-        stood_in: BTreeMap<NodeIndex, MoveProgress>,
+        mut reported: VecMap<NodeIndex, MoveProgress>,
+        stood_in: VecMap<NodeIndex, MoveProgress>,
     ) -> (Vec<Edit>, Duration) {
         let Self { planner, readiness } = self;
         let (topology, now) = (&view.topology, deps.env.mono());
         readiness.observe(view, deps.env.thresholds(), |node| deps.lives(node), now);
-        for (&newcomer, progress) in &mut reported {
+        for (&newcomer, progress) in reported.iter_mut() {
             let mut peers = topology
                 .node_indices()
                 .filter(|node| *node != newcomer && *node != deps.cluster.own());

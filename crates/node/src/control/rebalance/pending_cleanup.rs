@@ -1,10 +1,10 @@
 //! Cleanup queue: tracks the partitions that may contain records which this node no longer owns, and when to drop them.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, VecSet, sort};
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
@@ -19,7 +19,7 @@ const BATCH_WAIT_MAX: Duration = Duration::from_secs(300);
 const NEXT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The partitions that a node owns or is taking over, by keyspace. Keyspaces with the same replicas share one set.
-pub(super) type Owned = BTreeMap<KeyspaceId, Arc<BTreeSet<Partition>>>;
+pub(super) type Owned = VecMap<KeyspaceId, Arc<BTreeSet<Partition>>>;
 
 /// Partitions that may contain records to drop.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct PendingCleanup {
     /// When each partition was first and last queued by an erasure. It is cleaned after the first delay, and again after the last.
     erasures: BTreeMap<Partition, (MonoTime, MonoTime)>,
     /// When each erased keyspace was noticed.
-    erased: BTreeMap<KeyspaceId, MonoTime>,
+    erased: VecMap<KeyspaceId, MonoTime>,
 }
 
 impl PendingCleanup {
@@ -46,7 +46,7 @@ impl PendingCleanup {
         let is_lost =
             |partition: &Partition| sets.iter().any(|partitions| !partitions.contains(partition));
         let mut lost: BTreeSet<Partition> = received.iter().copied().filter(is_lost).collect();
-        let mut compared = BTreeSet::new();
+        let mut compared = VecSet::new();
         for (keyspace, before) in &self.owned {
             if let Some(present) = owned.get(keyspace)
                 && !Arc::ptr_eq(before, present)
@@ -66,8 +66,10 @@ impl PendingCleanup {
         candidates: impl IntoIterator<Item = Partition>,
         now: MonoTime,
     ) {
-        let Entry::Vacant(noticed) = self.erased.entry(keyspace) else { return };
-        noticed.insert(now);
+        if self.erased.contains_key(&keyspace) {
+            return;
+        }
+        self.erased.insert(keyspace, now);
         match self.owned.remove(&keyspace) {
             Some(owned) => self.queue_erasure(owned.iter().copied(), now),
             None => self.queue_erasure(candidates, now),
@@ -112,13 +114,13 @@ impl PendingCleanup {
     pub(super) fn due(&self, now: MonoTime) -> (Vec<Partition>, Vec<Partition>) {
         let mut due: Vec<_> =
             self.queued().filter(|(since, _)| now.since(*since) >= KEPT_FOR).collect();
-        due.sort_unstable();
+        sort::ascending(&mut due);
         let sets = distinct(&self.owned);
         let is_foreign =
             |partition: &Partition| sets.iter().all(|owned| !owned.contains(partition));
         let (mut foreign, shared): (Vec<Partition>, Vec<Partition>) =
             due.into_iter().map(|(_, partition)| partition).partition(is_foreign);
-        foreign.sort_unstable();
+        sort::ascending(&mut foreign);
         (foreign, shared)
     }
 
@@ -148,7 +150,7 @@ impl PendingCleanup {
 
 /// The distinct partition sets in `owned`. Several keyspaces may share a set.
 fn distinct(owned: &Owned) -> Vec<&Arc<BTreeSet<Partition>>> {
-    let mut seen = BTreeSet::new();
+    let mut seen = VecSet::new();
     owned.values().filter(|set| seen.insert(Arc::as_ptr(set))).collect()
 }
 
@@ -165,7 +167,7 @@ mod tests {
 
     fn owned(of_a: &[u32], of_b: &[u32]) -> Owned {
         let shared = |all| Arc::new(partitions(all).into_iter().collect());
-        BTreeMap::from([(A, shared(of_a)), (B, shared(of_b))])
+        VecMap::from([(A, shared(of_a)), (B, shared(of_b))])
     }
 
     /// The partitions due at 17 s, given the ownership for keyspaces `A` and `B` at 0 s, 5 s and 8 s.

@@ -1,7 +1,8 @@
 //! Transfer plan: the partitions that this node takes over, and the source nodes of each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::directory::{CaughtUp, ServingState, Source};
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
@@ -130,8 +131,8 @@ pub(super) fn factor_in(view: &View, keyspace: &Keyspace, dc: DcIndex) -> u8 {
 pub(super) fn by_source<'a>(
     trees: impl IntoIterator<Item = &'a IncomingTree>,
     copied: &Copied,
-) -> BTreeMap<NodeIndex, Vec<MerkleTreeId>> {
-    let mut by_source = BTreeMap::<_, Vec<_>>::new();
+) -> VecMap<NodeIndex, Vec<MerkleTreeId>> {
+    let mut by_source = VecMap::<_, Vec<_>>::new();
     for incoming in trees {
         for node in incoming.nodes() {
             if !copied.contains(&(incoming.tree, node)) {
@@ -139,14 +140,14 @@ pub(super) fn by_source<'a>(
             }
         }
     }
-    by_source.values_mut().for_each(|trees| trees.sort_unstable());
+    by_source.values_mut().for_each(|trees| sort::ascending(trees));
     by_source
 }
 
 /// Removes from the remote sources in `left` the trees still pending at a source that `is_near`. Copying locally first saves WAN
 /// traffic.
 pub(super) fn near_first(
-    left: &mut BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
+    left: &mut VecMap<NodeIndex, Vec<MerkleTreeId>>,
     is_near: impl Fn(NodeIndex) -> bool,
 ) {
     let near = left.iter().filter(|(from, _)| is_near(**from));
@@ -160,12 +161,12 @@ pub(super) fn near_first(
 /// repaired with one node at a time and the second copy would only wait. This matters when replacing a lost owner, whose
 /// partitions have several sources.
 pub(super) fn next_copies(
-    mut left: BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
+    mut left: VecMap<NodeIndex, Vec<MerkleTreeId>>,
     at_once: usize,
     lives: impl Fn(NodeIndex) -> bool,
-) -> BTreeMap<NodeIndex, Vec<MerkleTreeId>> {
+) -> VecMap<NodeIndex, Vec<MerkleTreeId>> {
     let mut taken = BTreeSet::new();
-    for (from, trees) in &mut left {
+    for (from, trees) in left.iter_mut() {
         trees.retain(|tree| !taken.contains(&tree.partition));
         trees.truncate(at_once);
         if lives(*from) {

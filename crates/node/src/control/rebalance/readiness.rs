@@ -7,9 +7,10 @@
 //!
 //! Both rules serve availability. Safety depends on neither, because a node can fail at any step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::REPLICATION_FACTOR_MAX;
 use atoll_protocol::time::MonoTime;
@@ -38,9 +39,9 @@ pub(super) struct Readiness {
     connect_min: Duration,
     /// The replication factors in use.
     factors: BTreeSet<(DcIndex, u8)>,
-    down_since: BTreeMap<NodeIndex, MonoTime>,
+    down_since: VecMap<NodeIndex, MonoTime>,
     /// For each live new owner, when it became unreachable from some node; `None` once the wait has ended.
-    unheard_since: BTreeMap<NodeIndex, Option<MonoTime>>,
+    unheard_since: VecMap<NodeIndex, Option<MonoTime>>,
 }
 
 impl Readiness {

@@ -9,11 +9,12 @@
 //!
 //! Invariant: a partition is dropped only under a topology that assigns it to other nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
@@ -175,7 +176,7 @@ impl Moves {
     }
 
     fn find_owned(&self, view: &View) -> Owned {
-        let mut by_sets = BTreeMap::new();
+        let mut by_sets = VecMap::new();
         for (group, keyspace) in view.representatives() {
             let is_owned = |partition: &Partition| self.owns(view, keyspace, *partition);
             let owned: BTreeSet<_> = view.topology.partitions().iter().filter(is_owned).collect();

@@ -8,10 +8,10 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Move;
-use futures_util::future::join_all;
 
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// The number of partitions that are sealed (closed to outdated requests) concurrently. Each takes a place in a queue that client
 /// writes share.

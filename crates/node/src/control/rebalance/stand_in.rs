@@ -3,17 +3,18 @@
 //! Keyspaces are created without a vote, so the node that coordinates the moves may not know them all. It therefore acts for the
 //! new owner: it asks each old owner to seal the partition, and to confirm that no keyspace uses that replication factor.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{DcPartition, TableId};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
-use futures_util::future::join_all;
 
 use super::Moves;
 use super::take_over::SEAL_MAX;
 use crate::cluster::net::variant;
+use crate::runtime::join::join_all;
 
 /// The part of a move that waits for a new owner that is down and has nothing to copy.
 pub(super) struct EmptyMove {
@@ -37,8 +38,8 @@ impl Moves {
         &self,
         moves: &[EmptyMove],
         epoch: Epoch,
-    ) -> BTreeMap<NodeIndex, MoveProgress> {
-        let mut seals = BTreeMap::<NodeIndex, Vec<_>>::new();
+    ) -> VecMap<NodeIndex, MoveProgress> {
+        let mut seals = VecMap::<NodeIndex, Vec<_>>::new();
         for EmptyMove { place, joint, sources, .. } in moves {
             for (source, _) in sources {
                 seals.entry(*source).or_default().extend(joint.map(|since| (place.1, since)));
@@ -64,9 +65,9 @@ impl Moves {
 
 pub(super) fn progress(
     moves: &[EmptyMove],
-    confirmed: &BTreeMap<NodeIndex, Confirmation>,
-) -> BTreeMap<NodeIndex, MoveProgress> {
-    let mut reports = BTreeMap::<_, MoveProgress>::new();
+    confirmed: &VecMap<NodeIndex, Confirmation>,
+) -> VecMap<NodeIndex, MoveProgress> {
+    let mut reports = VecMap::<_, MoveProgress>::new();
     for &EmptyMove { newcomer, place: (dc, partition), joint, ref sources } in moves {
         let is_confirmed = |&(source, factor): &(NodeIndex, u8)| {
             confirmed.get(&source).is_some_and(|Confirmation { sealed, used }| {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, VecSet, tree_of};
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
@@ -18,6 +18,7 @@ use crate::cluster::net::variant;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often an idle worker checks for incoming partitions.
@@ -70,8 +71,7 @@ impl TakenOver {
         let sources = trees.flat_map(|tree| tree.nodes().into_iter().map(|node| (tree.tree, node)));
         let sources: Copied = sources.collect();
         self.copied.lock().retain(|source| sources.contains(source));
-        let joint: BTreeMap<Partition, Option<Epoch>> =
-            incoming.iter().map(|incoming| (incoming.partition, incoming.joint)).collect();
+        let joint = tree_of(incoming.iter().map(|incoming| (incoming.partition, incoming.joint)));
         let is_current = |partition: &Partition, (since, _): &mut (Epoch, Vec<MerkleTreeId>)| {
             joint.get(partition).copied().flatten() == Some(*since)
         };
@@ -174,7 +174,7 @@ impl Worker for Finisher {
         let topology = cluster.view().topology.clone();
         self.epoch = topology.epoch();
         let mut joint = self.moves.transfers().await.joint.clone();
-        let names: BTreeSet<_> = joint
+        let names: VecSet<_> = joint
             .iter()
             .filter_map(|incoming| Some((incoming.partition, incoming.joint?)))
             .collect();
@@ -208,7 +208,7 @@ impl Moves {
         &self,
         Transfers { view, incoming, .. }: &Transfers,
         at_once: usize,
-    ) -> (u64, BTreeMap<NodeIndex, Vec<MerkleTreeId>>) {
+    ) -> (u64, VecMap<NodeIndex, Vec<MerkleTreeId>>) {
         let deps = &self.inner.deps;
         self.inner.taken_over.retain(incoming);
         let copied = self.inner.taken_over.copied.lock().clone();
@@ -223,10 +223,9 @@ impl Moves {
     /// Makes the old owners of the `joint` partitions reject outdated requests, and then copies the remaining differences.
     async fn finish(&self, joint: Vec<Incoming>) {
         let _alone = self.inner.exclusive.lock().await;
-        let since: BTreeMap<Partition, Epoch> = joint
-            .iter()
-            .filter_map(|incoming| Some((incoming.partition, incoming.joint?)))
-            .collect();
+        let since = tree_of(
+            joint.iter().filter_map(|incoming| Some((incoming.partition, incoming.joint?))),
+        );
         let sources = by_source(joint.iter().flat_map(|incoming| &incoming.trees), &Copied::new());
         let copies = sources.into_iter().map(async |(from, mut trees)| {
             let partitions: BTreeSet<Partition> = trees.iter().map(|tree| tree.partition).collect();

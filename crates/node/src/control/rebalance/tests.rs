@@ -1,8 +1,9 @@
 //! Tests the steps of a partition move, and the cleanup on the old owner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, Epoch, Incarnation};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::PlacementGroup;
@@ -49,7 +50,7 @@ fn at(seconds: u64) -> MonoTime {
 fn a_partition_takes_a_step_once_its_new_owner_is_ready() {
     let (copying, joint, place) = joining();
     let steps = |topology, progress: &MoveProgress, away| {
-        let told = BTreeMap::from([(NEWCOMER, progress.clone())]);
+        let told = VecMap::from([(NEWCOMER, progress.clone())]);
         StepPlanner::default().next_steps(topology, &told, |node, _| Some(node) == away, at(0))
     };
     let mut progress = MoveProgress::default();
@@ -82,7 +83,7 @@ fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
     let (_, joint, place) = joining();
     let mut planner = StepPlanner::default();
     let mut steps = |seconds, away| {
-        planner.next_steps(&joint, &BTreeMap::new(), |node, _| Some(node) == away, at(seconds))
+        planner.next_steps(&joint, &VecMap::new(), |node, _| Some(node) == away, at(seconds))
     };
     assert_eq!([steps(0, Some(NEWCOMER)), steps(4, Some(NEWCOMER)), steps(5, None)], [[], [], []]);
     assert_eq!(steps(5, Some(NEWCOMER)), [Edit::TakeBack(vec![(place, joint.epoch())])]);
@@ -185,9 +186,8 @@ fn two_sources_copy_different_partitions() {
             |index: &u32| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(*index) };
         partitions.iter().map(tree).collect()
     };
-    let of = |first, second| {
-        BTreeMap::from([(NodeIndex(1), trees(first)), (NodeIndex(2), trees(second))])
-    };
+    let of =
+        |first, second| VecMap::from([(NodeIndex(1), trees(first)), (NodeIndex(2), trees(second))]);
     let next = |left| next_copies(left, 2, |_| true);
     assert_eq!(next(of(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4])), of(&[0, 1], &[2, 3]));
     assert_eq!(next(of(&[2, 3, 4], &[0, 1, 4])), of(&[2, 3], &[0, 1]));
@@ -200,9 +200,9 @@ fn two_sources_copy_different_partitions() {
 fn a_partition_is_copied_from_a_near_source_first() {
     let tree = |index| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(index) };
     let (near, far) = (NodeIndex(1), NodeIndex(2));
-    let mut left = BTreeMap::from([(near, vec![tree(1)]), (far, vec![tree(0), tree(1)])]);
+    let mut left = VecMap::from([(near, vec![tree(1)]), (far, vec![tree(0), tree(1)])]);
     near_first(&mut left, |node| node == near);
-    assert_eq!(left, BTreeMap::from([(near, vec![tree(1)]), (far, vec![tree(0)])]));
+    assert_eq!(left, VecMap::from([(near, vec![tree(1)]), (far, vec![tree(0)])]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -358,5 +358,5 @@ async fn a_dead_new_owner_is_skipped_only_if_the_old_one_has_sealed_and_has_no_k
     assert_eq!(completed(&[place.1], &[3]), [(place.1, joint.epoch())]);
     assert_eq!(completed(&[], &[3]), []);
     assert_eq!(completed(&[place.1], &[1, 2, 3]), []);
-    assert!(stand_in::progress(&moves, &BTreeMap::new()).is_empty());
+    assert!(stand_in::progress(&moves, &VecMap::new()).is_empty());
 }

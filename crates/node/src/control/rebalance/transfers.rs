@@ -1,8 +1,8 @@
 //! This node's part in the pending moves and factor changes. It is computed once per view, and shared by all workers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::KeyspaceId;
 
 use super::Moves;
@@ -17,7 +17,7 @@ pub(super) struct Transfers {
     /// The incoming moves that are in the joint phase.
     pub(super) joint: Vec<Incoming>,
     /// This node's future partitions of each known keyspace whose factors change. Equal changes have one allocation.
-    pub(super) shares: BTreeMap<KeyspaceId, Arc<[Share]>>,
+    pub(super) shares: VecMap<KeyspaceId, Arc<[Share]>>,
     /// Whether other nodes are taking partitions over from this one.
     pub(super) is_handing_over: bool,
 }
@@ -26,7 +26,7 @@ impl Transfers {
     fn new(cluster: &Cluster, view: Arc<View>) -> Self {
         let incoming = incoming(cluster, &view);
         let joint = incoming.iter().filter(|incoming| incoming.joint.is_some()).cloned().collect();
-        let mut computed = BTreeMap::<_, Option<Arc<[Share]>>>::new();
+        let mut computed = VecMap::<_, Option<Arc<[Share]>>>::new();
         let shares = view
             .topology
             .factor_changes()

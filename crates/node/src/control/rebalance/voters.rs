@@ -1,18 +1,18 @@
 //! RPC helpers for rebalancing: poll nodes for their progress, and propose topology edits to the voters.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{MoveReply, MoveRequest, PeerReply, PeerRequest};
-use futures_util::future::join_all;
 
 use super::Moves;
 use crate::control::topology::{ChangeError, Source};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// The timeout for progress requests and for proposals.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,12 +40,12 @@ impl Moves {
     }
 
     /// Sends `request` to all `nodes` concurrently, and omits those that do not reply.
-    pub(super) async fn ask_all<T>(
+    pub(super) async fn ask_all<T: Send + 'static>(
         &self,
         nodes: impl IntoIterator<Item = NodeIndex>,
         request: &MoveRequest,
-        read: impl Fn(MoveReply) -> Option<T>,
-    ) -> BTreeMap<NodeIndex, T> {
+        read: impl Fn(MoveReply) -> Option<T> + Sync,
+    ) -> VecMap<NodeIndex, T> {
         let until = self.inner.deps.env.mono().after(REPLY_TIMEOUT);
         let asked = nodes.into_iter().map(async |node| {
             let response = self.ask(node, request, until, &read).await;

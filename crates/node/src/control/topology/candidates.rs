@@ -7,13 +7,13 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::DirectoryVersion;
 use atoll_protocol::wire::Feature;
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::Epochs;
 use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
+use crate::runtime::join::join_all;
 use crate::telemetry::conditions::ConditionKind;
 
 /// The timeout of the question: three round trips between distant regions.

@@ -14,10 +14,10 @@ use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Refusal, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest};
-use futures_util::future::join_all;
 
 use super::{ChangeError, Epochs};
 use crate::deps::Deps;
+use crate::runtime::join::join_all;
 
 impl Epochs {
     /// Replaces the `lost` voters with other nodes, preferably serving ones, and returns the resulting topology.

@@ -28,10 +28,10 @@ mod tables;
 mod unapplied;
 mod vote;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
@@ -81,7 +81,7 @@ struct Inner {
     /// Held during an attempt, so that the Paxos proposals of this node do not preempt each other. Safety does not depend on it.
     proposing: tokio::sync::Mutex<()>,
     /// The digests of recent epochs.
-    history: Mutex<BTreeMap<Epoch, u64>>,
+    history: Mutex<VecMap<Epoch, u64>>,
     /// A node that had a later epoch than this one, and that epoch.
     ahead: Mutex<Option<(NodeIndex, Epoch)>>,
     heard: Notify,
@@ -90,9 +90,9 @@ struct Inner {
     /// The topology's era, which changes when voters are replaced by force, and when this node first saw that era.
     era: Mutex<(u64, MonoTime)>,
     /// The handshake message that each peer sent on its most recently accepted link.
-    hellos: Mutex<BTreeMap<NodeIndex, Hello>>,
+    hellos: Mutex<VecMap<NodeIndex, Hello>>,
     /// When each incompatible peer was last refused.
-    refused: Mutex<BTreeMap<(ConditionKind, Name), MonoTime>>,
+    refused: Mutex<VecMap<(ConditionKind, Name), MonoTime>>,
 }
 
 impl Epochs {

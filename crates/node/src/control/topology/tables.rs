@@ -12,12 +12,12 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Refusal, SectionEdit, TableEdit, TableId, Topology};
 use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::methods::GetTablesInUse;
-use futures_util::future::join_all;
 
 use super::{ChangeError, Epochs};
 use crate::cluster::net::OnNode;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the agreed tables are compared with those in use.

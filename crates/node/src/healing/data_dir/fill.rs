@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::directory::{CaughtUp, Opinion, ServingState, Source, Verdict};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use futures_util::StreamExt;
@@ -143,7 +144,7 @@ impl Directory {
 
     /// Compares the trees that need another pass, with all other owners concurrently.
     async fn compare(&self, passes: &mut Passes) {
-        let mut left = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
+        let mut left = VecMap::<NodeIndex, Vec<MerkleTreeId>>::new();
         for owned in self.inner.repair.owned_trees() {
             for (node, _) in owned.others {
                 if passes.get(&(node, owned.tree)).copied().unwrap_or(0) < PASSES {

@@ -8,6 +8,7 @@ use atoll_protocol::wire::{Failure, Introduction, PeerReply, PeerRequest};
 
 use super::{Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
+use crate::runtime::join::join_all;
 use crate::telemetry::conditions::ConditionKind;
 
 impl Directory {
@@ -75,10 +76,7 @@ impl Directory {
 
     /// Sends this node's handshake message to all peers again.
     pub(super) async fn introduce_again(&self) {
-        futures_util::future::join_all(
-            self.inner.deps.cluster.others().map(|peer| self.introduce_again_to(peer)),
-        )
-        .await;
+        join_all(self.inner.deps.cluster.others().map(|peer| self.introduce_again_to(peer))).await;
     }
 
     pub(super) async fn introduce_again_to(&self, peer: NodeIndex) {

@@ -18,6 +18,7 @@ use crate::cluster::negotiation::Reported;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
+use crate::runtime::join::join_all;
 use crate::runtime::per_node::PerNode;
 use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 
@@ -72,7 +73,7 @@ impl Directory {
     pub(super) async fn store_reported(&self, reported: Reported) {
         let store =
             |(node, features)| self.inner.others.store_reported(&self.inner.deps, node, features);
-        futures_util::future::join_all(reported.into_iter().map(store)).await;
+        join_all(reported.into_iter().map(store)).await;
     }
 
     /// Whether the peer has ever sent this node its handshake message.

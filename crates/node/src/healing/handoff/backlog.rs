@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::{MonoTime, WallTime};
 use parking_lot::Mutex;
@@ -41,7 +42,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlogs {
-    pub(super) fn new(nodes: usize, found: BTreeMap<NodeIndex, Waiting>) -> Self {
+    pub(super) fn new(nodes: usize, found: VecMap<NodeIndex, Waiting>) -> Self {
         let targets = PerNode::<Backlog>::of_defaults(nodes);
         for (target, waiting) in found {
             *targets[target].waiting.lock() = waiting;

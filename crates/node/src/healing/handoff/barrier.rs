@@ -4,9 +4,9 @@
 //! barrier has passed once all writes up to that stamp are delivered, so new writes do not delay it. The wait ends early if the
 //! node restarts or makes no progress.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{Feature, HintsWaiting};
@@ -37,7 +37,7 @@ pub(crate) struct Undelivered {
     process: u64,
     until: WallTime,
     /// For each node that still lacks a write made up to `until`, the time of the oldest such write.
-    oldest: BTreeMap<NodeIndex, WallTime>,
+    oldest: VecMap<NodeIndex, WallTime>,
     /// The name and hint backlog of each node in `oldest`, used to tell the operator what blocks the purge.
     waiting: Vec<HintsWaiting>,
 }
@@ -110,7 +110,7 @@ impl Handoff {
                 .all()
                 .filter_map(|(target, backlog)| Some((target, backlog.oldest()?))),
         );
-        let mut oldest = BTreeMap::<NodeIndex, WallTime>::new();
+        let mut oldest = VecMap::<NodeIndex, WallTime>::new();
         for (target, stamp) in writes.into_iter().filter(|(_, stamp)| *stamp <= until) {
             oldest.entry(target).and_modify(|known| *known = stamp.min(*known)).or_insert(stamp);
         }

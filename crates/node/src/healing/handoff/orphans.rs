@@ -10,7 +10,6 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::Feature;
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::Handoff;
@@ -18,6 +17,7 @@ use crate::cluster::features::{Party, Support};
 use crate::cluster::net::PeerMethod;
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, Orphans};
+use crate::runtime::join::join_all;
 
 /// The timeout of the call, which stays within a datacenter and does no I/O.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);

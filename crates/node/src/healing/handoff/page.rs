@@ -2,19 +2,19 @@
 //!
 //! Records are read after the claim, so a write that is missed meanwhile is either in the record or keeps the hint.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::record::PIECE_BYTES_MIN;
 use atoll_protocol::wire::RECORDS_BYTES_MAX;
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::Handoff;
 use super::ship::{Keyed, Route, Shipped};
 use super::store::Hint;
 use super::writer::{Claim, HintEnd, Settled, joined};
+use crate::runtime::join::join_all;
 use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 
 /// How long a target that a relay could not reach is left out of deliveries shared with other replicas, so as not to delay them.
@@ -34,7 +34,7 @@ pub(super) enum Delivery {
 pub(super) struct Page {
     /// The records to send, grouped by route. Between datacenters they are also grouped by keyspace, because only messages with a
     /// single keyspace are compressed.
-    groups: BTreeMap<(Route, Option<KeyspaceId>), Group>,
+    groups: VecMap<(Route, Option<KeyspaceId>), Group>,
     /// The outcomes of the hints for which no record is sent.
     ends: Vec<Settled>,
     /// The hints that were reserved for delivery but did not fit in the page.

@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{Extended, HandoffReply, HandoffRequest, PeerReply};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Handoff;
 use super::ship::{Keyed, Route};
+use crate::runtime::join::join_all;
 
 /// The keys being relayed to another datacenter, each with its first target. This prevents a second transfer if the hint holder
 /// times out and retries.

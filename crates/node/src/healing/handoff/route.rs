@@ -10,6 +10,7 @@
 //!
 //! Invariant: every candidate is a replica of the key, so a record never passes a datacenter that does not store it.
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::wire::Feature;
@@ -38,7 +39,7 @@ impl Handoff {
         if relays.iter().any(|node| self.dc_of(*node) == there) {
             relays.retain(|node| self.dc_of(*node) == there);
         }
-        relays.sort_by_key(|node| {
+        sort::by_key(&mut relays, |node| {
             (self.is_remote(*node), *node == target || hinted.contains(node), *node != target)
         });
         relays

@@ -13,11 +13,11 @@ use atoll_protocol::wire::{
     Extended, Failure, HandoffReply, HandoffRequest, PeerReply, PeerRequest,
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::Handoff;
 use crate::healing::repair::{RecordBatch, is_deletion, scope_of_keys};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// The longest wait for a reply without progress.
 const TIMEOUT: Duration = Duration::from_secs(5);

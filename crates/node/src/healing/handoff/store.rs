@@ -14,9 +14,9 @@
 //!
 //! Invariant: both entries of a hint are written, and removed, in one batch.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
 use atoll_storage::{
@@ -65,7 +65,7 @@ pub(super) struct Checkpoint {
 /// The contents of the store when it was opened.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    pub(super) waiting: BTreeMap<NodeIndex, Waiting>,
+    pub(super) waiting: VecMap<NodeIndex, Waiting>,
     /// The latest stored write time (`stamps.rs`).
     pub(super) newest: WallTime,
     pub(super) checkpoint: Option<Checkpoint>,

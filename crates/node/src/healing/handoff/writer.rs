@@ -7,10 +7,11 @@
 //!
 //! Invariant: a change that cannot be written is not counted, and a repair is scheduled in place of its hint.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, btree_map};
 
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, VecSet, sort};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
@@ -111,7 +112,7 @@ struct Draft {
     /// The number of new hints.
     begun: usize,
     /// The number of removed hints, by outcome.
-    ended: BTreeMap<HintEnd, usize>,
+    ended: VecMap<HintEnd, usize>,
     /// Missed writes for which no hint could be stored.
     overflowed: Vec<(NodeIndex, Hint)>,
     /// The target and write time of each added hint.
@@ -313,7 +314,7 @@ impl Handoff {
                 targets.push(node);
             }
         }
-        targets.sort_unstable();
+        sort::ascending(&mut targets);
         in_flight.extend(targets.iter().map(|node| (place(*node), None)));
         Some(Claim { hint, record, targets, hinted })
     }
@@ -435,7 +436,7 @@ impl Handoff {
         &self,
         changed: impl Iterator<Item = (&'a (NodeIndex, StoredKey), &'a Planned)>,
     ) {
-        let mut shrunk = BTreeSet::new();
+        let mut shrunk = VecSet::new();
         for ((target, key), planned) in changed {
             let backlog = self.inner.backlogs.of(*target);
             // Added first, so that a replaced hint is never missing from the backlog.

@@ -4,10 +4,11 @@
 //! read. Apart from the recount after a sweep, a partition is counted at most twice per `purge_after`, so that constant writes do not
 //! cause constant reads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::Leaf;
@@ -42,7 +43,7 @@ impl Purge {
         if pending.is_empty() {
             return;
         }
-        let mut counts = BTreeMap::new();
+        let mut counts = VecMap::new();
         let pending: Vec<Leaf> = pending.into_iter().collect();
         for run in runs_of(&pending) {
             match self.count(family, tree, run.clone()).await {
@@ -66,13 +67,13 @@ impl Purge {
         family: &Family,
         tree: MerkleTreeId,
         run: RangeInclusive<Leaf>,
-    ) -> Result<BTreeMap<Leaf, DeadCount>, ReplicaError> {
+    ) -> Result<VecMap<Leaf, DeadCount>, ReplicaError> {
         let replica = &self.deps().replica;
         let (now, partitions) = (self.deps().env.wall(), replica.partitions());
         let leaves = Leaf::all().filter(|leaf| run.contains(leaf));
-        let mut counts: BTreeMap<Leaf, DeadCount> =
+        let mut counts: VecMap<Leaf, DeadCount> =
             leaves.map(|leaf| (leaf, DeadCount::default())).collect();
-        let mut expiries = BTreeMap::<Leaf, WallTime>::new();
+        let mut expiries = VecMap::<Leaf, WallTime>::new();
         let visit = |key: Bytes, record: &Record| {
             let Some(keyspace) = StoredKey::keyspace_in(&key) else { return };
             let Some(token) = StoredKey::head(&key) else { return };

@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::wire::{PurgeReply, PurgeRequest};
-use futures_util::future::join_all;
 
 use super::{CALL_DEADLINE, Purge};
 use crate::cluster::state::View;
+use crate::runtime::join::join_all;
 
 #[derive(Default)]
 pub(super) struct Clearances {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, VecSet, sort};
 use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::purge::PurgeFrontier;
@@ -23,7 +24,7 @@ pub(super) struct DeadCount {
     /// The earliest time at which any of these records was deleted or expired.
     pub(super) oldest: Option<WallTime>,
     /// The highest counter of each incarnation in the deleted or expired records.
-    pub(super) actors: BTreeMap<Incarnation, u64>,
+    pub(super) actors: VecMap<Incarnation, u64>,
     /// The keyspaces of the deleted or expired records.
     pub(super) keyspaces: BTreeSet<KeyspaceId>,
 }
@@ -69,9 +70,9 @@ pub(super) struct Agreed {
 struct TreeState {
     counted: Option<MonoTime>,
     /// Leaves that need a scan.
-    pending: BTreeSet<Leaf>,
+    pending: VecSet<Leaf>,
     /// Leaves with deleted or expired records.
-    dead: BTreeMap<Leaf, DeadCount>,
+    dead: VecMap<Leaf, DeadCount>,
     /// Whether records were purged since the last count, so that `dead` is outdated.
     is_stale: bool,
     agreed: Option<Agreed>,
@@ -96,7 +97,7 @@ impl Ledger {
     /// Queues `leaves` of `tree` for the next count.
     pub(super) fn add_pending(&mut self, tree: MerkleTreeId, leaves: &[Leaf]) {
         if !leaves.is_empty() {
-            self.states.entry(tree).or_default().pending.extend(leaves);
+            self.states.entry(tree).or_default().pending.extend(leaves.iter().copied());
         }
     }
 
@@ -106,11 +107,11 @@ impl Ledger {
         tree: &MerkleTreeId,
         now: MonoTime,
         pause: Duration,
-    ) -> BTreeSet<Leaf> {
-        let Some(tree_state) = self.states.get_mut(tree) else { return BTreeSet::new() };
+    ) -> VecSet<Leaf> {
+        let Some(tree_state) = self.states.get_mut(tree) else { return VecSet::new() };
         let is_early = tree_state.counted.is_some_and(|counted| now.since(counted) < pause);
         if is_early && !tree_state.is_stale {
-            return BTreeSet::new();
+            return VecSet::new();
         }
         std::mem::take(&mut tree_state.pending)
     }
@@ -143,7 +144,7 @@ impl Ledger {
     pub(super) fn note_counts(
         &mut self,
         tree: MerkleTreeId,
-        counts: BTreeMap<Leaf, DeadCount>,
+        counts: VecMap<Leaf, DeadCount>,
         now: MonoTime,
     ) {
         let tree_state = self.states.entry(tree).or_default();
@@ -221,22 +222,22 @@ pub(super) fn status<'a>(
     wall: WallTime,
 ) -> TombstonesStatus {
     let trees = ledgers.flat_map(|ledger| ledger.states.values());
-    let mut obstacles = BTreeMap::<&Obstacle, (u64, BTreeSet<MonoTime>)>::new();
+    let mut obstacles = VecMap::<&Obstacle, (u64, MonoTime)>::new();
     for tree_state in trees.clone() {
         let Some((obstacle, since)) = &tree_state.obstacle else { continue };
-        let (keys, times) = obstacles.entry(obstacle).or_default();
+        let (keys, earliest) = obstacles.entry(obstacle).or_insert((0, *since));
         *keys += tree_state.total().keys;
-        times.insert(*since);
+        *earliest = (*earliest).min(*since);
     }
     let mut obstacles: Vec<PurgeObstacle> = obstacles
         .into_iter()
-        .map(|(Obstacle { node, reason }, (keys, times))| {
-            let since = times.first().map_or(Duration::ZERO, |since| mono.since(*since));
+        .map(|(Obstacle { node, reason }, (keys, earliest))| {
+            let since = mono.since(earliest);
             let reason = cut_reason(reason.clone());
             PurgeObstacle { node: node.clone(), reason, keys, since }
         })
         .collect();
-    obstacles.sort_by_key(|obstacle| std::cmp::Reverse(obstacle.keys));
+    sort::by_key(&mut obstacles, |obstacle| std::cmp::Reverse(obstacle.keys));
     obstacles.truncate(OBSTACLES_MAX);
     let dead = || trees.clone().flat_map(|tree_state| tree_state.dead.values());
     let oldest = dead().filter_map(|dead| dead.oldest).min();

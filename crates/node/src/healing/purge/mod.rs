@@ -38,10 +38,11 @@ mod ledger;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
@@ -99,7 +100,7 @@ struct Inner {
     handoff: Handoff,
     pacing: PurgePacing,
     /// The purge state of the partitions, kept separately for each value of `keep_deletions`.
-    ledgers: Mutex<BTreeMap<Duration, Ledger>>,
+    ledgers: Mutex<VecMap<Duration, Ledger>>,
     retention: Mutex<retention::Retention>,
     clearances: Mutex<clearance::Clearances>,
     settling: Mutex<settle::Settling>,
@@ -277,14 +278,14 @@ impl Family {
             let mut family = Self { group, keep_deletions, keyspaces, led: BTreeSet::new() };
             let leads = |partition: &Partition| {
                 let mut owners = owners_of(view, &family, *partition);
-                owners.sort_unstable();
+                sort::ascending(&mut owners);
                 let at = (partition.0 as usize).checked_rem(owners.len());
                 at.and_then(|at| owners.get(at)) == Some(&own)
             };
             family.led = view.topology.partitions().iter().filter(leads).collect();
             family
         };
-        let mut grouped = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut grouped = VecMap::<_, BTreeSet<_>>::new();
         for keyspace in view.keyspaces.iter() {
             let kind = (view.replica_sets(keyspace), view.topology.keep_deletions(keyspace.id));
             grouped.entry(kind).or_default().insert(keyspace.id);

@@ -6,11 +6,11 @@
 //! - A lowered `keep_deletions` applies only to new agreements, for which all owners know the topology that lowered it.
 //! - Only monotonic time counts. The remaining wait is stored periodically, so that restarts do not prevent purges.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::time::WallTime;
 
@@ -23,10 +23,10 @@ use crate::store::meta::PurgeWait;
 #[derive(Default)]
 pub(super) struct Retention {
     /// The `purge_after` setting that each peer last reported in a purge round.
-    announced: BTreeMap<NodeIndex, Duration>,
+    announced: VecMap<NodeIndex, Duration>,
     /// Each keyspace's nonzero `keep_deletions` as of the worker's last step, for detecting changes; `None` before the first
     /// step.
-    settings: Option<BTreeMap<KeyspaceId, Duration>>,
+    settings: Option<VecMap<KeyspaceId, Duration>>,
     /// Whether the metadata may contain stored purge delays.
     has_stored: bool,
 }
@@ -75,7 +75,7 @@ impl Purge {
             .keyspaces
             .iter()
             .map(|keyspace| (keyspace.id, view.topology.keep_deletions(keyspace.id)));
-        let now: BTreeMap<_, _> = all.filter(|(_, keep)| !keep.is_zero()).collect();
+        let now: VecMap<_, _> = all.filter(|(_, keep)| !keep.is_zero()).collect();
         let before = self.inner.retention.lock().settings.replace(now.clone());
         match before {
             None if !now.is_empty() => self.load_waits(families).await,

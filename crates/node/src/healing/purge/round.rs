@@ -21,6 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, tree_of};
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -28,13 +29,13 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::version::is_of_life;
 use atoll_protocol::wire::{Cut, HintsWaiting, PurgeReply, PurgeRequest};
-use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
 use super::{CALL_DEADLINE, CHANGED, Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::state::View;
 use crate::healing::repair::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// The extra delay before tombstones are deleted if the round skipped an unreachable node. That node's connections may still
 /// deliver read repairs and relayed writes until they time out. This can take two idle timeouts, because sending restarts the
@@ -61,7 +62,7 @@ struct Round<'a> {
     left: Vec<Partition>,
     /// The owners of each partition.
     owners: BTreeMap<Partition, BTreeSet<NodeIndex>>,
-    cuts: BTreeMap<NodeIndex, (Vec<Partition>, Cut)>,
+    cuts: VecMap<NodeIndex, (Vec<Partition>, Cut)>,
     /// The fallbacks of each partition, computed only if a node is missing.
     fallbacks: BTreeMap<Partition, Vec<NodeIndex>>,
     /// The unreachable nodes that the round continues without, because they have no hints for its partitions (`clearance.rs`).
@@ -78,8 +79,8 @@ impl<'a> Round<'a> {
             view,
             family,
             left: partitions.to_vec(),
-            owners: owners.collect(),
-            cuts: BTreeMap::new(),
+            owners: tree_of(owners),
+            cuts: VecMap::new(),
             fallbacks: BTreeMap::new(),
             skipped: BTreeSet::new(),
         }
@@ -115,8 +116,8 @@ impl<'a> Round<'a> {
     }
 
     /// The remaining partitions, grouped by owner.
-    fn by_owner(&self) -> BTreeMap<NodeIndex, Vec<Partition>> {
-        let mut owned = BTreeMap::<_, Vec<_>>::new();
+    fn by_owner(&self) -> VecMap<NodeIndex, Vec<Partition>> {
+        let mut owned = VecMap::<_, Vec<_>>::new();
         for partition in &self.left {
             for owner in self.owners.get(partition).into_iter().flatten() {
                 owned.entry(*owner).or_default().push(*partition);
@@ -134,7 +135,7 @@ impl Purge {
         self.cut_and_repair(&mut round, passes).await;
         let left =
             round.left.iter().map(|partition| (*partition, self.frontier(&round, *partition)));
-        let mut frontiers: BTreeMap<Partition, PurgeFrontier> = left.collect();
+        let mut frontiers = tree_of(left);
         let keyspaces = self.dead_keyspaces(family, &round.left);
         self.adopt_all(&mut round, &keyspaces, &frontiers).await;
         let due = self.deps().env.mono().after(self.delay(family, round.cuts.keys()));
@@ -158,11 +159,12 @@ impl Purge {
     ) -> (BTreeMap<Partition, PurgeFrontier>, MonoTime) {
         let mut round = Round::new(Goal::Settle, view, family, partitions);
         self.cut_and_repair(&mut round, PASSES_FOR_ALL).await;
-        let mut frontiers: BTreeMap<Partition, PurgeFrontier> = round
-            .left
-            .iter()
-            .map(|partition| (*partition, PurgeFrontier::at(round.time_of(*partition))))
-            .collect();
+        let mut frontiers = tree_of(
+            round
+                .left
+                .iter()
+                .map(|partition| (*partition, PurgeFrontier::at(round.time_of(*partition)))),
+        );
         self.adopt_all(&mut round, keyspaces, &frontiers).await;
         frontiers.retain(|partition, _| round.left.contains(partition));
         let wait: Duration = self.longest_get(round.cuts.keys()).saturating_add(round.skip_delay());
@@ -273,15 +275,15 @@ impl Purge {
 
     /// Queries all owners concurrently about their partitions. Blocks the partitions of those that fail, and returns the other
     /// replies.
-    async fn ask_owners<T, Answer: Future<Output = Result<T, String>>>(
+    async fn ask_owners<T: Send + 'static, Answer: Future<Output = Result<T, String>> + Send>(
         &self,
         round: &mut Round<'_>,
         ask: impl Fn(NodeIndex, Vec<Partition>) -> Answer,
-    ) -> BTreeMap<NodeIndex, (Vec<Partition>, T)> {
+    ) -> VecMap<NodeIndex, (Vec<Partition>, T)> {
         let owned = round.by_owner();
         let answers =
             join_all(owned.iter().map(|(owner, partitions)| ask(*owner, partitions.clone()))).await;
-        let mut agreed = BTreeMap::new();
+        let mut agreed = VecMap::new();
         for ((owner, partitions), answer) in owned.into_iter().zip(answers) {
             match answer {
                 Ok(answer) => drop(agreed.insert(owner, (partitions, answer))),
@@ -371,7 +373,7 @@ impl Purge {
         frontiers: &BTreeMap<Partition, PurgeFrontier>,
     ) {
         let ids = round.cuts.iter().map(|(owner, (_, cut))| (*owner, cut.id));
-        let cuts = &ids.collect::<BTreeMap<_, _>>();
+        let cuts = &ids.collect::<VecMap<_, _>>();
         let ask = |owner, partitions: Vec<Partition>| async move {
             let cut = *cuts.get(&owner).ok_or("it is away")?;
             let frontiers = partitions

@@ -16,9 +16,9 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::{Cut, PURGE_PARTITIONS_MAX, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::{CHANGED, MOVING, Purge, is_moving};
+use crate::runtime::join::join_all;
 use crate::store::replica::{ReadSource, StoredKey};
 
 impl Purge {

@@ -13,7 +13,6 @@ use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
 use super::{CALL_DEADLINE, Family, MOVING, Purge, is_moving, owners_of};
@@ -21,6 +20,7 @@ use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, runs_of};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::BoxFuture;
+use crate::runtime::join::join_all;
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
@@ -187,7 +187,7 @@ impl Purge {
 
 /// Sweeps the other owners first and `leader` last, so that the leader still finds the keys if it is interrupted. Returns the
 /// highest number of keys that any owner purged. The leader's own count may be too low, because repair can purge its keys first.
-pub(super) async fn sweep_owners<E, F: Future<Output = Result<u32, E>>>(
+pub(super) async fn sweep_owners<E: Send + 'static, F: Future<Output = Result<u32, E>> + Send>(
     leader: NodeIndex,
     owners: &[NodeIndex],
     sweep: impl Fn(NodeIndex) -> F,

@@ -114,7 +114,7 @@ async fn only_keyspaces_of_the_family_with_dead_records_get_a_frontier() {
     let tree = families[0].tree(Partition(0)).unwrap();
     let keyspaces = BTreeSet::from([DEFAULT_KEYSPACE_ID, KeyspaceId(77)]);
     let dead = ledger::DeadCount { keys: 2, keyspaces, ..Default::default() };
-    let counts = BTreeMap::from([(atoll_protocol::merkle::Leaf(0), dead)]);
+    let counts = VecMap::from([(atoll_protocol::merkle::Leaf(0), dead)]);
     leader.ledger(&families[0]).note_counts(tree, counts, leader.deps().env.mono());
     run_round(&owners).await.unwrap();
     assert!(owners.iter().all(|owner| stored(owner) == [(DEFAULT_KEYSPACE_ID, Partition(0))]));

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::record::Record;
 use atoll_protocol::version::Dot;
@@ -49,7 +50,7 @@ pub(super) enum Convergence {
 pub(super) struct Divergences {
     cluster: Arc<Cluster>,
     conditions: Conditions,
-    trees: Mutex<BTreeMap<NodeIndex, BTreeMap<MerkleTreeId, Divergence>>>,
+    trees: Mutex<VecMap<NodeIndex, BTreeMap<MerkleTreeId, Divergence>>>,
 }
 
 #[derive(Default)]

@@ -12,8 +12,9 @@
 //! - Single keys are recovered independently. Longer ranges come from a table, which needs all of them.
 //! - Keys without another replica are discarded only if an operator has accepted their loss.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::directory::{CaughtUp, ServingState, Source};
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::{Leaf, PlacementGroup};
@@ -66,7 +67,7 @@ pub(crate) struct Recovery {
     /// The keyspaces that were not recovered because they have no other replica.
     pub(crate) alone: BTreeSet<KeyspaceId>,
     /// The distinct sets of other owners of the ranges.
-    owners: BTreeSet<Owners>,
+    owners: VecSet<Owners>,
 }
 
 /// The complete replicas of a partition other than this node, including lost ones.
@@ -86,9 +87,9 @@ pub(crate) enum Witnesses {
 /// The keys and leaves to fetch from each peer.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
-    keys: BTreeMap<NodeIndex, Vec<Bytes>>,
+    keys: VecMap<NodeIndex, Vec<Bytes>>,
     leaves: Leaves,
-    owners: BTreeSet<Owners>,
+    owners: VecSet<Owners>,
     alone: BTreeSet<KeyspaceId>,
 }
 
@@ -391,7 +392,7 @@ mod tests {
             let plan =
                 Plan::of(&view, *own, &[KeyRange { first: key, last }], &Selection::all(&view));
             assert_eq!(plan.leaves.len(), others.len());
-            let leaf = BTreeSet::from([Leaf::of(token, partitions)]);
+            let leaf = VecSet::from([Leaf::of(token, partitions)]);
             for ((peer, tree), leaves) in &plan.leaves {
                 assert!(others.contains(peer) && tree.partition == partition);
                 assert_eq!(*leaves, leaf);

@@ -72,11 +72,11 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RepairCommand, RepairReply, RepairRequest, RepairStatus};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::deps::Deps;
+use crate::runtime::join::join_all;
 use crate::runtime::throttle::WorkTimes;
 use crate::telemetry::counters::Counter;
 

@@ -1,8 +1,8 @@
 //! An index of the trees that this node keeps, and of those that it shares with each peer. It is built once for each placement.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
@@ -31,7 +31,7 @@ pub(super) struct OwnedTrees {
     /// All trees of this node with their owners, sorted by tree ID.
     pub(super) all: Vec<(MerkleTreeId, Owners)>,
     /// The positions in `all` of the trees that each node keeps.
-    by_node: BTreeMap<NodeIndex, Vec<u32>>,
+    by_node: VecMap<NodeIndex, Vec<u32>>,
 }
 
 /// Keeps the [`OwnedTrees`] of the current view.

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
@@ -50,7 +51,7 @@ pub(crate) struct Orphans {
     additions: u64,
     pub(crate) partitions: BTreeSet<Partition>,
     /// What each current owner has answered to the first request of an epoch.
-    pub(crate) tickets: BTreeMap<(Epoch, NodeIndex), WallTime>,
+    pub(crate) tickets: VecMap<(Epoch, NodeIndex), WallTime>,
 }
 
 impl PendingComparisons {
@@ -81,7 +82,7 @@ impl PendingComparisons {
             None => (since, 0, BTreeSet::new()),
         };
         partitions.insert(partition);
-        *orphans = Some(Orphans { since, additions, partitions, tickets: BTreeMap::new() });
+        *orphans = Some(Orphans { since, additions, partitions, tickets: VecMap::new() });
     }
 
     pub(super) fn gaps(&self, peer: NodeIndex) -> Vec<(MerkleTreeId, WallTime)> {

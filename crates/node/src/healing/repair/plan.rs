@@ -71,6 +71,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
+    use atoll_protocol::collections::VecMap;
     use atoll_protocol::ids::DcIndex;
     use atoll_protocol::keyspace::KeyspaceMap;
     use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -104,7 +105,7 @@ mod tests {
         let asked = asked(view, down);
         for partition in view.topology.partitions().iter() {
             let replicas = view.replicas(keyspace, partition).nodes;
-            let mut up: BTreeMap<DcIndex, Vec<NodeIndex>> = BTreeMap::new();
+            let mut up: VecMap<DcIndex, Vec<NodeIndex>> = VecMap::new();
             for (node, dc) in replicas.into_iter().filter(|(node, _)| !down.contains(node)) {
                 up.entry(dc).or_default().push(node);
             }

@@ -16,13 +16,13 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Purged, RECORDS_MAX, RepairRequest};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::error::RepairError;
 use super::refetch::Received;
 use super::scope::Scope;
 use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 use crate::store::replica::StoredKey;
 
 /// The result of repairing a partition.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
@@ -32,10 +33,9 @@ impl Initiator {
             Ok(compared) => compared.differing,
             Err(trouble) => {
                 let reason = describe(trouble);
-                return partitions
-                    .into_iter()
-                    .map(|partition| (partition, reason.clone()))
-                    .collect();
+                return tree_of(
+                    partitions.into_iter().map(|partition| (partition, reason.clone())),
+                );
             }
         };
         let mut failed = BTreeMap::new();

@@ -6,10 +6,10 @@ use std::time::Duration;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::wire::{Failure, Invalid, Purged, RECORDS_BYTES_MAX, RECORDS_MAX};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::error::{RepairError, failure, malformed};
 use super::state::LocalReplica;
+use crate::runtime::join::join_all;
 use crate::store::replica::{Applied, ReplicaError, StoredKey};
 
 /// The delay and the number of retries when a stripe's queue is full.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecSet, sort};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{Holding, Leaf, record_digest};
 use atoll_protocol::record::PIECE_BYTES_MAX;
@@ -34,7 +35,7 @@ const RECEIVED_BYTES_MAX: usize = 64 << 20;
 const ENTRY_BYTES: usize = 64;
 
 /// The leaves to fetch from each peer.
-pub(super) type Leaves = BTreeMap<(NodeIndex, MerkleTreeId), BTreeSet<Leaf>>;
+pub(super) type Leaves = BTreeMap<(NodeIndex, MerkleTreeId), VecSet<Leaf>>;
 
 /// The records of one tree that need not be fetched again. By default, none are remembered.
 #[derive(Debug, Default)]
@@ -140,7 +141,7 @@ impl Initiator {
 
     fn by_tree(&self, leaves: Leaves) -> BTreeMap<MerkleTreeId, Remaining> {
         let mut leaves: Vec<_> = leaves.into_iter().collect();
-        leaves.sort_by_key(|((peer, _), _)| self.is_remote(*peer));
+        sort::by_key(&mut leaves, |((peer, _), _)| self.is_remote(*peer));
         let mut trees = BTreeMap::<_, Remaining>::new();
         for ((peer, tree), leaves) in leaves {
             trees

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::put::Liveness;
@@ -210,7 +211,7 @@ impl Initiator {
         due: &mut Due,
     ) {
         let mut sorted = trees;
-        sorted.sort_unstable();
+        sort::ascending(&mut sorted);
         sorted.dedup();
         for same_group in sorted.chunk_by(|left, right| left.sets == right.sets) {
             let mut is_busy = false;

@@ -17,6 +17,7 @@
 
 use std::collections::BTreeSet;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{Incarnation, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
@@ -233,7 +234,7 @@ impl LocalReplica {
     pub(super) fn opening(&self, group: PlacementGroup, partitions: &[Partition]) -> Opening {
         let stamp = self.stamp();
         let mut keyspaces = self.cluster.view().keyspaces_of(group);
-        keyspaces.sort_unstable();
+        sort::ascending(&mut keyspaces);
         Opening { stamp, keyspaces, frontiers: self.frontiers_of(group, partitions) }
     }
 

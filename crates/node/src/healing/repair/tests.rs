@@ -19,7 +19,7 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     let since = WallTime::from_micros(7);
     repair.compare_since(peer, None, since);
 
-    let trees: Vec<_> = schedule.pending.take(peer).collect();
+    let trees: Vec<_> = schedule.pending.take(peer).into_iter().collect();
     schedule.pending.begin(peer, &trees);
     let name = "carts".parse().unwrap();
     let mut carts = Keyspace { name, ..Keyspace::default_for(&deps.cluster.view().topology) };
@@ -28,7 +28,7 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     schedule.close_gaps(peer, trees.into_iter());
     assert_eq!(repair.uncompared_since(peer), Some(since));
 
-    let trees: Vec<_> = schedule.pending.take(peer).collect();
+    let trees: Vec<_> = schedule.pending.take(peer).into_iter().collect();
     schedule.pending.begin(peer, &trees);
     schedule.close_gaps(peer, trees.into_iter());
     assert_eq!(repair.uncompared_since(peer), None);

@@ -11,8 +11,7 @@
 //! Invariant: a tree is returned only if every leaf of it was hashed after its last mark was taken; an error puts the
 //! marks back.
 
-use std::collections::BTreeMap;
-
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::merkle::{LEAVES, Leaf, LeafHasher, PlacementGroup, Tree};
 use atoll_protocol::token::{Partition, Token};
@@ -40,10 +39,10 @@ struct PartitionTrees {
     /// [`View::sets_digest`] for which `groups` was last checked; `None` before the first update.
     keyspaces: Option<u64>,
     /// The keyspaces of the hashed keys, with their groups and leaves. An unknown keyspace has no group, and its keys are in no tree.
-    groups: BTreeMap<KeyspaceId, (Option<PlacementGroup>, LeafSet)>,
-    by_sets: BTreeMap<PlacementGroup, Tree>,
+    groups: VecMap<KeyspaceId, (Option<PlacementGroup>, LeafSet)>,
+    by_sets: VecMap<PlacementGroup, Tree>,
     /// The number of keys in each leaf of these trees.
-    counts: BTreeMap<PlacementGroup, Box<[u32; LEAVES]>>,
+    counts: VecMap<PlacementGroup, Box<[u32; LEAVES]>>,
 }
 
 impl Trees {
@@ -159,7 +158,7 @@ impl PartitionTrees {
             }
             !is_regrouped
         });
-        marked.sort_unstable();
+        sort::ascending(marked);
         marked.dedup();
     }
 
@@ -240,7 +239,7 @@ impl PartitionTrees {
 #[derive(Default)]
 struct OpenLeaf {
     leaf: Option<Leaf>,
-    hashers: BTreeMap<PlacementGroup, (LeafHasher, u32)>,
+    hashers: VecMap<PlacementGroup, (LeafHasher, u32)>,
 }
 
 impl OpenLeaf {
@@ -262,6 +261,8 @@ impl OpenLeaf {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use std::sync::Arc;
 
     use atoll_protocol::ids::Incarnation;

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
@@ -20,7 +21,6 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{RECORDS_MAX, RepairReply, RepairRequest};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::error::{RepairError, malformed, unexpected};
 use super::gather::sources;
@@ -30,6 +30,7 @@ use super::ranges::{partitions_of, sets_of};
 use super::records::split;
 use super::state::Initiator;
 use crate::cluster::state::Replicas;
+use crate::runtime::join::join_all;
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{PeerRecord, StoredKey};
 
@@ -161,7 +162,7 @@ impl Initiator {
         let opening = peers.iter().map(|peer| self.open_scope(*peer, sets, vec![partition]));
         let opening: Vec<_> = opening.collect();
         let mut scopes = join_all(opening).await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        let mut known: BTreeMap<KeyspaceId, Vec<PeerFrontier>> = BTreeMap::new();
+        let mut known: VecMap<KeyspaceId, Vec<PeerFrontier>> = VecMap::new();
         for (&peer, scope) in peers.iter().zip(&scopes) {
             let is_complete = replicas.is_complete(peer) && !state.filling.contains(&peer);
             let wanted: BTreeSet<KeyspaceId> = keys.iter().map(keyspace_of).collect();
@@ -174,7 +175,7 @@ impl Initiator {
             }
         }
         scopes.retain(|scope| !scope.peer_frontiers().is_empty());
-        let authorities: BTreeMap<KeyspaceId, Authority> =
+        let authorities: VecMap<KeyspaceId, Authority> =
             known.into_iter().map(|(id, known)| (id, Authority::of(known))).collect();
         let mut left: &[StoredKey] = keys;
         while !left.is_empty() {
@@ -241,7 +242,7 @@ impl Initiator {
     async fn read_held(
         &self,
         peers: &[NodeIndex],
-        authorities: &BTreeMap<KeyspaceId, Authority>,
+        authorities: &VecMap<KeyspaceId, Authority>,
         records: &mut Vec<PeerRecord>,
     ) -> Result<(), RepairError> {
         let keys: Vec<Bytes> = records.iter().map(|record| record.key.bytes().clone()).collect();

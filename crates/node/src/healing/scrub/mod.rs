@@ -24,10 +24,11 @@
 
 mod repair;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
@@ -76,7 +77,7 @@ pub struct Scrub {
 
 #[derive(Default)]
 struct State {
-    damaged: BTreeMap<String, DamagedFile>,
+    damaged: VecMap<String, DamagedFile>,
     status: ScrubStatus,
 }
 

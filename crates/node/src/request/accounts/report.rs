@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::Relaxed;
 
+use atoll_protocol::collections::{sort, tree_of};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::methods::{KeyTraffic, RequestCounts, Traffic};
 
@@ -34,8 +35,8 @@ impl Accounts {
         let rows = (bytes_max / ROW_BYTES).clamp(1, ROWS_MAX);
         traffic.period =
             now.since(MonoTime::from_nanos(period_at(now).saturating_sub(1) * PERIOD_NANOS));
-        traffic.clients = busiest(traffic.clients, rows, RequestCounts::total).collect();
-        traffic.keyspaces = busiest(traffic.keyspaces, rows, RequestCounts::total).collect();
+        traffic.clients = tree_of(busiest(traffic.clients, rows, RequestCounts::total));
+        traffic.keyspaces = tree_of(busiest(traffic.keyspaces, rows, RequestCounts::total));
         for ((keyspace, key), requests) in busiest(estimates.significant(), rows, |count| *count) {
             let mut row = KeyTraffic::default();
             row.keyspace = keyspace.to_string();
@@ -78,7 +79,7 @@ fn busiest<K, V>(
     requests: fn(&V) -> u64,
 ) -> impl Iterator<Item = (K, V)> {
     let mut all: Vec<(K, V)> = all.into_iter().collect();
-    all.sort_by_key(|(_, value)| Reverse(requests(value)));
+    sort::by_key(&mut all, |(_, value)| Reverse(requests(value)));
     all.into_iter().take(rows)
 }
 

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
@@ -35,7 +36,7 @@ pub(super) struct Shard {
 #[derive(Default)]
 pub(super) struct Period {
     pub(super) clients: BTreeMap<Role, (Arc<Account>, RequestCounts)>,
-    pub(super) keyspaces: BTreeMap<Name, RequestCounts>,
+    pub(super) keyspaces: VecMap<Name, RequestCounts>,
     pub(super) keys: KeySample,
 }
 

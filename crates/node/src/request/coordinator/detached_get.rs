@@ -1,9 +1,9 @@
 //! Continues a get individually when its batch cannot answer it. The get's state machine is started as of the time when the batch
 //! began, and takes over the reads that the batch has already sent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::get::GetInput;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
@@ -18,7 +18,7 @@ use crate::cluster::net::ReadCall;
 pub(super) struct FromBatch {
     pub(super) own: Option<Record>,
     /// The peers whose answers have not reached the machine.
-    peers: BTreeMap<NodeIndex, BatchedRead>,
+    peers: VecMap<NodeIndex, BatchedRead>,
 }
 
 pub(super) struct BatchedRead {

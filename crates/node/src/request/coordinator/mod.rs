@@ -59,6 +59,7 @@ pub(super) mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
 use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
@@ -260,7 +261,7 @@ impl Coordinator {
         };
         let mut slots: PerReplica<_> =
             nodes.iter().map(|slot| (rank(slot), self.replica_slot(target, *slot))).collect();
-        slots.sort_by_key(|(rank, _)| *rank);
+        sort::by_key(&mut slots, |(rank, _)| *rank);
         slots.iter().map(|(_, slot)| *slot).collect()
     }
 
@@ -283,7 +284,7 @@ impl Coordinator {
             .filter(|slot| needs_relay && slot.dc != here)
             .filter_map(|slot| Some((slot.node, peers.request_backlog(slot.node)?.wait)))
             .collect();
-        slots.sort_by_key(|&ReplicaSlot { node, dc, .. }| {
+        sort::by_key(slots, |&ReplicaSlot { node, dc, .. }| {
             (
                 node != own && peers.is_impaired(node, now),
                 slow_replicas.contains(&node),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::put::PutInput;
 use atoll_protocol::record::Record;
@@ -34,7 +35,7 @@ pub struct Operations {
     /// this count before they trust a reply.
     replacements: AtomicU64,
     /// The value of `replacements` after the last replacement of each peer.
-    replaced: Mutex<BTreeMap<NodeIndex, u64>>,
+    replaced: Mutex<VecMap<NodeIndex, u64>>,
 }
 
 impl Operations {

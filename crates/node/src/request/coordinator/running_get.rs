@@ -10,10 +10,10 @@
 //!
 //! [`Peers::begin_read`]: crate::cluster::net::Peers::begin_read
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::get::{
     GetEffect, GetError, GetInput, GetMachine, GetOutcome, ReadReason, batch,
 };
@@ -52,7 +52,7 @@ pub(super) type RunningGet = Running<Get>;
 pub(super) struct GetState {
     pub(super) reads: SmallVec<[PeerRead; 1]>,
     /// The pieces received so far of records larger than a frame, joined per peer.
-    pieces: BTreeMap<NodeIndex, Record>,
+    pieces: VecMap<NodeIndex, Record>,
     /// How many replacements of peers' data directories the state machine has been told about; `None` until a peer is queried.
     /// Replies from a directory that is replaced later must not count.
     pub(super) replacements: Option<u64>,

@@ -12,6 +12,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::MonoTime;
 
@@ -51,7 +52,7 @@ impl SlowReplicas {
         now: MonoTime,
     ) -> Vec<NodeIndex> {
         let mut dcs: PerReplica<DcIndex> = nodes.iter().map(|(_, dc, _)| *dc).collect();
-        dcs.sort_unstable();
+        sort::ascending(&mut dcs);
         dcs.dedup();
         let slow = |dc| match slow_replica(nodes, dc) {
             Some(node) => {
@@ -91,7 +92,7 @@ fn slow_replica(
     let here = nodes.iter().filter(|(_, node_dc, _)| *node_dc == dc);
     let mut rtts: PerReplica<(Duration, NodeIndex)> =
         here.filter_map(|(node, _, rtt)| Some(((*rtt)?, *node))).collect();
-    rtts.sort_unstable();
+    sort::ascending(&mut rtts);
     let [.., (next, _), (slowest, node)] = rtts.as_slice() else { return None };
     (*slowest > *next * TIMES + HICCUP).then_some(*node)
 }

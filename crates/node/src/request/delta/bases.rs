@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
@@ -126,7 +127,7 @@ impl<T> RecentRecords<T> {
     fn of_key(&self, key: &StoredKey) -> Vec<Bytes> {
         let peers = (key.clone(), NodeIndex(0))..=(key.clone(), NodeIndex(u16::MAX));
         let mut entries: Vec<_> = self.entries.range(peers).map(|(_, entry)| entry).collect();
-        entries.sort_unstable_by_key(|entry| Reverse(entry.number));
+        sort::by_key(&mut entries, |entry| Reverse(entry.number));
         entries.iter().map(|entry| entry.record.clone()).collect()
     }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::feed::peer::{Answer, List, Query, Selection};
 use atoll_protocol::feed::{Continuity, Cursor, CursorError};
 use atoll_protocol::ids::NodeIndex;
@@ -48,7 +49,7 @@ impl Feeds<'_> {
         );
         let patience = self.patience(plan);
         let mut lists = Lists::new();
-        let mut setbacks = BTreeMap::new();
+        let mut setbacks = VecMap::new();
         loop {
             let until = if awaited.is_empty() { plan.deadline } else { patience };
             match env.until(until, pending.next()).await.flatten() {
@@ -141,7 +142,7 @@ impl Feeds<'_> {
     fn check_history(
         &self,
         plan: &Plan<'_>,
-        setbacks: &BTreeMap<NodeIndex, Continuity>,
+        setbacks: &VecMap<NodeIndex, Continuity>,
     ) -> Result<(), Failure> {
         if setbacks.values().any(|continuity| *continuity == Continuity::RolledBack)
             || !setbacks.is_empty() && plan.is_quorum_anywhere(&|node| setbacks.contains_key(&node))

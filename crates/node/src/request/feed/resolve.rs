@@ -7,9 +7,9 @@
 //!
 //! The page ends early when it is full, or before a key that cannot be read.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::feed::peer::{Answer, Query};
 use atoll_protocol::feed::{Candidate, Step};
 use atoll_protocol::ids::NodeIndex;
@@ -17,7 +17,6 @@ use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
-use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 
 use super::listing::Lists;
@@ -25,6 +24,7 @@ use super::plan::Plan;
 use super::reconcile::is_decided;
 use super::{Changed, Feeds};
 use crate::request::coordinator::Target;
+use crate::runtime::join::join_all;
 use crate::store::replica::StoredKey;
 
 /// The maximum size of the keys and records in a page. A page exceeds it only if it has a single record.
@@ -46,7 +46,7 @@ const LOOKUP_ALLOWANCE: Duration = Duration::from_millis(2);
 pub(super) struct Resolved {
     pub(super) changed: Vec<Changed>,
     /// For each node, the lowest sequence number of a listed record that the page does not cover.
-    pub(super) missed: BTreeMap<NodeIndex, u64>,
+    pub(super) missed: VecMap<NodeIndex, u64>,
     /// The first listed key that this page does not include. The next page starts there.
     pub(super) next: Option<Bytes>,
 }
@@ -169,14 +169,14 @@ impl Feeds<'_> {
         let differing = items.iter().filter(|item| item.step == Step::Reconcile).count();
         let needs_sizes = differing.min(READS_AT_ONCE) * bytes_max > READ_BYTES_MAX;
         let mut nearest: Vec<NodeIndex> = lists.keys().copied().collect();
-        nearest.sort_by_cached_key(|node| {
+        sort::by_cached_key(&mut nearest, |node| {
             (*node != self.deps.cluster.own(), self.deps.peers.rtt(*node))
         });
         let source = |item: &Item| {
             let holder = nearest.iter().copied().find(|node| item.candidate.is_held_by(*node));
             holder.filter(|_| needs_sizes || item.step != Step::Reconcile)
         };
-        let mut wanted = BTreeMap::<NodeIndex, Vec<Bytes>>::new();
+        let mut wanted = VecMap::<NodeIndex, Vec<Bytes>>::new();
         for item in items {
             if let Some(node) = source(item) {
                 wanted.entry(node).or_default().push(item.candidate.key.clone());
@@ -191,7 +191,7 @@ impl Feeds<'_> {
                 _ => None,
             }
         });
-        let mut replies: BTreeMap<_, _> = join_all(fetches).await.into_iter().flatten().collect();
+        let mut replies: VecMap<_, _> = join_all(fetches).await.into_iter().flatten().collect();
         let take = |item: &Item| {
             let record = match source(item).and_then(|node| replies.get_mut(&node)) {
                 Some(records) => records.next()?,
@@ -206,7 +206,7 @@ impl Feeds<'_> {
 
 /// How many records of these sizes can be read concurrently, even if the largest ones coincide.
 pub(super) fn reads_at_once(mut sizes: Vec<usize>) -> usize {
-    sizes.sort_unstable();
+    sort::ascending(&mut sizes);
     let mut bytes = 0;
     let fitting = sizes.into_iter().rev().take(READS_AT_ONCE).take_while(|size| {
         bytes += size;

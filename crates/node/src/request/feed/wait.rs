@@ -8,12 +8,12 @@ use atoll_protocol::feed::peer::Query;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Feature;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::plan::Plan;
 use super::{Feed, Feeds};
 use crate::cluster::features::Party;
+use crate::runtime::join::join_all;
 
 /// The polling interval for a live node that cannot be waited on: it has failed, or has a write that the last pass could not cover.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,11 +10,11 @@ use atoll_protocol::codec;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::pubsub::{Batch, Outcome, Publication, Recipient};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::PubSub;
 use super::calls::{OnLoss, RETRY_PAUSE};
 use super::relay::{LOCAL_SPEEDUP, transfer_time};
+use crate::runtime::join::join_all;
 
 /// How long a batch waits for its predecessor, and a relay for a recipient that is busy: enough to replace a failed relay.
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);

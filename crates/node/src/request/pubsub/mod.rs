@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Once};
 
 use atoll_protocol::codec;
+use atoll_protocol::collections::{VecMap, VecSet, tree_of};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::pubsub::{
     Audience, Destination, Inbox, InterestIndex, InterestUpdate, Sender, Topic, topics_in,
@@ -62,16 +63,16 @@ struct State {
     epoch: Epoch,
     registry: Registry,
     /// The peers that support publish and subscribe.
-    peers: BTreeMap<NodeIndex, Peer>,
+    peers: VecMap<NodeIndex, Peer>,
     interest: InterestIndex,
     audience: Audience,
     /// The destinations that a task sends this node's subscriber counts to.
-    announcing: BTreeSet<Destination>,
-    senders: BTreeMap<Route, Sender>,
+    announcing: VecSet<Destination>,
+    senders: VecMap<Route, Sender>,
     /// The total size of the outgoing messages that are queued for all routes.
     sender_bytes: usize,
     /// The routes for which a task is currently sending batches.
-    flushing: BTreeSet<Route>,
+    flushing: VecSet<Route>,
     /// The number of the latest batch of any sender.
     sequence: u64,
     inbox: Inbox,
@@ -89,8 +90,8 @@ struct Peer {
 #[derive(Clone, Default)]
 pub(super) struct Totals {
     pub(super) published: u64,
-    pub(super) sent: BTreeMap<DcIndex, u64>,
-    pub(super) unconfirmed: BTreeMap<DcIndex, u64>,
+    pub(super) sent: VecMap<DcIndex, u64>,
+    pub(super) unconfirmed: VecMap<DcIndex, u64>,
 }
 
 /// The values of the metrics.
@@ -131,8 +132,7 @@ impl PubSub {
     pub(super) fn subscriptions(self: &Arc<Self>, keyspace: KeyspaceId) -> BTreeMap<Topic, u64> {
         self.update(|state| {
             let local = topics_in(state.registry.topics(), keyspace);
-            let mut sums =
-                BTreeMap::from_iter(local.map(|(topic, all)| (topic.clone(), all.len() as u64)));
+            let mut sums = tree_of(local.map(|(topic, all)| (topic.clone(), all.len() as u64)));
             for (topic, nodes) in topics_in(state.interest.topics(), keyspace) {
                 for (_, count) in nodes.iter().filter(|(node, _)| self.reaches(**node)) {
                     *sums.entry(topic.clone()).or_default() += count;

@@ -13,10 +13,10 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{Class, Scope, Traffic};
 use atoll_protocol::wire::{Feature, Method};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::PubSub;
 use crate::cluster::net::PeerMethod;
+use crate::runtime::join::join_all;
 
 /// How long a relay waits for the nodes of its datacenter: an eighth of what a subscription waits.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(250);

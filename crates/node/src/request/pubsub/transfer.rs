@@ -7,10 +7,11 @@
 //! - A publish that fails has reached no subscriber.
 //! - A recipient is given up only if it is unreachable or has restarted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::pubsub::{
@@ -50,7 +51,7 @@ impl PubSub {
     ) -> Result<u64, Failure> {
         let view = self.deps.cluster.view();
         self.update(|state| {
-            let mut routes = BTreeMap::<Route, BTreeSet<NodeIndex>>::new();
+            let mut routes = VecMap::<Route, BTreeSet<NodeIndex>>::new();
             let mut remote = 0;
             let topics = matching(state.interest.topics(), keyspace, &publication.channel);
             for (&node, count) in topics.flat_map(|(_, nodes)| nodes) {
@@ -60,8 +61,13 @@ impl PubSub {
                 }
             }
             let bytes = publication.charged_bytes();
-            let mut senders = routes.keys().filter_map(|route| state.senders.get(route));
-            if senders.any(|sender| sender.bytes() + bytes > SENDER_BYTES_MAX)
+            let is_full = |route: &Route| {
+                state
+                    .senders
+                    .get(route)
+                    .is_some_and(|sender| sender.bytes() + bytes > SENDER_BYTES_MAX)
+            };
+            if routes.keys().any(is_full)
                 || state.sender_bytes + bytes * routes.len() > NODE_SENDER_BYTES_MAX
             {
                 return Err(overloaded(Limit::OutboxFrames));

@@ -14,19 +14,21 @@ mod short;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::{
     self, HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply, ScaleReply, ScaleRequest,
 };
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 
 use super::accounts::Accounts;
 use super::console_logins::ConsoleLogins;
 use super::parts::ServiceParts;
 use super::sizes::Sizes;
 use crate::cluster::net::variant;
+use crate::runtime::join::join_all;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
@@ -136,29 +138,35 @@ impl Reports {
     }
 
     /// Sends `request` to all peers, and awaits `own` for this node. Returns the results in topology order.
-    pub(super) async fn everyone<T>(
+    pub(super) async fn everyone<T: Send + 'static>(
         &self,
         request: &PeerRequest,
         deadline: MonoTime,
         own: impl Future<Output = T>,
-        read: impl Fn(PeerReply) -> Option<T>,
+        read: impl Fn(PeerReply) -> Option<T> + Sync,
     ) -> Vec<NodeAnswer<T>> {
         let peers = &self.parts.deps.peers;
         self.ask_each(own, |node| peers.invoke(node, request, deadline).read(&read)).await
     }
 
     /// Like `everyone`, with any call.
-    pub(super) async fn ask_each<T, F: Future<Output = Result<T, String>>>(
+    pub(super) async fn ask_each<
+        T: Send + 'static,
+        F: Future<Output = Result<T, String>> + Send,
+    >(
         &self,
         own: impl Future<Output = T>,
-        ask: impl Fn(NodeIndex) -> F,
+        ask: impl Fn(NodeIndex) -> F + Sync,
     ) -> Vec<NodeAnswer<T>> {
         let (view, own_index) = (self.parts.deps.cluster.view(), self.parts.deps.cluster.own());
         let others = view.topology.node_indices().filter(|&index| index != own_index);
-        let asked = others.map(async |index| (index, ask(index).await));
+        let asked = others.map(|index| {
+            let ask = &ask;
+            async move { (index, ask(index).await) }
+        });
         let (own, mut told) = join(own, join_all(asked)).await;
         told.push((own_index, Ok(own)));
-        told.sort_unstable_by_key(|(index, _)| *index);
+        sort::by_key(&mut told, |(index, _)| *index);
         let named = |(index, told)| {
             let node = view.topology.node(index)?;
             Some(NodeAnswer { node: node.name.clone(), dc: view.dc_name(node.dc)?.clone(), told })

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::methods::{GetReplication, ReplicationLink};
-use futures_util::future::join_all;
 
 use super::Reports;
 use crate::cluster::net::OnNode;
+use crate::runtime::join::join_all;
 
 impl Reports {
     /// The reports that arrive in time. Nodes that are marked down are not asked, and no node is asked if there is only one

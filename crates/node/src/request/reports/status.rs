@@ -2,11 +2,12 @@
 //!
 //! Invariant: every node lists all its peers if that fits one message. Otherwise only the coordinator does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::codec;
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::put::Liveness;
@@ -20,7 +21,6 @@ use atoll_protocol::wire::{
     VersionSummary,
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::super::check::check_key;
 use super::Reports;
@@ -28,6 +28,7 @@ use super::short::{ShortReport, names};
 use crate::cluster::membership::Suspicion;
 use crate::cluster::state::View;
 use crate::request::coordinator::Target;
+use crate::runtime::join::join_all;
 use crate::telemetry::counters::Counter;
 
 /// The maximum number of observers listed per suspicion: enough to show that several agree.
@@ -293,7 +294,7 @@ fn may_fit(view: &View, up: usize) -> bool {
 /// Encodes the metadata size of each cell with data types. Empty without such cells.
 fn metadata_sizes<'a>(records: impl Iterator<Item = &'a Record>) -> Bytes {
     let cells = records.flat_map(Record::cells).filter(|(_, cell)| cell.body.is_mergeable());
-    let sizes: BTreeMap<Dot, u64> =
+    let sizes: VecMap<Dot, u64> =
         cells.map(|(dot, cell)| (dot, cell.body.metadata_bytes() as u64)).collect();
     codec::encode_payload(&sizes).ok().filter(|_| !sizes.is_empty()).unwrap_or_default()
 }
@@ -314,13 +315,13 @@ fn replica_state(record: Option<&Record>) -> ReplicaState {
 /// unreachable ones last.
 fn number_local_order(replicas: &mut [(Duration, ReplicaReport)]) {
     let mut order: Vec<usize> = (0..replicas.len()).collect();
-    order.sort_by_key(|&index| {
+    sort::by_key(&mut order, |&index| {
         replicas.get(index).map(|(cost, report)| {
             let is_unreachable = matches!(report.state, ReplicaState::Unreachable { .. });
             (is_unreachable, *cost)
         })
     });
-    let mut next_in_dc = BTreeMap::<Name, u16>::new();
+    let mut next_in_dc = VecMap::<Name, u16>::new();
     for index in order {
         let Some((_, report)) = replicas.get_mut(index) else {
             continue;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{DcLinks, Feature, NodeSummary, PeerReply, PeerRequest};
-use futures_util::future::join_all;
 
 use super::Reports;
 use crate::cluster::features::{Party, Support};
+use crate::runtime::join::join_all;
 
 /// The summary of a node, or why there is none.
 #[derive(Clone, Debug)]

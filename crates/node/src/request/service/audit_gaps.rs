@@ -6,8 +6,8 @@
 //! Invariant: a loss is reported unless the query is known to start after it.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
+use atoll_protocol::collections::{VecMap, VecSet, sort};
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::WallTime;
@@ -25,7 +25,7 @@ const REMOVED_MAX: usize = 32;
 
 /// The time at which each loss was detected, if known.
 #[derive(Default)]
-pub(super) struct Gaps(BTreeMap<AuditGap, WallTime>);
+pub(super) struct Gaps(VecMap<AuditGap, WallTime>);
 
 /// Starts a task that records the time of new losses of audit records at every topology change, so that these times do not depend
 /// on when the log is read.
@@ -44,7 +44,7 @@ impl Gaps {
     /// Reads the stored times, and adds those of new losses.
     pub(super) async fn update(deps: &Deps, directory: &Directory) -> Self {
         let view = deps.cluster.view();
-        let mut gaps = BTreeSet::from_iter(refill(directory));
+        let mut gaps = VecSet::from_iter(refill(directory));
         for (epoch, _) in removed_nodes(&view.topology).into_iter().take(REMOVED_MAX) {
             gaps.insert(AuditGap::Removal(epoch));
         }
@@ -122,6 +122,6 @@ fn removed_nodes(topology: &Topology) -> Vec<(Epoch, &Node)> {
             may_have_run.then_some((member.removed?, node))
         })
         .collect();
-    removed.sort_by_key(|(epoch, _)| Reverse(*epoch));
+    sort::by_key(&mut removed, |(epoch, _)| Reverse(*epoch));
     removed
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, tree_of};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::{Level, QuorumSpec};
@@ -99,7 +100,7 @@ struct DcReplicas {
 }
 
 /// The replicas of a placement group, in the datacenters that have any.
-type GroupReplicas<'a> = BTreeMap<DcIndex, &'a DcReplicas>;
+type GroupReplicas<'a> = VecMap<DcIndex, &'a DcReplicas>;
 
 impl Service {
     /// The cluster as this node sees it.
@@ -229,7 +230,7 @@ fn availability(
         let (readers, writers) = (count(&reads)?, count(&writes)?);
         Some(((dc, factor), DcReplicas { all, readers, writers, both }))
     });
-    let tables = BTreeMap::from_iter(tables);
+    let tables = VecMap::from_iter(tables);
     let mut groups = Vec::new();
     for members in view.keyspaces_by_sets().into_values() {
         let keyspaces: Vec<_> =
@@ -238,7 +239,7 @@ fn availability(
         let replicas: GroupReplicas<'_> =
             first.pairs(topology).filter_map(|pair| Some((pair.0, tables.get(&pair)?))).collect();
         let shares = |levels: &[Level]| {
-            let mut known = BTreeMap::new();
+            let mut known = VecMap::new();
             tabulate(view, levels, |level, local, name| {
                 let mut cut: Vec<_> = replicas.keys().copied().collect();
                 cut.retain(|dc| view.dc_name(*dc).is_some_and(|other| is_cut(name, other)));
@@ -267,10 +268,9 @@ fn availability(
 }
 
 fn by_dc(level: Vec<Availability>) -> BTreeMap<Name, f64> {
-    level
-        .into_iter()
-        .filter_map(|availability| Some((availability.dc, availability.share?)))
-        .collect()
+    tree_of(
+        level.into_iter().filter_map(|availability| Some((availability.dc, availability.share?))),
+    )
 }
 
 /// Evaluates `share` for each of `levels` and each datacenter that has nodes.

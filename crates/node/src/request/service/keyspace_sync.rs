@@ -20,7 +20,6 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::ServiceParts;
@@ -29,6 +28,7 @@ use super::params::BUDGET_DEFAULT;
 use crate::cluster::features::Party;
 use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 use crate::store::meta::MetaError;
 use crate::telemetry::conditions::ConditionKind;
 

@@ -9,7 +9,6 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quota::{Collector, SizeCursor, SizeUpdate};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Feature;
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
@@ -17,6 +16,7 @@ use super::local::LocalSizes;
 use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 use crate::request::parts::ServiceParts;
+use crate::runtime::join::join_all;
 
 /// The time between measurements in a cluster of up to 100 nodes.
 const PERIOD_MIN: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! Measures this node's share of each keyspace: its records in the partitions of which it is a complete replica.
 
-use std::collections::BTreeMap;
-
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::quota::{SizeCursor, SizeTable, SizeUpdate};
@@ -17,9 +16,9 @@ pub(super) struct LocalSizes {
     /// The epoch, the keyspaces and the number of unmeasured partitions that `owned` was computed for.
     basis: Option<(Epoch, u64, usize)>,
     /// By placement group: whether this node owns each partition, and how many it owns.
-    owned: BTreeMap<u64, (Vec<bool>, u64)>,
+    owned: VecMap<u64, (Vec<bool>, u64)>,
     /// The revision of each keyspace's key sample at the last measurement. Unchanged keyspaces are not measured again.
-    revisions: BTreeMap<KeyspaceId, u64>,
+    revisions: VecMap<KeyspaceId, u64>,
     /// The number of measurements so far. It rotates the stripe whose samples are verified first.
     round: usize,
 }
@@ -29,8 +28,8 @@ impl LocalSizes {
         Self {
             table: SizeTable::new(boot),
             basis: None,
-            owned: BTreeMap::new(),
-            revisions: BTreeMap::new(),
+            owned: VecMap::new(),
+            revisions: VecMap::new(),
             round: 0,
         }
     }
@@ -42,7 +41,7 @@ impl LocalSizes {
         if replica.standing() != ServingState::Serving {
             return None;
         }
-        let revisions: BTreeMap<KeyspaceId, u64> = replica.size_revisions()?;
+        let revisions: VecMap<KeyspaceId, u64> = replica.size_revisions()?;
         // Damaged partitions are left out, as if this node did not own them.
         let unmeasured = replica.unmeasured_partitions();
         let basis = (view.topology.epoch(), view.sets_digest(), unmeasured.len());

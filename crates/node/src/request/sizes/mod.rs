@@ -7,13 +7,13 @@
 mod exchange;
 mod local;
 
-use std::collections::BTreeMap;
 use std::fmt::Arguments;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use atoll_protocol::change::RestoreMarker;
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quota::{self, Share, SizeCursor, WARNING_PERCENT};
 use atoll_protocol::time::MonoTime;
@@ -38,7 +38,7 @@ pub(super) struct Sizes {
     /// The cursor and the earliest time of the next fetch. Locked during a fetch.
     next_fetch: Mutex<(SizeCursor, MonoTime)>,
     /// The last known size of each keyspace. It is replaced only during a fetch.
-    known: ArcSwap<BTreeMap<KeyspaceId, Known>>,
+    known: ArcSwap<VecMap<KeyspaceId, Known>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -132,11 +132,11 @@ impl Sizes {
 
     fn adopt(&self, rows: Vec<(KeyspaceId, Share)>) {
         let view = self.parts.deps.cluster.view();
-        let mut all: BTreeMap<KeyspaceId, Known> = (**self.known.load()).clone();
+        let mut all: VecMap<KeyspaceId, Known> = (**self.known.load()).clone();
         for (keyspace, total) in rows {
             all.entry(keyspace).or_default().total = total;
         }
-        for (keyspace, known) in &mut all {
+        for (keyspace, known) in all.iter_mut() {
             let Known { total, full_at } = *known;
             known.full_at = view
                 .topology

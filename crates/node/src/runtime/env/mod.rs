@@ -14,6 +14,7 @@ mod sizing;
 mod thresholds;
 mod memory;
 mod io;
+mod job;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,7 +23,6 @@ use std::time::Duration;
 
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::Features;
-use tokio::sync::oneshot;
 
 pub(crate) use io::IoKind;
 pub use memory::Memory;
@@ -81,18 +81,6 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn thresholds(&self) -> Thresholds {
         Thresholds::DEFAULT
     }
-}
-
-/// Wraps `job` so that it sends its result to the returned receiver.
-fn answered<T: Send + 'static>(
-    job: impl FnOnce() -> T + Send + 'static,
-) -> (Box<dyn FnOnce() + Send>, oneshot::Receiver<T>) {
-    let (done, result) = oneshot::channel();
-    let job = move || {
-        // The waiter may be gone; then the result is dropped.
-        let _ = done.send(job());
-    };
-    (Box::new(job), result)
 }
 
 /// The environment of one node. Cheap to clone.
@@ -162,9 +150,10 @@ impl Env {
     /// # Cancellation
     /// The job runs to its end even if the returned future is dropped.
     pub async fn blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        let (job, result) = answered(job);
+        let (job, result) = job::with_result(job);
         self.backend.blocking(job);
-        self.result(result).await
+        self.wait_for(&result.end).await;
+        result.take()
     }
 
     /// Runs a blocking `job` at low priority and returns its result. To avoid priority inversion, the job must hold no lock that
@@ -176,9 +165,10 @@ impl Env {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let (job, result) = answered(job);
+        let (job, result) = job::with_result(job);
         self.backend.background(job);
-        self.result(result).await
+        self.wait_for(&result.end).await;
+        result.take()
     }
 
     /// Runs a `job` that visits each of `partitions`: directly if they are few, otherwise off the request threads.
@@ -193,15 +183,11 @@ impl Env {
         if are_few { job() } else { self.blocking(job).await }
     }
 
-    async fn result<T>(&self, result: oneshot::Receiver<T>) -> T {
-        match result.await {
-            Ok(value) => value,
-            Err(_) => {
-                // The job panicked, or the runtime is shutting down. In a shutdown the yield never returns, so only a panic
-                // exits.
-                tokio::task::yield_now().await;
-                self.exit("a blocking job did not finish")
-            }
+    async fn wait_for(&self, job: &job::JobEnd) {
+        if !job.wait().await {
+            // The job panicked, or the runtime is shutting down. In a shutdown the yield never returns, so only a panic exits.
+            tokio::task::yield_now().await;
+            self.exit("a blocking job did not finish")
         }
     }
 

@@ -6,9 +6,9 @@
 //! Debug and trace lines are not limited, since they are enabled deliberately. Events with a [`SKIPPED`] field have their own
 //! limit.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 use tracing::{Event, Level, Subscriber};
@@ -28,7 +28,7 @@ const SKIPPED: &str = "skipped";
 pub struct Repeats<C> {
     clock: C,
     /// Keyed by event name, which includes the file and line.
-    kinds: Mutex<BTreeMap<&'static str, Kind>>,
+    kinds: Mutex<VecMap<&'static str, Kind>>,
 }
 
 /// The leaky bucket of one call site.

@@ -11,10 +11,10 @@ mod tests;
 
 mod latency;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
@@ -100,7 +100,7 @@ struct State {
     latency_sum: Duration,
     last_sample: Option<MonoTime>,
     /// For each class of work, when it will have paused long enough to be within its share of the time.
-    resumes_at: BTreeMap<WorkClass, MonoTime>,
+    resumes_at: VecMap<WorkClass, MonoTime>,
 }
 
 impl Pacer {

@@ -19,6 +19,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::NodeIndex;
 use parking_lot::RwLock;
@@ -47,7 +48,7 @@ pub(crate) struct ReadMemory {
     /// The records that gets hold while they wait for other replicas. It fills only if reservations were far too small.
     records: Arc<Pool>,
     by_name: RwLock<BTreeMap<Role, Arc<Reader>>>,
-    by_peer: RwLock<BTreeMap<NodeIndex, Arc<Reader>>>,
+    by_peer: RwLock<VecMap<NodeIndex, Arc<Reader>>>,
 }
 
 impl ReadMemory {

@@ -17,7 +17,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{WorkerError, WorkerStatus, cut_reason};
 use parking_lot::Mutex;
 
-use crate::runtime::env::Env;
+use crate::runtime::env::{BoxFuture, Env};
 use crate::runtime::tasks::Tasks;
 
 /// A loop of background work.
@@ -37,6 +37,32 @@ pub trait Worker: Send + 'static {
     /// and dropped when that wait ends.
     fn woken(&mut self) -> impl Future<Output = Duration> + Send {
         pending()
+    }
+}
+
+/// A [`Worker`] as a trait object, so that the runner is compiled once.
+trait AnyWorker: Send {
+    fn ending(&self) -> Ending;
+    fn first_pause(&self) -> Next;
+    fn boxed_step<'a>(&'a mut self, report: &'a Report) -> BoxFuture<'a, Next>;
+    fn boxed_woken(&mut self) -> BoxFuture<'_, Duration>;
+}
+
+impl<W: Worker> AnyWorker for W {
+    fn ending(&self) -> Ending {
+        W::ENDING
+    }
+
+    fn first_pause(&self) -> Next {
+        self.first()
+    }
+
+    fn boxed_step<'a>(&'a mut self, report: &'a Report) -> BoxFuture<'a, Next> {
+        Box::pin(self.step(report))
+    }
+
+    fn boxed_woken(&mut self) -> BoxFuture<'_, Duration> {
+        Box::pin(self.woken())
     }
 }
 
@@ -104,6 +130,10 @@ impl Workers {
 
     /// Runs `worker` until `tasks` stop. Workers of one kind share a `name`.
     pub fn start(&self, tasks: &Tasks, name: &'static str, worker: impl Worker) {
+        self.start_any(tasks, name, Box::new(worker));
+    }
+
+    fn start_any(&self, tasks: &Tasks, name: &'static str, worker: Box<dyn AnyWorker>) {
         let report = Report { name, env: self.env.clone(), state: Arc::default() };
         self.reports.lock().push(report.clone());
         tasks.spawn(name, run(worker, report, tasks.clone()));
@@ -174,20 +204,20 @@ impl Report {
 }
 
 /// Takes one step after the other until `tasks` stop.
-async fn run<W: Worker>(mut worker: W, report: Report, tasks: Tasks) {
-    let mut next = worker.first();
+async fn run(mut worker: Box<dyn AnyWorker>, report: Report, tasks: Tasks) {
+    let (ending, mut next) = (worker.ending(), worker.first_pause());
     loop {
         tokio::select! {
             biased;
             () = tasks.cancelled() => {}
-            () = pause(&mut worker, &report.env, next) => {}
+            () = pause(&mut *worker, &report.env, next) => {}
         }
-        if tasks.is_stopping() && W::ENDING != Ending::WhenIdle {
+        if tasks.is_stopping() && ending != Ending::WhenIdle {
             return;
         }
         report.begin_step();
-        let step = worker.step(&report);
-        next = if W::ENDING == Ending::AtOnce {
+        let step = worker.boxed_step(&report);
+        next = if ending == Ending::AtOnce {
             tokio::select! {
                 biased;
                 () = tasks.cancelled() => return,
@@ -204,12 +234,12 @@ async fn run<W: Worker>(mut worker: W, report: Report, tasks: Tasks) {
 }
 
 /// Sleeps until the next step is due.
-async fn pause<W: Worker>(worker: &mut W, env: &Env, next: Next) {
+async fn pause(worker: &mut dyn AnyWorker, env: &Env, next: Next) {
     match next {
         Next::Step | Next::End => {}
         Next::Rest(span) => env.sleep(span).await,
         Next::Wait(span) => {
-            if let Some(settle) = env.until(env.mono().after(span), worker.woken()).await
+            if let Some(settle) = env.until(env.mono().after(span), worker.boxed_woken()).await
                 && !settle.is_zero()
             {
                 env.sleep(settle).await;

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::Topology;
 use atoll_quic::LinkEmulator;
-use futures_util::future::join_all;
 
 use super::start::{NodeOptions, Wan};
 use crate::cluster::net::{EmulatedLinks, EmulatedPeer, FaultPolicy};
 use crate::deps::Deps;
+use crate::runtime::join::join_all;
 
 const NO_EMULATION: NodeOptions = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
 
@@ -57,5 +58,5 @@ async fn peers(topology: &Topology, own: NodeIndex, wan: Wan) -> BTreeMap<Name, 
         };
         Some((node.name.clone(), EmulatedPeer { addresses, wan_delay }))
     });
-    join_all(peers).await.into_iter().flatten().collect()
+    tree_of(join_all(peers).await.into_iter().flatten())
 }

@@ -1,7 +1,6 @@
 //! When this node first noticed each loss of audit records. Older releases ignore the entry.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -23,12 +22,12 @@ impl Meta {
     /// Returns when each of `gaps` was first noticed. Stores `now` for new ones, and forgets those that are not listed.
     pub(crate) fn date_audit_gaps(
         &self,
-        gaps: &BTreeSet<AuditGap>,
+        gaps: &VecSet<AuditGap>,
         now: WallTime,
-    ) -> Result<BTreeMap<AuditGap, WallTime>, MetaError> {
-        let stored: BTreeMap<AuditGap, WallTime> = self.read(AUDIT_GAPS)?.unwrap_or_default();
+    ) -> Result<VecMap<AuditGap, WallTime>, MetaError> {
+        let stored: VecMap<AuditGap, WallTime> = self.read(AUDIT_GAPS)?.unwrap_or_default();
         let dated =
-            BTreeMap::from_iter(gaps.iter().map(|gap| (*gap, *stored.get(gap).unwrap_or(&now))));
+            VecMap::from_iter(gaps.iter().map(|gap| (*gap, *stored.get(gap).unwrap_or(&now))));
         if dated != stored {
             self.write(AUDIT_GAPS, &dated)?;
         }

@@ -42,6 +42,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::{Incarnation, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
@@ -216,7 +217,7 @@ impl Meta {
         let (incarnation, minted, last_stop) = match (marker.filter(is_current), last) {
             (Some(marker), Some(last)) if marker.incarnation == last => {
                 let minted = marker.minted.into_iter().map(|(p, count)| (Partition(p), count));
-                (last, minted.collect(), LastStop::Clean)
+                (last, tree_of(minted), LastStop::Clean)
             }
             (_, None) => (fresh, BTreeMap::new(), LastStop::FirstBoot),
             (_, Some(last)) if seeded_bug(Mutant::IncarnationKept) => {
@@ -315,6 +316,19 @@ impl Meta {
         &self,
         work: impl FnOnce(&Database) -> Result<T, MetaError>,
     ) -> Result<T, MetaError> {
+        let (mut work, mut output) = (Some(work), None);
+        self.with_database(&mut |database| {
+            output = Some(work.take().expect("it is called once")(database)?);
+            Ok(())
+        })?;
+        Ok(output.expect("the work has succeeded"))
+    }
+
+    /// The part of [`Self::on_database`] that is not generic.
+    fn with_database(
+        &self,
+        work: &mut dyn FnMut(&Database) -> Result<(), MetaError>,
+    ) -> Result<(), MetaError> {
         let mut slot = self.database.lock();
         let database = match slot.take() {
             Some(database) => database,
@@ -339,18 +353,24 @@ impl Meta {
     }
 
     fn read<F: DeserializeOwned>(&self, fact: &str) -> Result<Option<F>, MetaError> {
-        let stored = self.on_database(|database| {
+        self.read_bytes(fact)?.map(|stored| decode(fact, &stored)).transpose()
+    }
+
+    fn read_bytes(&self, fact: &str) -> Result<Option<Vec<u8>>, MetaError> {
+        self.on_database(|database| {
             let transaction = database.begin_read().map_err(redb::Error::from)?;
             let table = transaction.open_table(FACTS).map_err(redb::Error::from)?;
             let guard = table.get(fact).map_err(redb::Error::from)?;
             Ok(guard.map(|guard| guard.value().to_vec()))
-        })?;
-        stored.map(|stored| decode(fact, &stored)).transpose()
+        })
     }
 
     fn write<F: Serialize>(&self, fact: &str, value: &F) -> Result<(), MetaError> {
-        let bytes = encode(value)?;
-        self.change(|table| table.insert(fact, bytes.as_slice()).map(|_| ()))
+        self.write_bytes(fact, &encode(value)?)
+    }
+
+    fn write_bytes(&self, fact: &str, bytes: &[u8]) -> Result<(), MetaError> {
+        self.change(|table| table.insert(fact, bytes).map(|_| ()))
     }
 
     fn remove(&self, fact: &str) -> Result<(), MetaError> {

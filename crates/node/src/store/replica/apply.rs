@@ -1,8 +1,8 @@
 //! Applies records from other nodes, for requests or for background work.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -53,7 +53,7 @@ impl Replica {
     ) -> Vec<Result<Applied, ReplicaError>> {
         let mut outcomes = Vec::with_capacity(records.len());
         for some in records.chunks(GROUP_RECORDS_MAX) {
-            let (mut groups, mut answers) = (BTreeMap::<usize, Vec<Job>>::new(), Vec::new());
+            let (mut groups, mut answers) = (VecMap::<usize, Vec<Job>>::new(), Vec::new());
             for (key, record) in some.iter().cloned() {
                 let stripe = self.stripe_of(key.partition(self.inner.partitions));
                 let ((then, answer), admission) = (awaited(), Admission::Frontier);

@@ -58,6 +58,7 @@ struct OpenCut {
 impl Frontiers {
     /// Starts from the persisted frontiers.
     pub fn new(stored: impl IntoIterator<Item = StoredFrontier>) -> Self {
+        // `collect` fills the nodes of the tree, which stays in memory.
         let stored =
             stored.into_iter().map(|(place, frontier)| (place, Arc::new(frontier))).collect();
         Self { stored: RwLock::new(stored), ..Self::default() }

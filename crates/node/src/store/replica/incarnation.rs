@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::Incarnation;
 use atoll_protocol::token::{Partition, Partitions};
 use parking_lot::{Mutex, MutexGuard};
@@ -52,11 +53,12 @@ impl CurrentIncarnation {
     }
 
     pub(super) fn minted(&self) -> BTreeMap<Partition, u64> {
-        (0..)
-            .map(Partition)
-            .zip(&self.counters)
-            .filter_map(|(partition, counter)| Some((partition, (*counter.lock())?)))
-            .collect()
+        tree_of(
+            (0..)
+                .map(Partition)
+                .zip(&self.counters)
+                .filter_map(|(partition, counter)| Some((partition, (*counter.lock())?))),
+        )
     }
 }
 

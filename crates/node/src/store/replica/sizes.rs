@@ -9,10 +9,11 @@
 //! - Each stripe has its own samples and lock, so stripes never wait for each other.
 //! - No lock is held while the disk is read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quota::{Census, Estimate, Measurement, SampleKey};
 use atoll_protocol::record::Record;
@@ -50,7 +51,7 @@ pub(super) struct Samples {
 #[derive(Default)]
 #[repr(align(128))]
 struct Shard {
-    by_keyspace: BTreeMap<KeyspaceId, Census>,
+    by_keyspace: VecMap<KeyspaceId, Census>,
     /// The number of entries that is divided among this stripe's samples.
     entries_total: usize,
     /// The number of samples with entries.
@@ -138,7 +139,7 @@ impl Samples {
     /// Removes the sampled records in the dropped key `ranges`, which must begin and end at token boundaries.
     pub(super) fn note_dropped(&self, ranges: &[Range<&[u8]>]) {
         let mut sorted: Vec<Range<&[u8]>> = ranges.to_vec();
-        sorted.sort_unstable_by_key(|range| range.start);
+        sort::by_key(&mut sorted, |range| range.start);
         let is_dropped = |token: Token| {
             let head: [u8; 8] = token.0.to_be_bytes();
             let next = sorted.partition_point(|range| range.end <= head.as_slice());
@@ -195,12 +196,12 @@ impl Samples {
 impl Replica {
     /// Applies expiries, and returns the summed [revisions](Census::revision) of each keyspace that has had records; `None` during
     /// the startup pass.
-    pub(crate) fn size_revisions(&self) -> Option<BTreeMap<KeyspaceId, u64>> {
+    pub(crate) fn size_revisions(&self) -> Option<VecMap<KeyspaceId, u64>> {
         let sizes: &Samples = &self.inner.sizes;
         if !sizes.is_complete() {
             return None;
         }
-        let mut sums: BTreeMap<KeyspaceId, u64> = BTreeMap::new();
+        let mut sums: VecMap<KeyspaceId, u64> = VecMap::new();
         let now: WallTime = self.inner.env.wall();
         for shard in &sizes.shards {
             let keyspaces: Vec<KeyspaceId> = shard.lock().by_keyspace.keys().copied().collect();

@@ -2,8 +2,7 @@
 //!
 //! Invariant: spans are read in key order under one limit, so all lists are complete up to the same position.
 
-use std::collections::BTreeMap;
-
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::scan::Order;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
@@ -37,7 +36,7 @@ pub(crate) struct Span {
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SpanLists {
     /// The entries and records of each list. Empty lists may be missing.
-    pub(crate) lists: BTreeMap<u16, (RangeReply, Vec<Bytes>)>,
+    pub(crate) lists: VecMap<u16, (RangeReply, Vec<Bytes>)>,
     /// The stored key at which the next request continues all lists; `None` if every partition range was read to its end.
     pub(crate) next: Option<Bytes>,
 }
@@ -89,7 +88,7 @@ impl Inner {
         rest.keys_max = rest.keys_max.clamp(1, KEYS_MAX);
         rest.bytes_max = rest.bytes_max.clamp(1, BYTES_MAX);
         let mut work = WORK_MIN.max(rest.keys_max as usize * WORK_PER_KEY);
-        let mut lists = BTreeMap::<u16, (RangeReply, Vec<Bytes>)>::new();
+        let mut lists = VecMap::<u16, (RangeReply, Vec<Bytes>)>::new();
         for span in spans {
             let mut from = span.first;
             while let Some((first, last)) = self.key_index.next_read(rest.keyspace, from, span.last)

@@ -5,9 +5,9 @@
 //! - A segment is never appended to after a restart or an error, so only its end can be torn.
 //! - Old segments are removed only after a successful write.
 
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_storage::{Disk, DiskFile, OpenHow};
 
 use crate::mutants::{Mutant, seeded_bug};
@@ -31,7 +31,7 @@ pub(super) enum Stream {
 /// Appends audit records to the current file of each stream.
 #[derive(Default)]
 pub(super) struct Writer {
-    open: BTreeMap<Stream, Segment>,
+    open: VecMap<Stream, Segment>,
 }
 
 struct Segment {
@@ -68,7 +68,7 @@ impl Stream {
         let number =
             |name: &String| name.strip_prefix(self.prefix())?.strip_suffix(".jsonl")?.parse().ok();
         let mut numbers: Vec<u64> = names.iter().filter_map(number).collect();
-        numbers.sort_unstable_by(|a, b| b.cmp(a));
+        sort::by(&mut numbers, |a, b| b.cmp(a));
         Ok(numbers)
     }
 

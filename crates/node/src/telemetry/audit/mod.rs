@@ -14,12 +14,12 @@ mod event;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -83,8 +83,8 @@ struct Inner {
 #[derive(Default)]
 struct State {
     /// Lines stay here until they are durable.
-    queues: BTreeMap<Stream, Vec<u8>>,
-    refusals: BTreeMap<(Caller, Action), AuditRecord>,
+    queues: VecMap<Stream, Vec<u8>>,
+    refusals: VecMap<(Caller, Action), AuditRecord>,
     has_timer: bool,
     /// Why the last write failed.
     error: Option<String>,
@@ -218,7 +218,7 @@ impl AuditLog {
     /// Writes what is queued. A write that has begun continues if the future is dropped.
     async fn flush(&self) {
         let mut writer = self.0.writer.clone().lock_owned().await;
-        let batches: BTreeMap<Stream, Vec<u8>> = self.0.state.lock().queues.clone();
+        let batches: VecMap<Stream, Vec<u8>> = self.0.state.lock().queues.clone();
         let Some(disk) = self.0.disk.clone().filter(|_| !batches.is_empty()) else { return };
         let inner: Arc<Inner> = self.0.clone();
         let write = move || {

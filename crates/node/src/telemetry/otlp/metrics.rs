@@ -5,10 +5,10 @@
 //!
 //! Invariant: every point has the labels of a scraped sample, so that the same queries work on both.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, VecSet};
 use opentelemetry::KeyValue;
 use opentelemetry::metrics::{AsyncInstrument, BoundHistogram, Meter, MeterProvider};
 use opentelemetry_sdk::Resource;
@@ -34,9 +34,9 @@ pub(crate) struct Instruments {
     meter: Meter,
     reader: SharedReader,
     latest: Arc<Mutex<Snapshot>>,
-    observed: BTreeSet<&'static str>,
+    observed: VecSet<&'static str>,
     /// Each histogram with the totals already recorded in it.
-    histograms: BTreeMap<SeriesId, (BoundHistogram<f64>, Durations)>,
+    histograms: VecMap<SeriesId, (BoundHistogram<f64>, Durations)>,
 }
 
 impl Instruments {
@@ -53,8 +53,8 @@ impl Instruments {
             _provider: provider,
             reader,
             latest: Arc::default(),
-            observed: BTreeSet::new(),
-            histograms: BTreeMap::new(),
+            observed: VecSet::new(),
+            histograms: VecMap::new(),
         }
     }
 

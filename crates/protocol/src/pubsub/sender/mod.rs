@@ -21,6 +21,7 @@ use bytes::Bytes;
 use super::chunks::{Chunks, Finished};
 use super::outbox::IN_FLIGHT_BYTES_MAX;
 use super::{BATCHES_IN_FLIGHT_MAX, Batch, Origin, Outbox, Publication, Recipient};
+use crate::collections::VecMap;
 use crate::ids::NodeIndex;
 use crate::time::MonoTime;
 
@@ -44,7 +45,7 @@ pub struct Sender {
     /// The state of each batch that is sent through the relay, by sequence number. Its messages are in `chunks` under the same
     /// number.
     relayed: BTreeMap<u64, Stage>,
-    lanes: BTreeMap<NodeIndex, Lane>,
+    lanes: VecMap<NodeIndex, Lane>,
     /// The recipients that may need a direct call.
     ready: BTreeSet<NodeIndex>,
 }
@@ -112,7 +113,7 @@ impl Sender {
             chunks: Chunks::default(),
             relay: None,
             relayed: BTreeMap::new(),
-            lanes: BTreeMap::new(),
+            lanes: VecMap::new(),
             ready: BTreeSet::new(),
         }
     }
@@ -248,7 +249,7 @@ impl Sender {
     /// scheduled to get the batch directly.
     fn relay_recipients(&mut self, now: MonoTime, number: u64) -> Vec<NodeIndex> {
         let mut nodes = Vec::new();
-        for (node, lane) in &mut self.lanes {
+        for (node, lane) in self.lanes.iter_mut() {
             match lane.unconfirmed.get_mut(&number).filter(|batch| batch.direct.is_none()) {
                 Some(batch) if now < lane.direct_until => {
                     batch.direct = Some(Stage::Due);

@@ -6,11 +6,12 @@
 //! Invariant: the result depends only on the set of cells.
 
 use std::cmp::max_by_key;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::account::{Tally, TallyName, Writer};
 use super::accounts::{AccountEntry, Accounts};
 use super::{Account, Eras, Ledger};
+use crate::collections::VecSet;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, Lineage};
 use crate::time::WallTime;
@@ -130,7 +131,7 @@ impl Ledger {
         };
         let living = siblings.iter().filter(|(cell, _)| self.is_living(cell));
         let versions = living.flat_map(|(_, ledger)| &ledger.expiries).copied();
-        BTreeSet::from_iter(versions).into_iter().filter(survives).collect()
+        VecSet::from_iter(versions).into_iter().filter(survives).collect()
     }
 }
 

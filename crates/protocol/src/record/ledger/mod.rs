@@ -15,7 +15,6 @@ mod accounts;
 mod encoding;
 mod merge;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +24,7 @@ use self::account::{TallyName, Writer};
 pub(crate) use self::accounts::AccountEntry;
 use self::accounts::Accounts;
 use super::{Cell, Record, ValueType};
+use crate::collections::VecSet;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
@@ -151,8 +151,8 @@ impl Ledger {
     }
 
     /// The times at which additions have expired.
-    pub(crate) fn past_expiries(&self) -> BTreeSet<WallTime> {
-        let mut times = BTreeSet::new();
+    pub(crate) fn past_expiries(&self) -> VecSet<WallTime> {
+        let mut times = VecSet::new();
         for entry in self.accounts.iter().filter(|entry| entry.has_expired()) {
             times.extend(entry.account().expiries());
         }

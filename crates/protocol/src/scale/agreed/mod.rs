@@ -14,13 +14,13 @@
 //! - A server's stage only advances.
 //! - A server becomes unwanted only when its node is not a cluster member.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Peak, Rules};
 use crate::backoff::Backoff;
+use crate::collections::{VecMap, sort};
 use crate::ids::{Name, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
@@ -48,7 +48,7 @@ const ORDER_DELAYS: Backoff = Backoff::new(Duration::from_mins(1), Duration::fro
 /// The autoscaling state of each datacenter that has autoscaling configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scaling {
-    pub(crate) dcs: BTreeMap<Name, DcScaling>,
+    pub(crate) dcs: VecMap<Name, DcScaling>,
 }
 
 /// The autoscaling state of one datacenter.
@@ -321,7 +321,7 @@ impl DcScaling {
     fn announce(&mut self, peak: Peak) {
         self.peaks.retain(|known| known.from != peak.from);
         self.peaks.push(peak);
-        self.peaks.sort_by_key(|peak| peak.from);
+        sort::by_key(&mut self.peaks, |peak| peak.from);
         let excess = self.peaks.len().saturating_sub(PEAKS_MAX);
         self.peaks.drain(..excess);
         assert!(self.peaks.is_sorted_by(|a, b| a.from < b.from), "one moment has one announcement");

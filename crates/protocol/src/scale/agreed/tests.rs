@@ -22,7 +22,7 @@ fn after(edits: &[ScaleEdit]) -> DcScaling {
     let mut dc = DcScaling::new(Rules::default());
     let node_called = |name: &Name| name.as_str().strip_prefix('n')?.parse().ok().map(NodeIndex);
     edits.iter().for_each(|edit| dc.make(edit, node_called));
-    assert!(Scaling { dcs: BTreeMap::from([(name("eu"), dc.clone())]) }.is_legal());
+    assert!(Scaling { dcs: VecMap::from([(name("eu"), dc.clone())]) }.is_legal());
     dc
 }
 

@@ -12,13 +12,14 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
 use super::{ClusterVersion, Refusal, Topology};
+use crate::collections::VecMap;
 use crate::ids::DcIndex;
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::mutants::{Mutant, seeded_bug};
@@ -44,7 +45,7 @@ pub enum TableEdit {
 
 /// The placement tables that the topology maintains for replication factors above [`COMMON_FACTOR_MAX`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct AgreedTables(BTreeMap<TableId, TableState>);
+pub(super) struct AgreedTables(VecMap<TableId, TableState>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum TableState {

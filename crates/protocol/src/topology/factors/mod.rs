@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::edit::Refusal;
 use super::owners::MoveEnd;
 use super::{ClusterVersion, Move, TableId, Topology};
+use crate::collections::VecMap;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Epoch, KeyspaceId, Name};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::topology::digest::Canonical;
@@ -48,7 +49,7 @@ struct KeyspaceFactors {
 
 /// The factors of every keyspace whose replication was ever changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct FactorChanges(BTreeMap<KeyspaceId, KeyspaceFactors>);
+pub(super) struct FactorChanges(VecMap<KeyspaceId, KeyspaceFactors>);
 
 impl FactorChanges {
     pub(super) fn is_empty(&self) -> bool {

@@ -10,7 +10,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU64;
 
@@ -19,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::digest::Canonical;
 use super::{Refusal, Topology};
 use crate::codec::{self, CodecError};
+use crate::collections::VecMap;
 use crate::ids::{Epoch, NodeIndex};
 
 /// The formats and rules that a cluster has agreed to use.
@@ -48,7 +48,7 @@ pub(super) struct Finalization {
     id: ClusterId,
     id_since: Epoch,
     /// The first address of each founder that has changed it.
-    first_addresses: BTreeMap<NodeIndex, String>,
+    first_addresses: VecMap<NodeIndex, String>,
 }
 
 impl ClusterVersion {
@@ -177,7 +177,7 @@ impl Topology {
         if let Some(section) = &mut self.finalization {
             section.version = version;
         } else {
-            let (id, id_since, first_addresses) = (self.derive_id()?, self.epoch, BTreeMap::new());
+            let (id, id_since, first_addresses) = (self.derive_id()?, self.epoch, VecMap::new());
             self.finalization =
                 Some(Finalization { version, id, id_since, first_addresses }.into());
         }

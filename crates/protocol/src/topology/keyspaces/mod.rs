@@ -21,6 +21,7 @@ use super::digest::Canonical;
 use super::edit::{Edit, Refusal};
 use super::{DefaultAccess, InternalEdit, Topology};
 use crate::codec;
+use crate::collections::VecMap;
 use crate::ids::{DEFAULT_KEYSPACE_ID, Epoch, KeyspaceId, Name};
 use crate::limits::{GRANTS_MAX, RECORD_BYTES_MAX_CEILING};
 use crate::time::WallTime;
@@ -120,7 +121,7 @@ struct Changed {
 
 /// The overrides of all keyspaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KeyspaceChanges(BTreeMap<KeyspaceId, Changed>);
+pub(super) struct KeyspaceChanges(VecMap<KeyspaceId, Changed>);
 
 /// A dropped keyspace whose data is still retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::sort;
 use crate::ids::{DcIndex, Name};
 use crate::topology::{Edit, Refusal, SectionEdit, Topology};
 
@@ -145,7 +146,7 @@ impl Topology {
         let links = &mut Arc::make_mut(&mut self.network).links;
         links.retain(|other| other.between != link.between);
         links.extend((new != LinkSettings::default()).then_some(link));
-        links.sort_by_key(|link| link.between);
+        sort::by_key(links, |link| link.between);
         assert_eq!(self.link_settings(b, a), new, "both directions have the same settings");
         debug_assert!(self.has_legal_link_settings(), "every node can decode the result");
         Ok(())

@@ -12,7 +12,6 @@ mod local_addresses;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::Topology;
 use super::digest::Canonical;
 use crate::codec::CodecError;
+use crate::collections::VecMap;
 use crate::ids::NodeIndex;
 
 use links::StoredLink;
@@ -33,8 +33,8 @@ pub(super) struct Network {
     /// Sorted by datacenters.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     links: Vec<StoredLink>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    local_addresses: BTreeMap<NodeIndex, String>,
+    #[serde(skip_serializing_if = "VecMap::is_empty")]
+    local_addresses: VecMap<NodeIndex, String>,
 }
 
 impl Network {

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 
 use super::{DcPartition, Move, Owners};
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::placement::Table;
 use crate::token::{Partition, Partitions};
@@ -67,7 +68,7 @@ impl Owners {
     /// Decodes all of `bytes`; `None` if they are malformed. Does not check that the nodes exist.
     pub(in crate::topology) fn decode(mut bytes: &[u8], partitions: Partitions) -> Option<Self> {
         let from = &mut bytes;
-        let mut tables = BTreeMap::new();
+        let mut tables = VecMap::new();
         for _ in 0..from.try_get_u32_le().ok()? {
             let dc = DcIndex(from.try_get_u8().ok()?);
             let factor = from.try_get_u8().ok()?;
@@ -79,7 +80,7 @@ impl Owners {
             let dc = DcIndex(from.try_get_u8().ok()?);
             let partition = Partition(from.try_get_u32_le().ok()?);
             let joint = Some(Epoch(from.try_get_u64_le().ok()?)).filter(|epoch| epoch.0 > 0);
-            let mut rows = BTreeMap::new();
+            let mut rows = VecMap::new();
             for _ in 0..from.try_get_u8().ok()? {
                 let factor = from.try_get_u8().ok()?;
                 rows.insert(factor, row(from, usize::from(factor))?);

@@ -20,6 +20,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Topology;
+use crate::collections::VecMap;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::mutants::{Mutant, seeded_bug};
@@ -42,7 +43,7 @@ pub struct Handover {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Move {
     /// The new owners, for each replication factor at which they differ from the current ones.
-    pub(super) rows: BTreeMap<u8, Vec<NodeIndex>>,
+    pub(super) rows: VecMap<u8, Vec<NodeIndex>>,
     /// The epoch in which the joint phase began; `None` while data is being copied.
     pub(super) joint: Option<Epoch>,
 }
@@ -58,7 +59,7 @@ impl Move {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Owners {
     /// The current owners of all partitions, with one table per datacenter and replication factor.
-    pub(super) tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
+    pub(super) tables: VecMap<(DcIndex, u8), Arc<Table>>,
     pub(super) moves: BTreeMap<DcPartition, Move>,
     /// Permanently lost owners. Their successors must copy from the remaining replicas.
     pub(super) lost: BTreeSet<NodeIndex>,
@@ -78,7 +79,7 @@ impl fmt::Debug for Owners {
 
 impl Owners {
     pub(super) fn new(
-        tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
+        tables: VecMap<(DcIndex, u8), Arc<Table>>,
         moves: BTreeMap<DcPartition, Move>,
         lost: BTreeSet<NodeIndex>,
         floors: BTreeMap<DcPartition, Epoch>,

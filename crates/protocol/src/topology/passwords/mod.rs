@@ -10,7 +10,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
@@ -20,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
 use super::{Edit, InternalEdit, Refusal, Topology};
+use crate::collections::{VecMap, sort};
 use crate::ids::Name;
 use crate::limits::{PASSWORDS_MAX, PASSWORDS_PER_NAME};
 use crate::mutants::{Mutant, seeded_bug};
@@ -78,7 +78,7 @@ pub enum PasswordEdit {
 
 /// The name and creation time of each password.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Passwords(BTreeMap<PasswordHash, (Name, WallTime)>);
+pub(super) struct Passwords(VecMap<PasswordHash, (Name, WallTime)>);
 
 impl PasswordHash {
     /// The ID of the password.
@@ -123,7 +123,7 @@ impl Topology {
             id: hash.id(),
         };
         let mut reports: Vec<PasswordReport> = self.passwords.0.iter().map(report).collect();
-        reports.sort_unstable();
+        sort::ascending(&mut reports);
         reports
     }
 
@@ -141,7 +141,7 @@ impl Topology {
     pub fn passwords_of(&self, name: &Name) -> Vec<PasswordId> {
         let own = self.passwords.0.iter().filter(|(_, (client, _))| client == name);
         let mut own: Vec<_> = own.map(|(hash, (_, created))| (*created, hash.id())).collect();
-        own.sort_unstable();
+        sort::ascending(&mut own);
         own.into_iter().map(|(_, id)| id).collect()
     }
 

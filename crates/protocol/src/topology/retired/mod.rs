@@ -12,6 +12,7 @@ mod tests;
 use std::cmp::Reverse;
 
 use super::{ClusterVersion, Member, Node, Topology};
+use crate::collections::sort;
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
 use crate::limits::{NODE_NUMBERS_MAX, NODES_MAX};
 
@@ -49,7 +50,7 @@ impl Topology {
         }
         let named = self.membership.members.iter().filter(|member| !member.is_placeholder());
         let mut removals: Vec<Epoch> = named.filter_map(|member| member.removed).collect();
-        removals.sort_unstable_by_key(|epoch| Reverse(*epoch));
+        sort::by_key(&mut removals, |epoch| Reverse(*epoch));
         let Some(&oldest_kept) = removals.get(NAMED_MIN - 1) else { return };
         let revertible = self.aims.nodes();
         let entries = self.nodes.iter_mut().zip(&mut self.membership.members);

@@ -4,7 +4,6 @@
 //! - Defaults are not stored. Without other values, a topology has the digest and the document of releases without extensions.
 //! - Settings are encoded in name order, so the digest does not depend on which other settings a release has.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +11,14 @@ use serde_json::Value;
 
 use super::KeyspaceSettings;
 use crate::codec::CodecError;
+use crate::collections::VecMap;
 use crate::ids::{Epoch, KeyspaceId};
 use crate::topology::digest::Canonical;
 use crate::topology::{Edit, InternalEdit, Refusal, Topology};
 
 /// The settings other than the TTL and the record size limit, for each keyspace that has any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::topology) struct StoredSettings(BTreeMap<KeyspaceId, KeyspaceSettings>);
+pub(in crate::topology) struct StoredSettings(VecMap<KeyspaceId, KeyspaceSettings>);
 
 impl StoredSettings {
     pub(in crate::topology) fn is_empty(&self) -> bool {
@@ -36,7 +36,7 @@ impl StoredSettings {
     }
 
     pub(in crate::topology) fn encode(&self) -> String {
-        let sorted: BTreeMap<_, _> =
+        let sorted: VecMap<_, _> =
             self.0.iter().map(|(id, settings)| (id, settings.members())).collect();
         serde_json::to_string(&sorted).expect("its keys are numbers and strings")
     }

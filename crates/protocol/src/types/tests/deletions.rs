@@ -110,7 +110,7 @@ proptest! {
             prop_assert_eq!(describe(&replicas.shown(replica)), expected.first().map_or("none", String::as_str));
             // A backup stores the result of `portable`, and a restore shows its newest value, so that must match too.
             let newest = portable(record, at(replicas.clock)).into_iter().max_by_key(|(_, cell)| cell.timestamp);
-            prop_assert_eq!(&newest.map(|(_, cell)| describe(&cell)).collect::<Vec<_>>(), &expected);
+            prop_assert_eq!(&newest.map(|(_, cell)| describe(&cell)).into_iter().collect::<Vec<_>>(), &expected);
         }
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! The transport gets only a few congestion windows of data per channel. The rest stays here, where it can be overtaken.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::backlog::{DeliveryMeter, RequestBacklog};
 use super::flow::{ACK_DELAY, Flow, FlowKey, Queue};
+use crate::collections::VecMap;
 use crate::time::MonoTime;
 use crate::wan::{BODY_BYTES_MAX, Bundle, Channel, Class};
 
@@ -38,15 +39,15 @@ const RECEIPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Connection {
-    pub(super) flows: BTreeMap<FlowKey, Flow>,
+    pub(super) flows: VecMap<FlowKey, Flow>,
     pub(super) congestion_window: usize,
     /// Replication bytes that may be sent before bulk data has its turn.
     pub(super) bulk_waits_for: usize,
     pub(super) last_sent: MonoTime,
     /// When bulk data last moved in either direction, or the peer had some queued.
     pub(super) bulk_progress: MonoTime,
-    in_flight: BTreeMap<Channel, Window>,
-    receipts: BTreeMap<Channel, u64>,
+    in_flight: VecMap<Channel, Window>,
+    receipts: VecMap<Channel, u64>,
     receipts_due: Option<MonoTime>,
     unconfirmed_bytes: usize,
     /// Measures the delivery rate and delay of `Channel::Request`.

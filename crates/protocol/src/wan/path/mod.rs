@@ -16,11 +16,11 @@ mod flow;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::bandwidth::Allowance;
 use super::{Bundle, Channel, Class, Scope, Traffic, UNMET_DEMAND};
+use crate::collections::{VecMap, VecSet};
 use crate::frame::Frame;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
@@ -51,11 +51,11 @@ const PACKET_PAYLOAD_BYTES: usize = 1_400;
 /// The queues to one datacenter. Connections are identified by numbers of the driver's choice.
 #[derive(Debug, Default)]
 pub struct Path {
-    connections: BTreeMap<u64, Connection>,
+    connections: VecMap<u64, Connection>,
     /// The connections that may have queued frames or a timer. Polling skips the idle ones.
-    active: BTreeSet<u64>,
+    active: VecSet<u64>,
     /// The queued frames and bytes of each class.
-    queued: BTreeMap<Class, (usize, usize)>,
+    queued: VecMap<Class, (usize, usize)>,
     bucket: Allowance,
     sequence: u64,
     /// Request bytes that may be sent before background traffic has its turn.
@@ -198,7 +198,7 @@ impl Path {
         let mut timer = None;
         self.active.retain(|id| self.connections.get(id).is_some_and(Connection::is_active));
         for (id, connection) in
-            self.active.iter().filter_map(|id| self.connections.get_key_value(id))
+            self.active.iter().filter_map(|id| Some((id, self.connections.get(id)?)))
         {
             for (key, flow) in
                 connection.flows.iter().filter(|(key, _)| connection.has_window(key.queue))

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use crate::collections::sort;
 use crate::ids::Name;
 use crate::topology::Topology;
 use crate::wire::methods::ReplicationLink;
@@ -31,7 +32,7 @@ pub fn shorten_status(status: &mut NodeStatus, coordinator: &Name, down: &BTreeS
     peers.retain(|peer| {
         peer.node == *coordinator || peer.rtt.is_some() == down.contains(&peer.node)
     });
-    peers.sort_by_key(|peer| (peer.node != *coordinator, peer.rtt.is_some()));
+    sort::by_key(peers, |peer| (peer.node != *coordinator, peer.rtt.is_some()));
     peers.truncate(1 + PEERS_MAX);
     peers.shrink_to_fit();
     status.suspicions.retain(|suspicion| !down.contains(&suspicion.node));
@@ -45,8 +46,9 @@ pub fn shorten_hints(status: &mut HintsStatus, targets_max: usize) {
     if waiting.len() <= targets_max {
         return;
     }
-    waiting
-        .sort_by_key(|waiting| (waiting.target.as_str() == OTHER_TARGETS, Reverse(waiting.bytes)));
+    sort::by_key(waiting, |waiting| {
+        (waiting.target.as_str() == OTHER_TARGETS, Reverse(waiting.bytes))
+    });
     let rest = waiting.split_off(targets_max.saturating_sub(1));
     waiting.push(HintsWaiting {
         target: Name::new(OTHER_TARGETS).expect("it is a valid name"),

@@ -8,6 +8,7 @@ use std::mem::take;
 use std::time::Duration;
 
 use super::lists::shorten_links;
+use crate::collections::{VecMap, sort, tree_of};
 use crate::ids::Name;
 use crate::limits::META_BYTES_MAX;
 use crate::topology::Topology;
@@ -76,8 +77,8 @@ pub fn merge_traffic(replies: &mut [NodeReply<Traffic>]) {
     if let Some(first) = results(replies).next() {
         *first = Traffic {
             period: TRAFFIC_PERIOD,
-            clients: busiest(clients, RequestCounts::total).collect(),
-            keyspaces: busiest(keyspaces, RequestCounts::total).collect(),
+            clients: tree_of(busiest(clients, RequestCounts::total)),
+            keyspaces: tree_of(busiest(keyspaces, RequestCounts::total)),
             keys: busiest(keys, |requests| *requests)
                 .map(|((keyspace, key), requests)| KeyTraffic { keyspace, key, requests })
                 .collect(),
@@ -92,7 +93,7 @@ pub fn merge_replication(
     coordinator: &Name,
     topology: &Topology,
 ) {
-    let mut sums = BTreeMap::<_, (usize, ReplicationLink)>::new();
+    let mut sums = VecMap::<_, (usize, ReplicationLink)>::new();
     for (position, reply) in replies.iter_mut().enumerate() {
         let Ok(links) = &mut reply.result else { continue };
         if reply.node == *coordinator {
@@ -106,7 +107,7 @@ pub fn merge_replication(
         }
     }
     for (position, mut link) in sums.into_values() {
-        link.unreachable.sort_unstable();
+        sort::ascending(&mut link.unreachable);
         link.unreachable.dedup();
         shorten_links(std::slice::from_mut(&mut link), topology);
         if let Some(Ok(links)) = replies.get_mut(position).map(|reply| &mut reply.result) {
@@ -137,6 +138,6 @@ fn results<T>(replies: &mut [NodeReply<T>]) -> impl Iterator<Item = &mut T> {
 
 fn busiest<K, V>(rows: BTreeMap<K, V>, requests: fn(&V) -> u64) -> impl Iterator<Item = (K, V)> {
     let mut rows: Vec<_> = rows.into_iter().collect();
-    rows.sort_by_key(|(_, row)| Reverse(requests(row)));
+    sort::by_key(&mut rows, |(_, row)| Reverse(requests(row)));
     rows.into_iter().take(TRAFFIC_ROWS_MAX)
 }

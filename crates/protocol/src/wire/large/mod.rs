@@ -20,6 +20,7 @@ use super::{
     ActivityReport, Condition, Invalid, NodeReport, NodeState, Reply, Request, Severity, cut_reason,
 };
 use crate::codec::{self, CodecError};
+use crate::collections::sort;
 use crate::limits::{META_BYTES_MAX, NODES_MAX};
 
 pub use lists::{HINT_TARGETS_MAX, shorten_hints, shorten_links, shorten_status};
@@ -135,7 +136,7 @@ fn truncate(reply: &mut Reply, items: usize) -> bool {
         }
         Reply::Tombstones(reports) => {
             for status in reports.iter_mut().flat_map(|report| &mut report.told) {
-                status.obstacles.sort_by_key(|obstacle| Reverse(obstacle.keys));
+                sort::by_key(&mut status.obstacles, |obstacle| Reverse(obstacle.keys));
                 status.obstacles.truncate(items);
             }
         }
@@ -147,7 +148,7 @@ fn truncate(reply: &mut Reply, items: usize) -> bool {
 fn truncate_status(report: &mut NodeReport, items: usize) {
     match &mut report.state {
         NodeState::Up(status) => {
-            status.peers.sort_by_key(|peer| peer.rtt.is_some());
+            sort::by_key(&mut status.peers, |peer| peer.rtt.is_some());
             status.peers.truncate(items);
             // Keep a quarter as many suspicions as peers, because a suspicion with its observers is four times as large.
             status.suspicions.truncate(items / 4);
@@ -159,7 +160,7 @@ fn truncate_status(report: &mut NodeReport, items: usize) {
 /// Truncates `conditions`, but keeps every code that degrades the node, if necessary without its detail: `atoll status --check`
 /// may ignore the other codes.
 fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
-    conditions.sort_by_key(|condition| Reverse(condition.severity));
+    sort::by_key(conditions, |condition| Reverse(condition.severity));
     for rest in conditions.split_off(items.min(conditions.len())) {
         if rest.severity == Severity::Degraded
             && conditions.iter().all(|condition| condition.code != rest.code)
@@ -173,7 +174,7 @@ fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
 /// would read a missing counter as zero.
 fn omit_activity(reports: &mut [ActivityReport]) {
     let mut answered: Vec<_> = reports.iter_mut().filter(|report| report.told.is_ok()).collect();
-    answered.sort_by_cached_key(|report| {
+    sort::by_cached_key(&mut answered, |report| {
         report.told.iter().flat_map(|activity| &activity.workers).all(|worker| worker.errors == 0)
     });
     let kept = answered.len() / 2;

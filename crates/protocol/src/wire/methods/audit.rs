@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::sort;
 use crate::wire::{Effect, Method, NodeMethod, NodeReply, Rule};
 
 /// Reads the newest matching records of every node.
@@ -118,7 +119,7 @@ impl AuditPage {
         let mut records: Vec<AuditRecord> =
             pages.into_iter().flat_map(|page| page.records).collect();
         records.retain(|record| Some(record.position()) >= end);
-        records.sort_by_cached_key(|record| std::cmp::Reverse(record.position()));
+        sort::by_cached_key(&mut records, |record| std::cmp::Reverse(record.position()));
         let more = end.is_some() || records.len() > limit;
         records.truncate(limit);
         assert!(!more || !records.is_empty(), "the last record says where to continue");

@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize};
 
 use crate::change::NewNode;
+use crate::collections::tree_of;
 use crate::ids::{DcIndex, Epoch, Name};
 use crate::topology::{LinkChange, LinkSettings, Topology};
 use crate::wire::{Effect, Method, Rule};
@@ -95,7 +96,7 @@ impl NetworkSettings {
         Self {
             epoch: topology.epoch(),
             links: pairs.filter_map(link).collect(),
-            local_addresses: topology.node_indices().filter_map(local).collect(),
+            local_addresses: tree_of(topology.node_indices().filter_map(local)),
         }
     }
 

@@ -44,7 +44,7 @@ impl Detector {
         near: &BTreeSet<NodeIndex>,
         now: MonoTime,
     ) {
-        for (node, _) in self.subjects.extract_if(.., |node, _| !all.contains(node)) {
+        for (node, _) in self.subjects.extract_if(|node, _| !all.contains(node)) {
             self.silence.forget(node);
         }
         for node in all.iter().filter(|node| **node != self.own) {

@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Datagram, Pool};
@@ -86,22 +87,22 @@ pub(super) enum Effect {
 pub(super) struct OwnPlace {
     pub(super) own: NodeIndex,
     /// The datacenter of every member.
-    pub(super) dcs: BTreeMap<NodeIndex, DcIndex>,
+    pub(super) dcs: VecMap<NodeIndex, DcIndex>,
 }
 
 /// The failure detector of one node.
 pub(super) struct Detector {
     own: NodeIndex,
     thresholds: Thresholds,
-    pools: BTreeMap<Pool, Swim>,
+    pools: VecMap<Pool, Swim>,
     /// The pending timers, keyed by due time and then by creation order.
     timers: BTreeMap<(MonoTime, u64), Timeout>,
     timers_set: u64,
     silence: SilenceReports,
     /// All other members.
-    subjects: BTreeMap<NodeIndex, Subject>,
+    subjects: VecMap<NodeIndex, Subject>,
     /// Suspects that are marked down once there are enough observers.
-    held: BTreeMap<(Pool, NodeIndex), Timer<Member>>,
+    held: VecMap<(Pool, NodeIndex), Timer<Member>>,
     published: Arc<Suspicions>,
     published_at: MonoTime,
     /// When the pending changes will be published; `None` if there are none.
@@ -144,12 +145,12 @@ impl Detector {
         let mut detector = Self {
             own: place.own,
             thresholds,
-            pools: BTreeMap::new(),
+            pools: VecMap::new(),
             timers: BTreeMap::new(),
             timers_set: 0,
             silence: SilenceReports::new(place.own, now),
-            subjects: BTreeMap::new(),
-            held: BTreeMap::new(),
+            subjects: VecMap::new(),
+            held: VecMap::new(),
             published: Arc::default(),
             published_at: now,
             publish_at: None,
@@ -276,7 +277,7 @@ impl Detector {
     ) {
         self.set(now.after(CHECK_INTERVAL), Timeout::CheckPeers);
         let mut linked = Vec::new();
-        for (&node, subject) in &mut self.subjects {
+        for (&node, subject) in self.subjects.iter_mut() {
             let contact = last_contact(node);
             self.silence.listen(node, contact.heard.max(subject.added), now);
             let mut states = self.pools.values().filter_map(|swim| swim.member_state(node));

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::wire::{Extensions, WanGossip};
 use parking_lot::Mutex;
@@ -30,15 +31,15 @@ pub(crate) enum HeardBy {
 
 #[derive(Default)]
 pub(crate) struct Announcements {
-    own: Mutex<BTreeMap<NodeIndex, OutageBacklog>>,
+    own: Mutex<VecMap<NodeIndex, OutageBacklog>>,
     received: Mutex<Received>,
 }
 
 #[derive(Default)]
 struct Received {
-    peers: BTreeMap<NodeIndex, Announced>,
+    peers: VecMap<NodeIndex, Announced>,
     /// The distinct lists of silent nodes that peers have reported, keyed by their digests.
-    reports: BTreeMap<NonZeroU64, SharedReport>,
+    reports: VecMap<NonZeroU64, SharedReport>,
     /// The announced hint backlogs, keyed by target and by the node that holds the hints.
     backlogs: BTreeMap<(NodeIndex, NodeIndex), OutageBacklog>,
 }

@@ -1,8 +1,8 @@
 //! Compresses bundles with zstd. Each is compressed on its own, so no state carries over between keyspaces.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::wan::{BODY_BYTES_MAX, Bundle, Codec, Scope};
 use parking_lot::Mutex;
 use zstd::zstd_safe::{CCtx, DCtx, compress_bound, get_frame_content_size};
@@ -25,7 +25,7 @@ pub(super) struct Compressor {
     /// The zstd contexts that are free for reuse.
     contexts: Mutex<Vec<CCtx<'static>>>,
     /// For each scope (such as a keyspace), the number of bundles since the last one that compressed well.
-    failures: Mutex<BTreeMap<Scope, u32>>,
+    failures: Mutex<VecMap<Scope, u32>>,
 }
 
 impl Compressor {

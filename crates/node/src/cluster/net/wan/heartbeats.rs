@@ -4,9 +4,10 @@
 //!
 //! Sending a frame postpones the heartbeat, but does not touch its timer. A timer is recomputed when it is first in the queue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::Path;
 
@@ -22,7 +23,7 @@ const ANSWER_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
-    timers: BTreeMap<u64, Timer>,
+    timers: VecMap<u64, Timer>,
     queue: BTreeSet<(MonoTime, u64)>,
 }
 

@@ -8,11 +8,11 @@ mod path;
 mod heartbeats;
 mod compression;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwapOption;
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::wan::Traffic;
@@ -30,7 +30,7 @@ use path::WanPath;
 /// The state of this node's traffic to all other datacenters.
 pub(crate) struct Wan {
     env: Env,
-    paths: Mutex<BTreeMap<DcIndex, Arc<WanPath>>>,
+    paths: Mutex<VecMap<DcIndex, Arc<WanPath>>>,
     /// The path to each peer in another datacenter.
     by_peer: PerNode<ArcSwapOption<WanPath>>,
     /// Whether `by_peer` has ever had a path. In a single datacenter, this saves several lookups per request.

@@ -1,10 +1,11 @@
 //! Drives the scheduler of one remote datacenter (`protocol::wan::Path`): one task takes its bundles and sends them in order.
 //! On a large node, other tasks compress the large bundles in parallel.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
@@ -47,7 +48,7 @@ pub(crate) struct WanPath {
 #[derive(Default)]
 struct State {
     path: Path,
-    connections: BTreeMap<u64, Connection>,
+    connections: VecMap<u64, Connection>,
     /// The connections of each peer.
     by_peer: BTreeSet<(NodeIndex, u64)>,
     heartbeats: Heartbeats,

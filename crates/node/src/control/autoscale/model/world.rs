@@ -1,12 +1,13 @@
 //! The servers of one datacenter, and the partitions that move between them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use atoll_prng::Prng;
 use atoll_protocol::bottleneck::Resource;
+use atoll_protocol::collections::{VecMap, VecSet, sort, tree_of};
 use atoll_protocol::ids::{DcIndex, DirectoryId, Name, NodeIndex};
-use atoll_protocol::scale::{Group, Kind, Overloads, Rules, Signals};
+use atoll_protocol::scale::{Group, Kind, Overloads, Rules};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{
@@ -58,9 +59,9 @@ pub(super) struct World<'a> {
     /// The current owners of each partition.
     rows: Vec<Vec<NodeIndex>>,
     /// The cached result of `shares_of`: each live server's relative request load. It is emptied when the owners change.
-    shares: BTreeMap<NodeIndex, f64>,
-    pub(super) servers: BTreeMap<NodeIndex, Server>,
-    copies: BTreeMap<NodeIndex, VecDeque<Copy>>,
+    shares: VecMap<NodeIndex, f64>,
+    pub(super) servers: VecMap<NodeIndex, Server>,
+    copies: VecMap<NodeIndex, VecDeque<Copy>>,
     wanted: Vec<Wanted>,
     /// The [`Server::limit`] of each server.
     pub(super) limit: fn(NodeIndex) -> Option<(Resource, f64)>,
@@ -109,9 +110,9 @@ impl<'a> World<'a> {
             now: Duration::ZERO,
             topology,
             rows,
-            shares: BTreeMap::new(),
+            shares: VecMap::new(),
             servers,
-            copies: BTreeMap::new(),
+            copies: VecMap::new(),
             wanted: Vec::new(),
             limit: |_| None,
             copied: 0.0,
@@ -148,7 +149,7 @@ impl<'a> World<'a> {
     fn racks(&self) -> Vec<Name> {
         let mut racks: Vec<Name> =
             self.servers.values().map(|server| server.rack.clone()).collect();
-        racks.sort();
+        sort::ascending(&mut racks);
         racks.dedup();
         racks
     }
@@ -179,11 +180,11 @@ impl<'a> World<'a> {
         let mut group = Group { replicas: REPLICAS.into(), ..Group::default() };
         let model = &self.scenario.server;
         let (now, all) = (MonoTime::ZERO.after(self.now), || self.servers.iter());
-        let mut signals: BTreeMap<NodeIndex, Signals> = all()
-            .filter_map(|(node, server)| Some((*node, server.signals(model, self.now)?)))
-            .collect();
+        let mut signals = tree_of(
+            all().filter_map(|(node, server)| Some((*node, server.signals(model, self.now)?))),
+        );
         let bottlenecks =
-            all().filter_map(|(node, server)| Some((*node, server.bottleneck()?))).collect();
+            tree_of(all().filter_map(|(node, server)| Some((*node, server.bottleneck()?))));
         overloads.correct(now, self.servers.len(), &bottlenecks, &mut signals);
         for (node, server) in all() {
             let told =
@@ -269,7 +270,7 @@ impl<'a> World<'a> {
 
     /// Applies `edits`, and replans the unfinished transfers.
     fn change(&mut self, edits: &[Edit]) -> Option<()> {
-        let copying: BTreeSet<usize> =
+        let copying: VecSet<usize> =
             self.copies.values().flatten().map(|copy| copy.partition).collect();
         let present = settled(self.topology.clone(), |partition| !copying.contains(&partition))?;
         self.topology = present.after_proposal(edits).ok()?;
@@ -295,7 +296,7 @@ impl<'a> World<'a> {
         if !living.clone().eq(self.shares.keys()) {
             self.shares = shares_of(&self.rows, living.copied());
         }
-        for (index, server) in &mut self.servers {
+        for (index, server) in self.servers.iter_mut() {
             server.asked = self.shares.get(index).map_or(0.0, |share| each * share);
             server.limit = (self.limit)(*index);
         }
@@ -310,7 +311,7 @@ impl<'a> World<'a> {
             self.servers.values().for_each(|server| server.note_requests(&model, now));
         }
         let mut copied = Vec::new();
-        for (to, queue) in &mut self.copies {
+        for (to, queue) in self.copies.iter_mut() {
             let Some(receiver) = self.servers.get(to).filter(|server| server.lives(now)) else {
                 continue;
             };
@@ -365,8 +366,8 @@ impl<'a> World<'a> {
 fn shares_of(
     rows: &[Vec<NodeIndex>],
     living: impl Iterator<Item = NodeIndex>,
-) -> BTreeMap<NodeIndex, f64> {
-    let mut shares: BTreeMap<NodeIndex, f64> = living.map(|node| (node, 0.0)).collect();
+) -> VecMap<NodeIndex, f64> {
+    let mut shares: VecMap<NodeIndex, f64> = living.map(|node| (node, 0.0)).collect();
     for row in rows {
         let replicas = row.iter().filter(|node| shares.contains_key(node)).count();
         for node in row {

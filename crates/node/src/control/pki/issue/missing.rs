@@ -8,9 +8,9 @@
 //! - Steps 1 and 2 come before the first file is created.
 //! - A second run creates nothing.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -65,7 +65,7 @@ pub fn issue_missing(
 /// Checks that no two certificates share a file name.
 fn check_names(dir: &Path, identities: &[Identity]) -> Result<(), CertError> {
     let ca = dir.join(CA_CERTIFICATE);
-    let mut holders = BTreeMap::from([(ca, "the CA".to_owned())]);
+    let mut holders = VecMap::from([(ca, "the CA".to_owned())]);
     for identity in identities {
         let path = paths_of(dir, name_of(identity)).certificate;
         if let Some(holder) = holders.insert(path.clone(), identity.to_string()) {

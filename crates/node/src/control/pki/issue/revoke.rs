@@ -8,12 +8,12 @@
 //!
 //! Source: RFC 5280 §5.
 
-use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::time::WallTime;
 use atoll_quic::{REVOKED_FILE, Revoked};
 use rcgen::{
@@ -65,7 +65,7 @@ pub fn revoke(
         serials.push(certificate.serial);
     }
     let earlier: Vec<_> = known.lists().iter().filter(|list| list.is_of(&ca.der)).collect();
-    let mut all: BTreeMap<Vec<u8>, WallTime> = BTreeMap::new();
+    let mut all: VecMap<Vec<u8>, WallTime> = VecMap::new();
     for (serial, since) in earlier.iter().flat_map(|list| list.serials()) {
         let first = all.entry(serial.clone()).or_insert(*since);
         *first = (*first).min(*since);

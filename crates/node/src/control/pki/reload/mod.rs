@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::methods::GatewayCertificate;
@@ -133,7 +134,7 @@ impl Certificates {
         };
         let Deps { workers, tasks, .. } = &certificates.inner.deps;
         workers.start(tasks, "certificates", watcher);
-        let sent = BTreeMap::new();
+        let sent = VecMap::new();
         let sender = RevocationSender { certificates: certificates.clone(), sent };
         workers.start(tasks, "revocations", sender);
         certificates

@@ -10,17 +10,17 @@
 //! 2. They are stored before the reply is sent, and reloaded at startup.
 //! 3. They are sent to a peer whenever they change or its link is new, so a node that was down catches up when it reconnects.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use atoll_quic::Revoked;
-use futures_util::future::join_all;
 
 use super::{Certificates, POLL_INTERVAL};
 use crate::cluster::features::Party;
 use crate::cluster::net::LinkId;
+use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::MetaError;
 
@@ -31,7 +31,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct RevocationSender {
     pub(super) certificates: Certificates,
     /// For each peer, the link last used and the digest of the lists sent on it.
-    pub(super) sent: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,
+    pub(super) sent: VecMap<NodeIndex, (LinkId, [u8; 32])>,
 }
 
 impl Certificates {

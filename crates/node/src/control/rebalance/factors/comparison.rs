@@ -1,12 +1,12 @@
 //! The final comparison of joint keyspaces. Keyspaces with the same replicas share their Merkle trees, so each tree is compared
 //! once for all of them. A retry repeats only the trees that failed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{MoveReply, MoveRequest};
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 
 use super::share::{Role, Share};
@@ -17,12 +17,13 @@ use crate::control::rebalance::take_over::SEAL_MAX;
 use crate::control::rebalance::transfers::Transfers;
 use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::join::join_all;
 
 /// How many requests to seal a keyspace are in flight to one replica.
 const SEALS_IN_FLIGHT: usize = 32;
 
 /// Keyspaces, each with the epoch in which it became joint.
-pub(super) type Joint = BTreeSet<(KeyspaceId, Epoch)>;
+pub(super) type Joint = VecSet<(KeyspaceId, Epoch)>;
 
 /// The trees that were compared with a replica after it had sealed all `joint` keyspaces.
 #[derive(Default)]
@@ -34,7 +35,7 @@ pub(super) struct FinalComparison {
 impl FinalComparison {
     /// Keeps the progress only if it covers all of `joint`. Writes between two phases do not reach the new replicas.
     fn resume(&mut self, joint: &Joint) {
-        if !joint.is_subset(&self.joint) {
+        if !joint.iter().all(|phase| self.joint.contains(phase)) {
             self.compared.clear();
         }
         self.joint.clone_from(joint);
@@ -48,8 +49,8 @@ impl FinalComparison {
     fn remaining<'a>(
         &self,
         shares: impl IntoIterator<Item = &'a Share>,
-    ) -> BTreeMap<NodeIndex, BTreeSet<MerkleTreeId>> {
-        let mut by_source = BTreeMap::<NodeIndex, BTreeSet<MerkleTreeId>>::new();
+    ) -> VecMap<NodeIndex, BTreeSet<MerkleTreeId>> {
+        let mut by_source = VecMap::<NodeIndex, BTreeSet<MerkleTreeId>>::new();
         for Share { tree, others, .. } in shares {
             for (source, _) in others {
                 if !self.compared.contains(&(*tree, *source)) {
@@ -120,7 +121,7 @@ fn group_by_shares<'a>(joint: &Joint, transfers: &'a Transfers) -> Vec<(&'a [Sha
         let Some(shares) = transfers.shares.get(&keyspace) else { continue };
         match groups.iter_mut().find(|(known, _)| std::ptr::eq(*known, &**shares)) {
             Some((_, group)) => group.extend([(keyspace, since)]),
-            None => groups.push((&**shares, [(keyspace, since)].into())),
+            None => groups.push((&**shares, Joint::from([(keyspace, since)]))),
         }
     }
     groups
@@ -145,7 +146,7 @@ mod tests {
         let shares = shares(&deps.cluster, &deps.cluster.view(), keyspace).unwrap();
         let trees: Vec<_> = shares.iter().map(|share| share.tree).collect();
         let all =
-            BTreeMap::from([1, 2].map(|node| (NodeIndex(node), trees.iter().copied().collect())));
+            VecMap::from([1, 2].map(|node| (NodeIndex(node), trees.iter().copied().collect())));
 
         let mut comparison = FinalComparison::default();
         comparison.resume(&[(keyspace, Epoch(3))].into());

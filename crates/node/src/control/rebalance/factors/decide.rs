@@ -1,8 +1,9 @@
 //! Coordination of replication factor changes: the first live voter, which also coordinates moves, proposes each keyspace's next
 //! step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
@@ -31,7 +32,7 @@ impl FactorDecider {
     async fn next_steps(
         &mut self,
         view: &View,
-        reported: &BTreeMap<NodeIndex, KeyspaceProgress>,
+        reported: &VecMap<NodeIndex, KeyspaceProgress>,
     ) -> Vec<Edit> {
         let topology = &view.topology;
         let walked = topology.clone();

@@ -21,16 +21,16 @@ mod decide;
 mod pass;
 mod share;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Factors, NextFactors};
 use atoll_protocol::wire::{Feature, KeyspaceProgress, MoveReply, MoveRequest};
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
@@ -43,6 +43,7 @@ use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
+use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
 
 use comparison::{FinalComparison, Joint};
@@ -58,7 +59,7 @@ const LEAVING_FOR: Duration = Duration::from_secs(10);
 
 /// This node's copy progress for each keyspace whose factors are changing.
 #[derive(Default)]
-pub(super) struct KeyspaceCopies(Mutex<BTreeMap<KeyspaceId, KeyspaceCopy>>);
+pub(super) struct KeyspaceCopies(Mutex<VecMap<KeyspaceId, KeyspaceCopy>>);
 
 struct KeyspaceCopy {
     /// The target replication factors.
@@ -78,12 +79,12 @@ pub(super) struct KeyspaceCopier {
     moves: Moves,
     comparison: FinalComparison,
     /// When this node saw each joint stage begin and end.
-    heard: BTreeMap<(KeyspaceId, Epoch), (MonoTime, Option<MonoTime>)>,
+    heard: VecMap<(KeyspaceId, Epoch), (MonoTime, Option<MonoTime>)>,
 }
 
 impl KeyspaceCopier {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, comparison: FinalComparison::default(), heard: BTreeMap::new() }
+        Self { moves, comparison: FinalComparison::default(), heard: VecMap::new() }
     }
 
     /// Removes the seal of each keyspace whose joint phase ended more than `LEAVING_FOR` ago. A seal makes this node reject the
@@ -267,7 +268,7 @@ impl Moves {
         &self,
         keyspace: KeyspaceId,
         left: &[&Share],
-    ) -> BTreeMap<NodeIndex, BTreeSet<Partition>> {
+    ) -> VecMap<NodeIndex, BTreeSet<Partition>> {
         let (own, peers) = (self.inner.deps.cluster.own(), &self.inner.deps.peers);
         let mut first: BTreeSet<NodeIndex> = left.iter().filter_map(|share| share.first).collect();
         first.retain(|&node| {
@@ -288,7 +289,7 @@ impl Moves {
     async fn copy_some(&self, keyspace: KeyspaceId, shares: &[Share]) -> bool {
         let left = self.inner.keyspace_copies.left(keyspace, shares);
         let nearby = self.copied_nearby(keyspace, &left).await;
-        let mut by_source = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
+        let mut by_source = VecMap::<NodeIndex, Vec<MerkleTreeId>>::new();
         for share in left {
             let first = share.first.and_then(|node| Some((node, nearby.get(&node)?)));
             let source = match first {

@@ -224,7 +224,7 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<Arc<Topology>, ChangeError> {
-        self.decide(edits, Source::New, deadline, |_| true).await
+        self.decide(edits, Source::New, deadline, &|_| true).await
     }
 
     /// Commits `edits`, which were derived from `planned`. If another change is decided first, they may be stale and are silently
@@ -247,9 +247,9 @@ impl Epochs {
         edits: Vec<Edit>,
         source: Source,
         deadline: MonoTime,
-        may_change: impl Fn(&Topology) -> bool,
+        may_change: impl Fn(&Topology) -> bool + Sync,
     ) -> Result<(), ChangeError> {
-        match self.decide(edits, source, deadline, may_change).await {
+        match self.decide(edits, source, deadline, &may_change).await {
             Ok(_) | Err(ChangeError::Overtaken) => Ok(()),
             Err(error) => Err(error),
         }
@@ -265,7 +265,7 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<Arc<Topology>, ChangeError> {
-        self.decide(edits, Source::New, deadline, |topology| topology.epoch() == planned.epoch())
+        self.decide(edits, Source::New, deadline, &|topology| topology.epoch() == planned.epoch())
             .await
     }
 
@@ -279,7 +279,7 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<Arc<Topology>, ChangeError> {
-        self.decide(edits, Source::New, deadline, |topology| topology.has_same_keyspaces(planned))
+        self.decide(edits, Source::New, deadline, &|topology| topology.has_same_keyspaces(planned))
             .await
     }
 
@@ -289,7 +289,7 @@ impl Epochs {
         edits: Vec<Edit>,
         source: Source,
         deadline: MonoTime,
-        may_change: impl Fn(&Topology) -> bool,
+        may_change: &(dyn Fn(&Topology) -> bool + Sync),
     ) -> Result<Arc<Topology>, ChangeError> {
         let Deps { env, cluster, .. } = &self.inner.deps;
         let (asked, mut round) = (edits, 0);

@@ -117,7 +117,7 @@ impl Epochs {
     fn end_refusals(&self, has_ended: impl Fn(&Name, Duration) -> bool) {
         let Deps { env, conditions, .. } = &self.inner.deps;
         let mut refused = self.inner.refused.lock();
-        let ended = refused.extract_if(.., |(_, name), at| has_ended(name, env.mono().since(*at)));
+        let ended = refused.extract_if(|(_, name), at| has_ended(name, env.mono().since(*at)));
         ended.for_each(|((kind, name), _)| conditions.clear(kind, name.as_str()));
     }
 }

@@ -12,6 +12,7 @@ mod send;
 
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
@@ -119,7 +120,7 @@ impl Initiator {
         if replica.is_refusing() {
             return Ok(false);
         }
-        partitions.sort_unstable();
+        sort::ascending(&mut partitions);
         partitions.dedup();
         partitions.retain(|&partition| {
             self.local.frontiers_of(group, &[partition]).is_empty()

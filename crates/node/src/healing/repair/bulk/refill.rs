@@ -4,18 +4,18 @@
 //!
 //! Invariant: the phase waits for no other node's refill, so nodes that refill at the same time do not block each other.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::token::Partition;
-use futures_util::future::join_all;
 
 use crate::healing::repair::rounds::STEP_PARTITIONS;
 use crate::healing::repair::state::{Initiator, LocalReplica};
 use crate::healing::repair::{OwnedTree, Transfer};
+use crate::runtime::join::join_all;
 
 /// The number of bulk copy attempts, each from the next owner. The comparison fetches what is still missing afterwards.
 const ATTEMPTS: usize = 3;
@@ -70,15 +70,15 @@ impl Initiator {
         trees: &[OwnedTree],
         attempt: usize,
         is_source: &impl Fn(NodeIndex) -> bool,
-    ) -> BTreeMap<NodeIndex, Vec<Partition>> {
+    ) -> VecMap<NodeIndex, Vec<Partition>> {
         let own_dc = self.cluster.own_dc();
-        let mut assigned = BTreeMap::<NodeIndex, Vec<Partition>>::new();
+        let mut assigned = VecMap::<NodeIndex, Vec<Partition>>::new();
         for (position, OwnedTree { tree, others }) in trees.iter().enumerate() {
             let mut sources: Vec<_> = others.iter().filter(|(node, _)| is_source(*node)).collect();
             if sources.iter().any(|(_, dc)| *dc == own_dc) {
                 sources.retain(|(_, dc)| *dc == own_dc);
             }
-            sources.sort_unstable();
+            sort::ascending(&mut sources);
             let turn = position * sources.len() / trees.len() + attempt;
             if let Some((node, _)) = sources.get(turn % sources.len().max(1)) {
                 assigned.entry(*node).or_default().push(tree.partition);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
@@ -77,7 +78,7 @@ impl Pass<'_> {
         let mut peers: Vec<(NodeIndex, u64)> =
             self.plan.ready.clone().into_iter().filter(|(node, _)| *node != own).collect();
         // A node that has failed may cost a timeout, so it comes last.
-        peers.sort_by_cached_key(|(node, _)| self.job.lock().obstacles.contains_key(node));
+        sort::by_cached_key(&mut peers, |(node, _)| self.job.lock().obstacles.contains_key(node));
         for (peer, run) in peers {
             let wanted: Vec<Partition> = trees
                 .iter()

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
@@ -21,7 +22,7 @@ pub(super) type SharedJob = Arc<Mutex<Job>>;
 
 /// The syncs, by ID and source.
 #[derive(Default)]
-pub(super) struct Jobs(Mutex<BTreeMap<(u64, DcIndex), SharedJob>>);
+pub(super) struct Jobs(Mutex<VecMap<(u64, DcIndex), SharedJob>>);
 
 /// The progress of one `atoll repair sync` for the trees that this node leads.
 pub(super) struct Job {

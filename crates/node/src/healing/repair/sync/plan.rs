@@ -1,8 +1,9 @@
 //! Which trees a sync covers, which node leads each, and what counts as a majority.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
 use crate::cluster::state::{Replicas, View};
@@ -10,10 +11,10 @@ use crate::healing::repair::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// Nodes, each with a *run*: a number that changes when the node restarts or loses records.
-pub(super) type Runs = BTreeMap<NodeIndex, u64>;
+pub(super) type Runs = VecMap<NodeIndex, u64>;
 
 /// Nodes that block a sync, with the reasons.
-pub(super) type Obstacles = BTreeMap<NodeIndex, String>;
+pub(super) type Obstacles = VecMap<NodeIndex, String>;
 
 /// The inputs for syncing one target datacenter: the cluster view and the nodes that were ready at the client's latest poll.
 pub(super) struct Plan {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::methods::SyncProgress;
-use futures_util::future::join_all;
 
 use super::lead::{Lead, LeaderProgress};
 use super::plan::{Obstacles, Plan, Runs};
 use super::probe::Probe;
 use super::{OTHER_TOPOLOGY, Syncs};
 use crate::cluster::state::View;
+use crate::runtime::join::join_all;
 
 /// The reason reported for a node that is ready but still blocks the sync.
 const FACTORS_CHANGE: &str = "it is completing a change of replication factors";

@@ -12,6 +12,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::get::batch::{self, Held, KEYS_MAX};
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::wire::Feature;
@@ -56,7 +57,7 @@ impl Coordinator {
         }
         let mut nodes: PerReplica<_> =
             get.target.replicas.nodes.iter().map(|(node, _)| *node).collect();
-        nodes.sort_unstable();
+        sort::ascending(&mut nodes);
         let thread = thread_number();
         let mut waiting = self.inner.waiting_gets.0.lock(thread);
         let is_first = waiting.is_empty();

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Liveness;
@@ -177,7 +178,7 @@ impl Edits<'_> {
             .filter(|(_, dc)| !request.level.is_local() || *dc == own_dc)
             .map(|(node, dc)| ((is_impaired(node), !is_contended && dc != own_dc, dc), node))
             .collect();
-        ranked.sort_by_key(|(rank, _)| *rank);
+        sort::by_key(&mut ranked, |(rank, _)| *rank);
         ranked.iter().map(|(_, node)| *node).collect()
     }
 }

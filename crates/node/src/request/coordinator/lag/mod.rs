@@ -8,10 +8,10 @@
 
 mod report;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wan::{DrainRate, ReplicaSets};
@@ -51,7 +51,7 @@ struct LagState {
     view: (Epoch, u64),
     /// The datacenters that are copying a keyspace of which they had no replica.
     filling: Vec<DcIndex>,
-    links: BTreeMap<DcIndex, LinkSamples>,
+    links: VecMap<DcIndex, LinkSamples>,
 }
 
 #[derive(Default)]
@@ -127,7 +127,7 @@ impl LagTracker {
         age.max(silence).max(one_way).unwrap_or_default()
     }
 
-    fn missing(&self) -> BTreeMap<DcIndex, Missing> {
+    fn missing(&self) -> VecMap<DcIndex, Missing> {
         let view = self.cluster.view();
         let in_flight = self.operations.unstored();
         let hinted =
@@ -172,7 +172,7 @@ impl LagTracker {
             state.filling.extend(next.map(|(dc, _)| dc).filter(is_new));
             // Include the partitions of other nodes: this node may still have hints for a partition that it has handed over.
             for partition in view.topology.partitions().iter() {
-                let mut by_dc = BTreeMap::<DcIndex, Vec<NodeIndex>>::new();
+                let mut by_dc = VecMap::<DcIndex, Vec<NodeIndex>>::new();
                 let replicas = view.replicas(keyspace, partition);
                 for (node, dc) in replicas.nodes.into_iter().filter(|(_, dc)| *dc != own_dc) {
                     by_dc.entry(dc).or_default().push(node);

@@ -4,8 +4,9 @@
 //! 2. If a replica fails or is overdue, others are asked in addition, in other racks and datacenters if possible. Replacements list
 //!    with records, so that any set of answers that meets the level has one such list.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::get::{enough, nearness_to_overdue};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
@@ -33,8 +34,8 @@ pub(super) struct Listers {
     /// The replicas, nearest first.
     replicas: Vec<ReplicaSlot>,
     /// The level of detail requested from each replica.
-    asked: BTreeMap<NodeIndex, Told>,
-    lists: BTreeMap<NodeIndex, ReplicaList>,
+    asked: VecMap<NodeIndex, Told>,
+    lists: VecMap<NodeIndex, ReplicaList>,
     failed: BTreeSet<NodeIndex>,
     /// The replicas that had not answered when a timer expired.
     overdue: Vec<ReplicaSlot>,
@@ -93,7 +94,7 @@ impl Listers {
                 replica.liveness = Liveness::Down;
             }
         }
-        replicas.sort_by_key(|replica| match self.asked.get(&replica.node) {
+        sort::by_key(&mut replicas, |replica| match self.asked.get(&replica.node) {
             Some(told) => (0, u8::from(*told == Told::Digests)),
             None => (1, nearness_to_overdue(replica, &self.overdue)),
         });

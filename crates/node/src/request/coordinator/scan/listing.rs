@@ -9,9 +9,10 @@
 //!
 //! Invariant: every partition before the end of the round has lists that meet the level among its own replicas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, VecSet, sort};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RangeRequest};
@@ -81,10 +82,10 @@ impl Round<'_> {
     /// Returns the next requests to send for the parts whose indices are in `changed`.
     async fn requests(
         &mut self,
-        changed: BTreeSet<u16>,
+        changed: VecSet<u16>,
         breadth: Breadth,
     ) -> Result<Vec<(NodeIndex, Vec<Span>)>, Failure> {
-        let mut requests = BTreeMap::<_, Vec<Span>>::new();
+        let mut requests = VecMap::<_, Vec<Span>>::new();
         for (step, list) in changed.into_iter().enumerate() {
             share_thread(step).await;
             let part = self.parts.get_mut(usize::from(list));
@@ -107,7 +108,7 @@ impl Round<'_> {
                 }
             }
         }
-        requests.values_mut().for_each(|spans| spans.sort_unstable_by_key(|span| span.first));
+        requests.values_mut().for_each(|spans| sort::by_key(spans, |span| span.first));
         Ok(requests.into_iter().map(|((_, node), spans)| (node, spans)).collect())
     }
 
@@ -135,8 +136,8 @@ impl Round<'_> {
         node: NodeIndex,
         spans: &[Span],
         mut answer: Option<SpanLists>,
-    ) -> BTreeSet<u16> {
-        let asked: BTreeSet<u16> = spans.iter().map(|span| span.list).collect();
+    ) -> VecSet<u16> {
+        let asked: VecSet<u16> = spans.iter().map(|span| span.list).collect();
         for index in &asked {
             let Some(part) = self.parts.get_mut(usize::from(*index)) else { break };
             let list = answer.as_mut().map(|answer| {
@@ -224,7 +225,7 @@ impl Coordinator {
         let ask_all_at = began.after(scan.deadline.since(began) / 3);
         let mut timer = began.after(round.patience).min(ask_all_at);
         let mut pending = FuturesUnordered::new();
-        let mut changed: BTreeSet<u16> = round.unfinished().map(|(index, _)| index).collect();
+        let mut changed: VecSet<u16> = round.unfinished().map(|(index, _)| index).collect();
         loop {
             let is_urgent = env.mono() >= ask_all_at && !seeded_bug(Mutant::ScanWaitsForSilent);
             let breadth = if is_urgent { Breadth::All } else { Breadth::Enough };
@@ -277,7 +278,7 @@ fn roles(
     let mut roles: PerReplica<_> = counted
         .map(|&(node, _)| (node, replicas.partner(node), replicas.membership(node) as u8))
         .collect();
-    roles.sort_unstable();
+    sort::ascending(&mut roles);
     roles
 }
 

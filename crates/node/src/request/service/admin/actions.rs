@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 
 use atoll_protocol::change::{self, Change, Removal, RestoreStep};
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{DatabaseEdit, Edit, KeyspaceEdit, PasswordEdit};
@@ -221,7 +222,7 @@ fn of_removal(action: &str, object: &Name, removal: Removal) -> Action {
 fn serials(pem: &str) -> String {
     let revoked: Revoked = Revoked::from_pem(pem.as_bytes()).unwrap_or_default();
     let mut serials: Vec<_> = revoked.lists().iter().flat_map(|list| list.serials()).collect();
-    serials.sort_by_key(|(_, since)| Reverse(**since));
+    sort::by_key(&mut serials, |(_, since)| Reverse(**since));
     serials.into_iter().map(|(serial, _)| hex(serial)).collect::<Vec<_>>().join(",")
 }
 

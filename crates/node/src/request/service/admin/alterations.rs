@@ -22,7 +22,6 @@ use atoll_protocol::topology::{
 use atoll_protocol::wire::{
     ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
 };
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::AdminService;
@@ -30,6 +29,7 @@ use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
 use crate::request::grants::{check_right, right_to};
+use crate::runtime::join::join_all;
 
 /// The longest wait for a change to propagate: two round trips of 300 ms and a sync. Slower nodes learn of it through gossip.
 const SPREAD_MAX: Duration = Duration::from_secs(1);

@@ -4,9 +4,10 @@
 //! - A node that is cut off or behind refuses, because it could omit a keyspace or report a revoked grant.
 //! - A connection first receives a password hash only after that read is in the audit log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::collections::VecSet;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
@@ -114,7 +115,7 @@ impl AdminService {
         let describe = |keyspace: &Arc<Keyspace>| report(Keyspace::clone(keyspace), topology);
         let Some(name) = only else {
             // Deduplicate by ID: after conflicting definitions of one name, a keyspace can be listed under two names.
-            let mut seen = BTreeSet::new();
+            let mut seen = VecSet::new();
             let keyspaces = view
                 .in_use
                 .iter()

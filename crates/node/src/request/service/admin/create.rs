@@ -6,6 +6,7 @@
 //! If an earlier, different definition has the name, the client is told the name that its own keyspace got.
 
 use atoll_protocol::change::Plan;
+use atoll_protocol::collections::VecSet;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
 use atoll_protocol::time::MonoTime;
@@ -175,7 +176,7 @@ impl AdminService {
 
 /// Refuses a datacenter that is named twice; everything else is checked on the finished definition.
 fn check_dcs(topology: &Topology, wanted: &[(Name, u8)]) -> Result<(), Failure> {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = VecSet::new();
     for (dc, _) in wanted {
         if !seen.insert(dc) {
             let detail =

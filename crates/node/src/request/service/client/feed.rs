@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::feed::peer::{KEYS_MAX, Selection};
 use atoll_protocol::feed::{
     CancelFeed, Cursor, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX,
@@ -211,7 +212,7 @@ fn state(feed: &Feed, changed: &Changed, now: WallTime) -> Result<FeedState, Fai
         record.is_typed() && !record.is_mergeable() && record.sibling_count() > 1;
     let at = if expires_in_parts { now } else { WallTime::default() };
     state.values = values(stored, record, at, ValueForm::Tagged)?.into_vec();
-    state.values.sort_unstable_by_key(|(cell, _)| (cell.timestamp, cell.dot));
+    sort::by_key(&mut state.values, |(cell, _)| (cell.timestamp, cell.dot));
     let mut bytes = 0;
     state.values.retain(|(_, value)| {
         bytes += value.len();

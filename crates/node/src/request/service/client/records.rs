@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::scan::{KeyFilter, Segment};
@@ -135,7 +136,7 @@ fn item(
     };
     let Some(record) = &found.record else { return Ok(item) };
     let mut cells = values(&found.stored, record, WallTime::default(), form)?;
-    cells.sort_unstable_by_key(|(cell, _)| (cell.timestamp, cell.dot));
+    sort::by_key(&mut cells, |(cell, _)| (cell.timestamp, cell.dot));
     for (cell, value) in cells.iter().skip(skip) {
         item.is_truncated = payload.len() + value.len() > PAYLOAD_BYTES_MAX;
         if item.is_truncated {

@@ -19,7 +19,6 @@ use atoll_protocol::wire::{
     self, Failure, Invalid, Pace, PeerRequest, RedisRequest, ScanRequest, Wanted,
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::ClientService;
 use super::admission::{NotAdmitted, Requirements, kind_of};
@@ -34,6 +33,7 @@ use crate::request::coordinator::{
 use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
+use crate::runtime::join::join_all;
 use crate::runtime::read_memory::ReadKind;
 use crate::telemetry::Arrival;
 use crate::telemetry::audit::AuditLog;

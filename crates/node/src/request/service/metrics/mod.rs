@@ -19,6 +19,7 @@ mod catalogue;
 
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{
@@ -123,7 +124,7 @@ impl Service {
             .iter()
             .map(|condition| (condition.code.clone(), severity(condition.severity)))
             .collect();
-        codes.sort_unstable();
+        sort::ascending(&mut codes);
         codes.dedup();
         let uptime = deps.env.mono().since(facts.started);
         let left = |expires: WallTime| {

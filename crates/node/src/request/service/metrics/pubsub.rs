@@ -1,7 +1,6 @@
 //! Metrics of publish and subscribe.
 
-use std::collections::BTreeMap;
-
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::DcIndex;
 
 use super::catalogue::{
@@ -16,7 +15,7 @@ use crate::telemetry::{Family, Metric};
 impl Service {
     pub(super) fn of_pubsub(&self, view: &View) -> [Family; 7] {
         let statistics = self.pubsub.statistics();
-        let by_dc = |metric: Metric, counts: &BTreeMap<DcIndex, u64>| {
+        let by_dc = |metric: Metric, counts: &VecMap<DcIndex, u64>| {
             metric.of(view.topology.dc_indices().filter_map(|dc| {
                 Some((of_dc(view.dc_name(dc)?), counts.get(&dc).copied().unwrap_or(0) as f64))
             }))

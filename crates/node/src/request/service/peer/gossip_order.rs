@@ -3,8 +3,7 @@
 //! A remote peer repeats unchanged gossip only every ten seconds, so the old report would last that long. Gossip with equal stamps
 //! has no order; its sender repeats it for longer instead (`membership/gossip.rs`).
 
-use std::collections::BTreeMap;
-
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use parking_lot::Mutex;
 
@@ -18,7 +17,7 @@ pub(super) struct Stamp {
 
 /// The boot ID and stamp of each peer's newest gossip.
 #[derive(Default)]
-pub(super) struct GossipOrder(Mutex<BTreeMap<NodeIndex, (u64, Stamp)>>);
+pub(super) struct GossipOrder(Mutex<VecMap<NodeIndex, (u64, Stamp)>>);
 
 impl GossipOrder {
     /// Records gossip from the process `boot` of `peer`. Returns false if newer gossip has arrived before it.

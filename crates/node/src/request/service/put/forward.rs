@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
@@ -181,7 +182,7 @@ impl PutRouter {
                 (peers.is_avoided(node, now), dc != local, Some(node) != preferred, rtt, node)
             })
             .collect();
-        candidates.sort();
+        sort::ascending(&mut candidates);
         candidates.into_iter().map(|(.., node)| node).collect()
     }
 }

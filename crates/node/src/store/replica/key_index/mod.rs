@@ -15,6 +15,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::collections::{VecMap, tree_of};
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::{Partition, Partitions};
 use bytes::Bytes;
@@ -55,7 +56,7 @@ struct PartitionKeys {
     /// Whether the startup pass has read all of the partition.
     is_complete: bool,
     /// Each keyspace's keys and the bytes of memory that they use; `None` for a keyspace that is too large to index.
-    keyspaces: BTreeMap<KeyspaceId, Option<(KeyList, usize)>>,
+    keyspaces: VecMap<KeyspaceId, Option<(KeyList, usize)>>,
     bytes: usize,
 }
 
@@ -196,7 +197,7 @@ impl PartitionKeys {
 
 impl KeyIndexer {
     pub(crate) fn new(replica: Replica) -> Self {
-        let unfinished = replica.partitions().iter().map(|partition| (partition, None)).collect();
+        let unfinished = tree_of(replica.partitions().iter().map(|partition| (partition, None)));
         Self { replica, unfinished, next: Partition(0), unverified: BTreeSet::new(), round: 0 }
     }
 

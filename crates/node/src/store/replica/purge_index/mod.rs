@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::time::WallTime;
@@ -54,7 +55,7 @@ pub(crate) struct PurgeIndex {
 struct PartitionIndex {
     known: LeafSet,
     /// The index of each keyspace. A keyspace without an entry has no tombstone or TTL in the `known` leaves.
-    keyspaces: BTreeMap<KeyspaceId, Listing>,
+    keyspaces: VecMap<KeyspaceId, Listing>,
 }
 
 #[derive(Default)]
@@ -72,11 +73,11 @@ struct Listing {
 #[derive(Default)]
 struct Candidates {
     unknown: LeafSet,
-    unlisted: BTreeMap<KeyspaceId, LeafSet>,
+    unlisted: VecMap<KeyspaceId, LeafSet>,
     /// The indexed keys that may have a tombstone or an expired value by now. They can be read without a scan.
     keys: Vec<Bytes>,
     /// For each leaf, the earliest expiry among the keys that are not due yet.
-    later: BTreeMap<Leaf, WallTime>,
+    later: VecMap<Leaf, WallTime>,
 }
 
 impl Inner {
