@@ -1,7 +1,7 @@
 //! `cargo xtask test [FILTER]`: the tests to run after an edit.
 //!
 //! Runs the quick unit tests of the crates that differ from the last commit, or of all crates if none does. With a filter it runs
-//! the matching unit and black-box tests of both tiers. Nothing is optimized.
+//! the matching unit and black-box tests of both tiers. Nothing is optimized, and the largest crates are incremental.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,6 +9,8 @@ use std::process::{Command, ExitCode};
 
 use crate::process::{cargo, exit_code};
 use crate::say;
+
+const INCREMENTAL: &str = "--config=.cargo/incremental.toml";
 
 /// Folders with their packages.
 const PACKAGES: [(&str, &str); 21] = [
@@ -44,7 +46,7 @@ pub(crate) fn run(root: &Path, filter: Option<&str>) -> ExitCode {
     let changed: Vec<&str> = status.lines().filter_map(|line| line.get(3..)).collect();
     for arguments in commands(&changed, filter) {
         say(&format!("==> cargo {}", arguments.join(" ")));
-        let code = exit_code(cargo(root).args(arguments));
+        let code = exit_code(cargo(root).arg(INCREMENTAL).args(arguments));
         if code != 0 {
             return ExitCode::from(code);
         }
