@@ -19,6 +19,7 @@ mod comments;
 mod essay;
 mod forbidden;
 mod formats;
+mod habits;
 mod layers;
 mod leaks;
 mod length;
@@ -55,11 +56,12 @@ impl fmt::Display for Problem {
 }
 
 /// Every rule, in the order of this folder.
-const CHECKS: [fn(&Repository) -> Vec<Problem>; 15] = [
+const CHECKS: [fn(&Repository) -> Vec<Problem>; 16] = [
     comments::check,
     essay::check,
     forbidden::check,
     formats::check,
+    habits::check,
     layers::check,
     leaks::check,
     length::check,

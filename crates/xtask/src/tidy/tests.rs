@@ -414,3 +414,32 @@ fn all_problems_are_reported_once_and_in_order() {
     assert_eq!(report, ["src/a.rs:1", "src/a.rs:1", "src/b.rs:1"]);
     assert_eq!(CHECKS.len(), 15);
 }
+
+#[test]
+fn inferred_types_and_from_iter_are_refused() {
+    let found = |text| lines(super::habits::check, "src/a.rs", text);
+    for refused in [
+        "let is_empty: bool = items.is_empty();",
+        "let mut count: usize =\n    items.len();",
+        "let name: &str = \"a\";",
+        "let text: String = format!(\"{}\", x);",
+        "let ratio: f64 = a / b; let c = d.sum();",
+        "let all = Vec::from_iter(items);",
+    ] {
+        assert_eq!(found(refused), [1], "{refused}");
+    }
+    for permitted in [
+        "let mut count: u32 = 0;",
+        "let mask: u64 = !0; let most: u64 = (1 << 40) - 1;",
+        "let count: u64 = items.iter().fold(0, |count, _| count + 1);",
+        "let file: &[u8] = include_bytes!(\"a\");",
+        "let total: u64 = sizes.iter().map(|size| { size + 1 }).sum();",
+        "let text: String = words.collect();",
+        "let mut rest: &[u8] = payload;",
+        "let all: Vec<_> = items.collect();",
+        "// let a: bool = b; Vec::from_iter(c)",
+        "if let Some(a) = b { let c = SmallVec::from_iter(a); }",
+    ] {
+        assert!(found(permitted).is_empty(), "{permitted}");
+    }
+}
