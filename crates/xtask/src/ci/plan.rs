@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Both builds write `target/debug/atoll` and `atoll-sim`. Nothing uses these during the optimized build, or builds them after it.
 //! - Tests with real timeouts run in the main lane, with only idle lanes beside them.
-//! - After the optimized build, tests do not call cargo, because the lints hold its lock.
+//! - After the optimized build, tests outside the lane of the lints do not call cargo, because that lane holds its lock.
 //!
 //! In a command, `$XTASK` is this program, and `$TARGET_DIR` is cargo's target directory.
 
@@ -13,6 +13,7 @@ use crate::compat;
 use crate::slow::{self, Part};
 
 pub(super) const QUICK: &str = "quick-tier";
+pub(super) const BENCH_TESTS: &str = "bench-tests";
 const TOOLS: &str = "tools";
 const BUILD: &str = "build";
 const OPTIMIZED: &str = "optimized-build";
@@ -63,7 +64,9 @@ pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
     // Its providers have a start timeout, so it cannot be idle. It uses the core that is free while the node is optimized.
     let terraform = Step::new("terraform", "terraform/tests/run quick").after("rivals");
     let first_lints = first_lints().into_iter().map(|step| step.after("programs"));
-    let lints = lints().into_iter().map(|step| step.after(OPTIMIZED));
+    // The quick tier leaves out `benches/cluster`. These tests have no timeouts, and `--workspace` reuses the first build.
+    let bench_tests = Step::new(BENCH_TESTS, "cargo test --workspace --bin=healing").needs(BUILD);
+    let lints = lints().into_iter().chain([bench_tests]).map(|step| step.after(OPTIMIZED));
     vec![
         normal([unoptimized(scope), optimized(scope, tenth)].concat()),
         normal([vec![tools], source_checks(), vec![terraform]].concat()),

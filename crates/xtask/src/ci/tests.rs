@@ -1,6 +1,7 @@
 //! Checks the order and the scope of the plan, and runs lanes of stub commands.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
 use super::lanes::{Lane, Outcome, Priority, Runner, Step};
@@ -73,7 +74,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     assert_eq!(added(Scope::WithoutTests, Scope::Full), "");
     assert_eq!(
         added(Scope::Full, Scope::WithoutTests),
-        "black-box build client-tests compat components crash-images exclusive models mutants optimized-build \
+        "bench-tests black-box build client-tests compat components crash-images exclusive models mutants optimized-build \
          programs python-package quic-seeds quick-tier rivals scenarios seeds terraform tools"
     );
 }
@@ -122,6 +123,27 @@ fn every_step_says_what_it_runs() {
         assert!(runs(&format!("cd {folder} && CARGO_TARGET_DIR=\"$TARGET_DIR\" cargo clippy")));
     }
     assert!(Part::ALL.iter().all(|part| runs(&format!("test --slow --part {}", part.name()))));
+}
+
+#[test]
+fn every_unit_test_of_the_cluster_benchmarks_has_a_step() {
+    let mut steps = plan::lanes(Scope::Full, 0).into_iter().flat_map(|lane| lane.steps);
+    let line = steps.find(|step| step.name == plan::BENCH_TESTS).unwrap().line;
+    let package = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/cluster"));
+    let programs = line.split(' ').filter_map(|word| word.strip_prefix("--bin="));
+    let tested: Vec<_> = programs.map(|name| package.join("src/bin").join(name)).collect();
+    let mut pending = vec![package.join("src")];
+    let mut files_with_tests = 0;
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if std::fs::read_to_string(&path).unwrap().contains("test]") {
+            let is_tested = tested.iter().any(|program| path.starts_with(program));
+            assert!(is_tested, "`{line}` does not run the tests in {}", path.display());
+            files_with_tests += 1;
+        }
+    }
+    assert!(files_with_tests > 0);
 }
 
 #[test]
@@ -174,6 +196,9 @@ fn a_run_passes_only_if_all_tests_ran() {
     assert!(passes("test a ... ignored", "test a ... ok"));
     assert!(!passes("test a ... ignored", "test b ... ok"));
     assert!(!passes("", ""));
+    let ignored = Step::new(plan::BENCH_TESTS, "echo test b ... ignored");
+    let steps = vec![Step::new(plan::QUICK, "echo test a ... ok"), ignored];
+    assert!(!conclude(&run("tiers", vec![steps]), Scope::Full));
 }
 
 #[test]
