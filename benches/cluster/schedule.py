@@ -1,12 +1,17 @@
-"""Simulates a node on more cores than this machine has, from the profile that account.py reads.
+"""Simulates a node on more cores than this machine has, from a profile of `wire`.
 
-    perf script --no-inline -i wire.data -F pid,comm,ip,sym | python3 -B schedule.py CLIENT_PID
+    target/release/wire run periodic --under-way 512 --rounds 1 --seconds 30 &
+    # While it sends the requests of interest, with the process IDs of its nodes:
+    perf record -F 299 --call-graph dwarf,8192 -o wire.data -p PID,PID,PID -- sleep 5
+    perf script --no-inline -i wire.data -F ip,sym | python3 benches/cluster/schedule.py
 
-1. Each sample of the nodes belongs to the task that was running. That gives each task's share of a request.
-2. Requests pass these tasks in turn. A task runs on one core at a time, and a free core takes the task that has waited longest.
+1. Each sample belongs to the task that was running. That gives each task's share of a request.
+2. Requests pass these tasks in turn. A task runs on one core at a time, and a free core takes the
+   task that has waited longest.
 
-The result is an estimate. It leaves out locks, caches and the disk, and keeps batches as long as they were in the profile.
-A profile cannot tell the connections of clients from those of peers, so that all of QUIC is charged to the peers.
+The result is an estimate. It leaves out locks, caches and the disk, and keeps the batch sizes of
+the profile. A profile cannot tell the connections of clients from those of peers, so all of QUIC is
+charged to the peers.
 """
 
 import collections
@@ -16,8 +21,6 @@ import random
 import re
 import sys
 
-from account import busy_samples
-
 PEERS = "peers"
 READERS = "one for four cores and each peer"
 SOCKETS = "one for four cores"
@@ -25,7 +28,7 @@ STRIPES = "one for each core"
 MANY = 64
 
 # Name, functions, and how many such tasks a node has.
-TASKS = [
+TASKS: list[tuple[str, str, str | int]] = [
     ("socket", r"EndpointDriver", SOCKETS),
     ("QUIC of a connection", r"ConnectionDriver", PEERS),
     ("writer of a connection", r"write_lanes", PEERS),
@@ -41,32 +44,38 @@ TASKS = [
 ]
 
 CORES = [1, 2, 4, 8, 16]
-UNDER_WAY = 256
+IN_FLIGHT = 256
 REQUESTS = 20_000
 
+# A step, and the number of one of its tasks.
+Task = tuple[int, int]
 
-def shares(client):
-    """The share of each task in the processor time of the nodes."""
-    counts = collections.Counter()
-    for pid, stack in busy_samples(sys.stdin):
-        if pid != client:
-            counts[next(name for name, pattern, _ in TASKS if re.search(pattern, stack))] += 1
+
+def shares(profile: str) -> list[float]:
+    """The share of each task in the CPU time of the nodes."""
+    counts = collections.Counter(
+        next(name for name, pattern, _ in TASKS if re.search(pattern, stack))
+        for stack in profile.split("\n\n")
+        if stack.strip()
+    )
     return [counts[name] / counts.total() for name, _, _ in TASKS]
 
 
-def speedup(steps, cores):
-    """Requests in the time that one core needs for one. `steps` has the time of each step, and the number of its tasks."""
+def speedup(steps: list[tuple[float, int]], cores: int) -> float:
+    """The throughput relative to one core. Each step has its time and its number of tasks."""
     chance = random.Random(0)
-    queued = collections.Counter()  # requests at each task, the one that it works on included
-    ready, running = collections.deque(), []
+    # The requests at each task, including the one that it works on.
+    queued: collections.Counter[Task] = collections.Counter()
+    ready: collections.deque[Task] = collections.deque()
+    running: list[tuple[float, Task]] = []
 
-    def enter(step):
+    def enter(step: int) -> None:
         task = (step, chance.randrange(steps[step][1]))
         queued[task] += 1
         if queued[task] == 1:
             ready.append(task)
 
-    for request in range(UNDER_WAY):
+    for request in range(IN_FLIGHT):
         enter(request % len(steps))
     now, done = 0.0, 0
     while done < REQUESTS:
@@ -82,19 +91,26 @@ def speedup(steps, cores):
     return done / now
 
 
-def steps_of(times, peers, cores):
-    """The steps of a request in a node with so many peers and cores."""
-    counts = {PEERS: peers, READERS: peers * math.ceil(cores / 4), SOCKETS: math.ceil(cores / 4), STRIPES: cores}
-    return [(time, counts.get(count, count)) for (_, _, count), time in zip(TASKS, times) if time]
+def steps_of(times: list[float], peers: int, cores: int) -> list[tuple[float, int]]:
+    """The steps of a request in a node with this many peers and cores."""
+    sockets = math.ceil(cores / 4)
+    counts = {PEERS: peers, READERS: peers * sockets, SOCKETS: sockets, STRIPES: cores}
+    return [
+        (time, counts[count] if isinstance(count, str) else count)
+        for (_, _, count), time in zip(TASKS, times, strict=True)
+        if time
+    ]
 
 
-def main():
-    times = shares(int(sys.argv[1]))
-    for (name, _, count), time in zip(TASKS, times):
+def main() -> None:
+    times = shares(sys.stdin.read())
+    for (name, _, count), time in zip(TASKS, times, strict=True):
         print(f"{name:<24} {100 * time:5.1f} %  tasks: {count}")
-    print("rate to that of one core, with", *CORES, "cores")
+    print("throughput relative to one core, with", *CORES, "cores")
     for peers in (2, 8):
-        print(f"{peers} peers:", *(f"{speedup(steps_of(times, peers, cores), cores):5.1f}" for cores in CORES))
+        speedups = (speedup(steps_of(times, peers, cores), cores) for cores in CORES)
+        print(f"{peers} peers:", *(f"{ratio:5.1f}" for ratio in speedups))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -19,15 +19,12 @@ pub(crate) struct RunArguments {
     /// Folder of the clusters; must not exist
     #[arg(long, default_value = "costs-clusters")]
     pub(crate) dir: PathBuf,
-    /// Seconds of each measurement of `nodes`, `growth`, `cores` and `cold`
+    /// Seconds of each measurement of `growth`, `cores` and `cold`
     #[arg(long, default_value_t = 8)]
     pub(crate) seconds: u64,
-    /// Rounds of `nodes`, `cores` and `cold`
+    /// Rounds of `cores` and `cold`
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// Requests per second of 9 nodes in `nodes`
-    #[arg(long, default_value_t = 400)]
-    pub(crate) nodes_rate: u64,
     /// Bytes of a value
     #[arg(long, default_value_t = 1_024)]
     pub(crate) value_bytes: usize,
@@ -41,8 +38,6 @@ pub(crate) struct RunArguments {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scene {
-    /// Processor time of a request to 9 nodes and to 27
-    Nodes,
     /// Memory of a node with a million records
     Memory,
     /// Memory of a node per idle client

@@ -1,4 +1,4 @@
-//! Measures what things cost that should cost little: a larger cluster per request, a million
+//! Measures what things cost that should cost little: a million
 //! records and a thousand idle clients in memory. Each scene prints its figures, their ratio and its target.
 
 mod arguments;
@@ -7,7 +7,6 @@ mod cores;
 mod growth;
 mod idle;
 mod memory;
-mod nodes;
 mod resident;
 mod topology;
 mod verdict;
@@ -44,10 +43,9 @@ async fn main() -> Result<(), Failure> {
 
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
     std::fs::create_dir(&arguments.dir)?;
-    let all = [Scene::Nodes, Scene::Memory, Scene::Idle];
+    let all = [Scene::Memory, Scene::Idle];
     for scene in if arguments.scenes.is_empty() { &all[..] } else { &arguments.scenes } {
         match scene {
-            Scene::Nodes => nodes::measure(arguments).await?,
             Scene::Memory => memory::measure(arguments).await?,
             Scene::Growth => growth::measure(arguments).await?,
             Scene::Cores => cores::measure(arguments).await?,

@@ -4,7 +4,6 @@
 //! Client and nodes share the machine, as the two sides of the ceiling do. Rounds alternate, and medians are printed.
 
 mod backups;
-mod calls;
 mod clients;
 mod scans;
 mod transfers;
@@ -21,7 +20,6 @@ use mimalloc::MiMalloc;
 use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, median};
 use rustix::process::Pid;
 
-use calls::Probes;
 use ceiling::{Echo, Exchange};
 
 /// That of `atoll`, for the client and both sides of the ceiling.
@@ -70,9 +68,6 @@ struct RunArguments {
     /// Different keys
     #[arg(long, default_value_t = 10_000)]
     keys: u64,
-    /// Count allocations and clock readings per request, and measure nothing else; needs perf and root
-    #[arg(long)]
-    count: bool,
 }
 
 /// A cluster and what it is asked.
@@ -131,20 +126,13 @@ async fn main() -> Result<(), Failure> {
 }
 
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
-    if arguments.count && arguments.scenes.contains(&Scene::Scans) {
-        return Err("--count counts gets and puts only: leave out the scene `scans`".into());
-    }
     std::fs::create_dir(&arguments.dir)?;
     let all = [Scene::Node, Scene::Periodic, Scene::Fsync];
     println!(
         "{} under way, values of {} bytes, {} rounds of {} s; medians",
         arguments.under_way, arguments.value_bytes, arguments.rounds, arguments.seconds
     );
-    if arguments.count {
-        println!(
-            "request              allocations: client   nodes  clock readings: client   nodes"
-        );
-    } else if arguments.scenes.is_empty()
+    if arguments.scenes.is_empty()
         || arguments.scenes.iter().any(|scene| all.contains(scene))
     {
         println!(
@@ -252,19 +240,6 @@ async fn measure_cluster(
             span,
         };
         lap.fill(&mut askers).await?;
-        if arguments.count {
-            let probes = Probes::set(&arguments.atoll)?;
-            let [client, nodes] = probes.count(&lap, &mut askers, &pids).await?;
-            println!(
-                "{:<20} {:>19.1} {:>7.1} {:>23.1} {:>7.1}",
-                request.name,
-                client.allocations,
-                nodes.allocations,
-                client.clock_readings,
-                nodes.clock_readings
-            );
-            continue;
-        }
         let (mut ceilings, mut ours) = (Vec::new(), Vec::new());
         for _ in 0..arguments.rounds {
             ceilings.push(ceiling_of(arguments, request).await?);
