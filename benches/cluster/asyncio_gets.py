@@ -42,7 +42,7 @@ async def main(profile: str, in_flight: int, key_count: int, rounds: int, second
         assert server.stdout is not None
         await server.stdout.readuntil(b"Ready to accept")
         keyspace = atoll.AsyncClient(profile).keyspace(level="ONE")
-        keys = [f"key-{number:08}" for number in range(key_count)]
+        keys = [f"user{number:012}" for number in range(key_count)]
         # A connection for each task, without timeouts, spares redis-py its pool and timers.
         rivals = [
             redis.Redis(

@@ -8,7 +8,7 @@ use rustix::process::Pid;
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::{Failure, pause};
+use crate::{Failure, Load, pause};
 
 /// Longest wait for the nodes to start.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -77,7 +77,15 @@ impl DevCluster {
         command.args(["dev", "env", "--dir"]).arg(self.cluster.dir());
         let exports = String::from_utf8(output_of(command).await?)?;
         let value = exports.lines().find_map(|line| line.strip_prefix(&format!("export {name}=")));
-        Ok(value.ok_or_else(|| format!("`atoll dev env` has no {name}"))?.to_owned())
+        Ok(value
+            .ok_or_else(|| format!("`atoll dev env` has no {name}"))?
+            .trim_matches('\'')
+            .to_owned())
+    }
+
+    /// A load on this cluster, from the `loadgen` in the same directory as `atoll`.
+    pub fn load(&self) -> Load {
+        Load::new(self.atoll.with_file_name("loadgen"), self.profile())
     }
 
     fn profile(&self) -> PathBuf {
@@ -181,6 +189,11 @@ impl DevCluster {
         let entry = roster.iter().find(|of| of["id"] == node);
         let pid = entry.and_then(|of| of["pid"].as_i64()).ok_or("the node does not run")?;
         Ok(Pid::from_raw(i32::try_from(pid)?).ok_or("no such process")?)
+    }
+
+    /// The processes of all nodes.
+    pub fn pids(&self) -> Result<Vec<Pid>, Failure> {
+        self.seats()?.iter().map(|node| self.pid(&node.id)).collect()
     }
 
     fn roster(&self) -> Result<Vec<Value>, Failure> {

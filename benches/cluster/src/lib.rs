@@ -1,19 +1,17 @@
-//! What benchmarks of whole clusters share: a cluster of real processes, a closed loop of requests, and processor time.
-//!
-//! It is run by hand, and prints figures for people; nothing here is part of Atoll.
+//! What the cluster benchmarks share: a cluster of real processes, its data, load from `loadgen`, and CPU time.
 
-mod asker;
-mod closed;
 mod cluster;
+mod loadgen;
+mod data;
 mod processor;
 
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub use asker::AtollAsker;
-pub use closed::{Asked, Asker, Loop, Run, key, value};
 pub use cluster::{DevCluster, NODE_MEMORY, Seat, Wan, one_datacenter};
+pub use data::{KEY_PREFIX, fill, key, value};
+pub use loadgen::{Load, Report, Running, UNTIL_STOPPED};
 pub use processor::{ProcessorTime, median};
 
 /// What went wrong, for a person.

@@ -1,12 +1,16 @@
 //! The arguments of a run, and the clusters that it measures.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::ValueEnum;
-use rig::{DevCluster, Failure, NODE_MEMORY, Wan};
+use rig::{DevCluster, Failure, Load, NODE_MEMORY, Wan};
 
 /// The node that [`RunArguments::on_one_node`] starts.
 pub(crate) const NODE: &str = "eu-1";
+
+/// Requests in flight in a closed loop, unless a case needs more.
+pub(crate) const IN_FLIGHT: usize = 64;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArguments {
@@ -51,6 +55,31 @@ pub(crate) enum Scene {
 }
 
 impl RunArguments {
+    /// The duration of one measurement.
+    pub(crate) fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+
+    /// A load at ONE on the first `keys` records, without an operation or a rate.
+    pub(crate) fn load(&self, cluster: &DevCluster, keys: u64) -> Load {
+        cluster
+            .load()
+            .with(&format!("--level ONE --keys {keys} --value fixed:{}", self.value_bytes))
+    }
+
+    /// Creates an `lww` keyspace with `keys` records, and returns a load on it. Its puts replace a value without a context, so
+    /// `loadgen` reads nothing first.
+    pub(crate) async fn overwriting_load(
+        &self,
+        cluster: &DevCluster,
+        keys: u64,
+    ) -> Result<Load, Failure> {
+        cluster.command(&["keyspace", "create", "latest", "--kind", "lww"]).await?;
+        let keyspace = cluster.client().await?.keyspace("latest");
+        rig::fill(&keyspace, 0..keys, self.value_bytes, IN_FLIGHT).await?;
+        Ok(self.load(cluster, keys).with("--keyspace latest --blind"))
+    }
+
     /// Starts a cluster under `name` with these settings of `[storage]`.
     pub(crate) async fn start(
         &self,

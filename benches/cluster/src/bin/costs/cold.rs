@@ -6,15 +6,11 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use atoll_client::Level;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, median};
+use rig::{DevCluster, Failure, median};
 
-use crate::arguments::RunArguments;
+use crate::arguments::{IN_FLIGHT, RunArguments};
 
 const NAME: &str = "cold";
-
-/// Requests under way.
-const ASKERS: u64 = 64;
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
     arguments.on_one_node(NAME, compare).await
@@ -22,34 +18,31 @@ pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
 
 async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
     let data = arguments.node_folder(NAME).join("data");
-    let mut askers = AtollAsker::deal(&[cluster.client().await?], ASKERS);
-    let lap = |asked, keys| Loop {
-        asked,
-        level: Level::One,
-        askers: ASKERS,
-        keys,
-        value_bytes: arguments.value_bytes,
-        span: Duration::from_secs(arguments.seconds),
-    };
-    lap(Asked::Put, arguments.records).fill(&mut askers).await?;
-    println!("cold: one node, {} records, {ASKERS} requests under way; medians", arguments.records);
+    let load = arguments.overwriting_load(cluster, arguments.records).await?;
+    // A warm-up would bring values back into the page cache.
+    let load = load.with(&format!("--closed {IN_FLIGHT}")).warm_up(Duration::ZERO);
+    println!(
+        "cold: one node, {} records, {IN_FLIGHT} requests in flight; medians",
+        arguments.records
+    );
     println!("request   cached/s    cold/s  ratio");
-    for asked in [Asked::Get, Asked::Put] {
-        let (mut rounds, mut keys) = (Vec::new(), arguments.records);
+    let mut seed = 0;
+    for operation in ["get", "put"] {
+        let mut rounds = Vec::new();
         for _ in 0..arguments.rounds {
             let mut rate_after = async |prepare| -> Result<f64, Failure> {
                 visit(&data, prepare)?;
-                // A loop draws the same keys as the last one with as many, and the node has these in memory.
-                keys -= keys / 100;
-                let run = lap(asked, keys).run(&mut askers).await?;
-                run.error.as_deref().map_or(Ok(run.rate()), |error| Err(error.into()))
+                // The same seed would draw the same keys, which the node has in its own cache.
+                seed += 1;
+                let load = load.with(&format!("--mix {operation}=1 --seed {seed}"));
+                Ok(load.run(arguments.duration()).await?.checked()?.rate)
             };
             rounds.push((rate_after(preload).await?, rate_after(evict).await?));
         }
         let cached = median(rounds.iter().map(|round| round.0));
         let cold = median(rounds.iter().map(|round| round.1));
         let ratio = median(rounds.iter().map(|(cached, cold)| cold / cached));
-        println!("{:<8} {cached:>9.0} {cold:>9.0} {ratio:>6.2}", format!("{asked:?}"));
+        println!("{operation:<8} {cached:>9.0} {cold:>9.0} {ratio:>6.2}");
     }
     Ok(())
 }

@@ -6,11 +6,9 @@
 use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use atoll_client::Level;
 use atoll_launcher::Process;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, ProcessorTime, median};
+use rig::{DevCluster, Failure, ProcessorTime, median};
 use rustix::process::Pid;
 
 use crate::arguments::{NODE, RunArguments};
@@ -26,11 +24,13 @@ const QUOTA_MICROS: u32 = 1_000;
 /// So that 16 threads take 0.8 processors, and leave the rest of two to the clients.
 const PERIOD_MICROS: u32 = 20_000;
 
-/// Connections to the node.
+/// Processes of `loadgen`, each with one connection to the node.
 const CLIENTS: usize = 32;
 
-/// Requests under way for each thread: what it serves in about three periods.
-const ASKERS_PER_THREAD: u64 = 256;
+/// Requests in flight for each thread: what it serves in about three periods.
+const IN_FLIGHT_PER_THREAD: usize = 256;
+
+const KEYS: u64 = 10_000;
 
 /// The node with some threads, each in its cgroup.
 struct SlowNode {
@@ -53,41 +53,31 @@ pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
 async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
     println!("cores: one node, {CLIENTS} clients, level ONE; medians");
     println!("threads  request   rate/s  to one thread  node CPU us  errors");
+    let load = arguments.overwriting_load(cluster, KEYS).await?;
     cluster.steer("stop", NODE).await?;
     let mut firsts = [None; 2];
     for threads in [1, 2, 4, 8, 16] {
         let mut node = SlowNode::start(arguments, threads)?;
         cluster.wait_until_up().await?;
-        let mut clients = Vec::new();
-        for _ in 0..CLIENTS {
-            clients.push(cluster.client().await?);
-        }
-        let count = ASKERS_PER_THREAD * u64::try_from(threads)?;
-        let mut askers = AtollAsker::deal(&clients, count);
-        let lap = |asked| Loop {
-            asked,
-            level: Level::One,
-            askers: count,
-            keys: 10_000,
-            value_bytes: arguments.value_bytes,
-            span: Duration::from_secs(arguments.seconds),
-        };
-        lap(Asked::Put).fill(&mut askers).await?;
+        let in_flight = IN_FLIGHT_PER_THREAD * threads;
+        let load = load.with(&format!("--processes {CLIENTS} --closed {in_flight}"));
         node.limit(threads)?;
-        for (asked, first) in [Asked::Get, Asked::Put].into_iter().zip(&mut firsts) {
+        for (operation, first) in ["get", "put"].into_iter().zip(&mut firsts) {
+            let load = load.with(&format!("--mix {operation}=1"));
             let (mut rounds, mut errors) = (Vec::new(), 0);
             for _ in 0..arguments.rounds {
+                let running = load.start(arguments.duration()).await?;
                 let before = ProcessorTime::of(&[node.pid])?;
-                let run = lap(asked).run(&mut askers).await?;
+                let report = running.finish().await?;
                 let spent = ProcessorTime::of(&[node.pid])?.micros_since(&before);
-                rounds.push((run.rate(), spent / run.micros.len().max(1) as f64));
-                errors += run.errors;
+                rounds.push((report.rate, report.per_request(spent)));
+                errors += report.failed;
             }
             let rate = median(rounds.iter().map(|round| round.0));
             let micros = median(rounds.iter().map(|round| round.1));
-            let (name, growth) = (format!("{asked:?}"), rate / *first.get_or_insert(rate));
+            let growth = rate / *first.get_or_insert(rate);
             println!(
-                "{threads:>7}  {name:<7} {rate:>8.0} {growth:>14.1} {micros:>12.1} {errors:>7}"
+                "{threads:>7}  {operation:<7} {rate:>8.0} {growth:>14.1} {micros:>12.1} {errors:>7}"
             );
         }
         node.process.terminate().await;
@@ -96,10 +86,8 @@ async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), F
 }
 
 impl SlowNode {
-    /// Starts it with an empty data directory: the contexts of the last clients are gone.
     fn start(arguments: &RunArguments, threads: usize) -> Result<Self, Failure> {
         let folder = arguments.node_folder(NAME);
-        std::fs::remove_dir_all(folder.join("data"))?;
         let mut command = Command::new(&arguments.atoll);
         command.args(["node", "--workers", &threads.to_string(), "--config"]);
         command.arg(folder.join("atoll.toml"));

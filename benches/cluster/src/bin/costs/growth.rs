@@ -7,33 +7,22 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Keyspace, Level};
-use rig::{Asked, Asker, DevCluster, Failure, Loop, Run, key, pause};
+use atoll_client::{Client, Level};
+use rig::{DevCluster, Failure, Load, fill, key, pause};
 
 use crate::arguments::{NODE, RunArguments};
 use crate::resident::Resident;
 
 const NAME: &str = "growth";
 
-/// Requests under way while records are loaded.
-const LOADERS: u64 = 1_024;
-
-/// Requests under way, at most, while latencies are measured.
-const ASKERS: u64 = 64;
+/// Puts in flight while records are loaded.
+const LOADERS: usize = 1_024;
 
 /// Requests per second while latencies are measured.
-const RATE: f64 = 4_000.0;
+const RATE: u32 = 4_000;
 
 /// Longest wait for a node that opens its store.
 const OPEN_MAX: Duration = Duration::from_secs(600);
-
-/// Gets any record, and puts records that are new: it keeps no contexts.
-#[derive(Clone)]
-struct NewKeys {
-    keyspace: Keyspace,
-    /// The number of the first key that it puts.
-    first: u64,
-}
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
     arguments.on_one_node(NAME, grow).await
@@ -44,54 +33,36 @@ async fn grow(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Fail
     println!(
         "  records    GiB  load/s  level 0  stalls  write amp  peak MiB  get p50 us  p99 us  put p99 us  open s  then get p99 us"
     );
+    let steady = async |load: &Load| load.run(arguments.duration()).await?.checked();
     let mut loaded = 0;
     for records in [100, 10, 1].map(|part| arguments.records / part) {
         let client = cluster.client().await?;
-        let lap = |asked, askers, keys| Loop {
-            asked,
-            level: Level::One,
-            askers,
-            keys,
-            value_bytes: arguments.value_bytes,
-            span: Duration::from_secs(arguments.seconds),
-        };
-        let (load, began) = (lap(Asked::Put, LOADERS, records - loaded), Instant::now());
-        load.fill(&mut askers(&client, &load, loaded)?).await?;
-        let rate = load.keys as f64 / began.elapsed().as_secs_f64();
+        let began = Instant::now();
+        fill(&client.keyspace("default"), loaded..records, arguments.value_bytes, LOADERS).await?;
+        let rate = (records - loaded) as f64 / began.elapsed().as_secs_f64();
         loaded = records;
         print!("{records:>9} {}", storage(&client, rate).await?);
 
-        let gets = lap(Asked::Get, ASKERS, records);
-        let got = steady(&client, &gets, 0).await?;
-        // Far behind those that are loaded, and so many that none comes twice.
-        let put = steady(&client, &lap(Asked::Put, ASKERS, 1 << 40), records << 20).await?;
+        let load = arguments.load(cluster, records).with(&format!("--rate {RATE}"));
+        let get_load = load.with("--mix get=1");
+        let gets = steady(&get_load).await?;
+        // New keys, which no later stage loads again.
+        let puts =
+            steady(&load.with(&format!("--mix insert=1 --key-prefix new{records}-"))).await?;
         let peak = Resident::of(cluster.pid(NODE)?)?.peak_kib / 1_024.0;
-        let (client, opening) = restart(cluster).await?;
-        let reopened = steady(&client, &gets, 0).await?;
-        let at = |run: &Run, quantile| run.micros.value_at_quantile(quantile);
+        let opening = restart(cluster).await?;
+        // A warm-up would fill the cache.
+        let reopened = steady(&get_load.warm_up(Duration::ZERO)).await?;
         println!(
-            " {peak:>9.0} {:>11} {:>7} {:>11} {:>7.1} {:>16}",
-            at(&got, 0.5),
-            at(&got, 0.99),
-            at(&put, 0.99),
+            " {peak:>9.0} {:>11.0} {:>7.0} {:>11.0} {:>7.1} {:>16.0}",
+            gets.p50_micros,
+            gets.p99_micros,
+            puts.p99_micros,
             opening.as_secs_f64(),
-            at(&reopened, 0.99),
+            reopened.p99_micros,
         );
     }
     Ok(())
-}
-
-fn askers(client: &Client, lap: &Loop, first: u64) -> Result<Vec<NewKeys>, Failure> {
-    Ok(vec![NewKeys { keyspace: client.keyspace("default"), first }; lap.askers.try_into()?])
-}
-
-/// Runs `lap` at [`RATE`].
-async fn steady(client: &Client, lap: &Loop, first: u64) -> Result<Run, Failure> {
-    let run = lap.run_at(RATE, &mut askers(client, lap, first)?).await?;
-    match run.error {
-        Some(error) => Err(format!("{} requests failed: {error}", run.errors).into()),
-        None => Ok(run),
-    }
 }
 
 /// The columns from `GiB` to `write amp`.
@@ -105,33 +76,21 @@ async fn storage(client: &Client, rate: f64) -> Result<String, Failure> {
     Ok(format!("{gib:>6.1} {rate:>7.0} {level_0:>8} {:>7} {amplification:>10.2}", status.stalls))
 }
 
-/// Kills and starts the node. A client that it has answered, and how long that took from the start.
-async fn restart(cluster: &DevCluster) -> Result<(Client, Duration), Failure> {
+/// Kills and starts the node. Returns the time from the start until it answers a get.
+async fn restart(cluster: &DevCluster) -> Result<Duration, Failure> {
     cluster.steer("kill", NODE).await?;
     let began = Instant::now();
     cluster.steer("start", NODE).await?;
-    let answered = async || -> Result<Client, Failure> {
+    let answered = async || -> Result<(), Failure> {
         let client = cluster.client().await?;
         client.keyspace("default").get(key(0)).level(Level::One).await?;
-        Ok(client)
+        Ok(())
     };
     loop {
         match answered().await {
-            Ok(client) => return Ok((client, began.elapsed())),
+            Ok(()) => return Ok(began.elapsed()),
             Err(error) if began.elapsed() > OPEN_MAX => return Err(error),
             Err(_) => pause(Duration::from_millis(50)).await,
         }
-    }
-}
-
-impl Asker for NewKeys {
-    async fn ask(&mut self, lap: &Loop, number: u64) -> Result<(), Failure> {
-        if lap.asked == Asked::Get {
-            let found = self.keyspace.get(key(number)).level(lap.level).await?;
-            return if found.is_none() { Err("a key is missing".into()) } else { Ok(()) };
-        }
-        let number = self.first + number;
-        let put = self.keyspace.put(key(number), lap.value(number)).level(lap.level);
-        Ok(put.await.map(drop)?)
     }
 }

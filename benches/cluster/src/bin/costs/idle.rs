@@ -12,7 +12,6 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use crate::arguments::RunArguments;
 use crate::resident::{self, Resident};
-use crate::topology::{self, Dc};
 use crate::verdict;
 
 /// Target: memory of a client.
@@ -39,8 +38,8 @@ struct Crowd {
 }
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let planned = topology::of(Dc { name: "eu", nodes: 1, replication_factor: 1 });
-    let cluster = arguments.start(NAME, planned, "durability = \"periodic\"").await?;
+    let cluster =
+        arguments.start(NAME, rig::one_datacenter(1), "durability = \"periodic\"").await?;
     let profile = arguments.folder(NAME).join("client.toml");
     let measured = measure_node(arguments, &cluster, &profile).await;
     arguments.end(NAME, cluster).await?;

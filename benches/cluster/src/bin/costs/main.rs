@@ -8,7 +8,6 @@ mod growth;
 mod idle;
 mod memory;
 mod resident;
-mod topology;
 mod verdict;
 
 use std::path::PathBuf;

@@ -6,13 +6,12 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Level};
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, pause};
+use atoll_client::Client;
+use rig::{DevCluster, Failure, UNTIL_STOPPED, fill, pause};
 use rustix::process::Pid;
 
-use crate::arguments::RunArguments;
+use crate::arguments::{IN_FLIGHT, NODE, RunArguments};
 use crate::resident::{self, Resident};
-use crate::topology::{self, Dc};
 use crate::verdict;
 
 /// Target: resident memory.
@@ -27,9 +26,6 @@ const MEMTABLE_BYTES: u64 = 32 * 1_024 * 1_024;
 /// Share of the cache that counts as full: what is put in next pushes something out.
 const FULL: f64 = 0.97;
 
-/// Requests under way.
-const ASKERS: u64 = 64;
-
 /// Longest time until the cache is full.
 const GETS_MAX: Duration = Duration::from_secs(300);
 
@@ -42,18 +38,17 @@ const SETTLE: Duration = Duration::from_secs(10);
 const NAME: &str = "memory";
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let planned = topology::of(Dc { name: "eu", nodes: 1, replication_factor: 1 });
     let settings = format!(
         "durability = \"periodic\"\ncache_bytes = {CACHE_BYTES}\nmemtable_bytes_max = {MEMTABLE_BYTES}"
     );
-    let cluster = arguments.start(NAME, planned, &settings).await?;
+    let cluster = arguments.start(NAME, rig::one_datacenter(1), &settings).await?;
     let measured = measure_node(arguments, &cluster).await;
     arguments.end(NAME, cluster).await?;
     measured
 }
 
 async fn measure_node(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    let (client, pid) = (cluster.client().await?, cluster.pid("eu-1")?);
+    let (client, pid) = (cluster.client().await?, cluster.pid(NODE)?);
     println!(
         "memory: one node, {} records with values of {} bytes, cache of {} MiB, memtables of {} MiB",
         arguments.records,
@@ -63,22 +58,25 @@ async fn measure_node(arguments: &RunArguments, cluster: &DevCluster) -> Result<
     );
     resident::print_head();
     Resident::of(pid)?.print("started");
-    let gets = Loop {
-        asked: Asked::Get,
-        level: Level::One,
-        askers: ASKERS,
-        keys: arguments.records,
-        value_bytes: arguments.value_bytes,
-        span: GETS_MAX,
-    };
     let began = Instant::now();
-    let mut askers = AtollAsker::deal(std::slice::from_ref(&client), ASKERS);
-    gets.fill(&mut askers).await?;
+    fill(&client.keyspace("default"), 0..arguments.records, arguments.value_bytes, IN_FLIGHT)
+        .await?;
     let took = began.elapsed().as_secs_f64();
     Resident::of(pid)?.print("loaded");
     pause(SETTLE).await;
     Resident::of(pid)?.print("rested");
-    let (most, share) = get_until_full(&gets, (askers, &client), pid).await?;
+    let gets = arguments.load(cluster, arguments.records);
+    let gets = gets.with(&format!("--mix get=1 --closed {IN_FLIGHT}")).start(UNTIL_STOPPED).await?;
+    if arguments.records * arguments.value_bytes as u64 > CACHE_BYTES {
+        wait_for_full_cache(&client).await?;
+        Resident::of(pid)?.print("cache just full");
+    } else {
+        println!("the records do not fill the cache: raise --records to test the targets");
+    }
+    let most = peak(pid).await?;
+    most.print("peak in 20 s of further gets");
+    gets.stop().await?;
+    let share = cache_share(&client).await?;
     pause(SETTLE).await;
     let rested = Resident::of(pid)?;
     rested.print("rested with a full cache");
@@ -90,26 +88,22 @@ async fn measure_node(arguments: &RunArguments, cluster: &DevCluster) -> Result<
     Ok(())
 }
 
-/// Gets until the cache is full and a while longer; the most memory that was seen then, and how full it is.
-async fn get_until_full(
-    gets: &Loop,
-    (mut askers, client): (Vec<AtollAsker>, &Client),
-    pid: Pid,
-) -> Result<(Resident, f64), Failure> {
-    let lap = gets.clone();
-    let asking = tokio::spawn(async move { lap.run(&mut askers).await.map(drop) });
+async fn wait_for_full_cache(client: &Client) -> Result<(), Failure> {
     let began = Instant::now();
-    let outcome = loop {
+    loop {
         pause(LOOK).await;
         let share = cache_share(client).await?;
         if share >= FULL {
-            Resident::of(pid)?.print("cache just full");
-            break Ok(share);
+            return Ok(());
         }
-        if began.elapsed() > GETS_MAX || asking.is_finished() {
-            break Err(format!("the cache is not full: {share:.3} of it"));
+        if began.elapsed() > GETS_MAX {
+            return Err(format!("the cache is not full: {share:.3} of it").into());
         }
-    };
+    }
+}
+
+/// The highest of ten samples.
+async fn peak(pid: Pid) -> Result<Resident, Failure> {
     let mut most = Resident::of(pid)?;
     for _ in 0..10 {
         pause(LOOK).await;
@@ -118,9 +112,7 @@ async fn get_until_full(
             most = now;
         }
     }
-    most.print("the most in 20 s of gets after");
-    asking.abort();
-    Ok((most, outcome?))
+    Ok(most)
 }
 
 /// Bytes in the cache, of those that it may hold.

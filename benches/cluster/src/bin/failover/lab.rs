@@ -104,6 +104,7 @@ impl Lab {
         let wrapper = dir.join("wrapper");
         let topology = dir.join("topology.toml");
         symlink(atoll, dir.join("atoll"))?;
+        symlink(atoll.with_file_name("loadgen"), dir.join("loadgen"))?;
         fs::write(&wrapper, WRAPPER.replace("@VICTIM@", VICTIM))?;
         fs::set_permissions(&wrapper, Permissions::from_mode(0o755))?;
         fs::write(&topology, one_datacenter(3))?;

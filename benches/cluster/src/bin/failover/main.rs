@@ -1,26 +1,32 @@
 //! Counts the requests that fail and the leases that are lost while one of three nodes is faulty. `failover.md` has the method.
 
 mod report;
-mod load;
-mod clients;
-mod redis;
+mod columns;
 mod lab;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_client::Lease;
 use clap::{Parser, ValueEnum, value_parser};
 use futures_util::future::{join_all, try_join_all};
-use rig::{Failure, pause, until_signal};
+use rig::{Failure, Load, pause, until_signal};
 use tokio::time::{Instant, timeout_at};
 
-use clients::{Interface, SERIAL};
+use columns::SERIAL;
 use lab::{Fault, Lab, Tools};
-use report::{Cell, Row};
+use report::Row;
 
-const WARM_UP: Duration = Duration::from_secs(3);
+/// The time that all loads get to connect.
+const CONNECT: Duration = Duration::from_secs(4);
+
+/// The time under load before the fault.
+const HEALTHY: Duration = Duration::from_secs(3);
+
+/// Requests that start within this time after the fault may fail.
+const GRACE: Duration = Duration::from_secs(2);
+
 const LEASES: usize = 12;
 const LEASE_TTL: Duration = Duration::from_secs(10);
 
@@ -100,31 +106,37 @@ async fn run_row(
 
 async fn measure(lab: &Lab, fault: Fault, arguments: &Arguments) -> Result<Row, Failure> {
     lab.cluster.command(&["keyspace", "create", SERIAL, "--conflict", "serial"]).await?;
-    let interfaces = Interface::connect_all(&lab.cluster).await?;
-    try_join_all(interfaces.iter().map(load::populate)).await?;
+    let loads = columns::loads(&lab.cluster, arguments.rate).await?;
+    try_join_all(loads.iter().map(Load::populate)).await?;
     let mut leases = Vec::new();
     for number in 0..LEASES {
         // Like `atoll lease run`, a holder has no other traffic from which to learn of the fault.
         let keyspace = lab.cluster.client().await?.keyspace(SERIAL);
         leases.push(keyspace.lease(format!("lease-{number}"), LEASE_TTL).wait(LEASE_TTL).await?);
     }
-    let end = Instant::now() + WARM_UP + Duration::from_secs(arguments.seconds);
+    let now = UNIX_EPOCH.elapsed()?;
+    let start = (now + CONNECT).as_secs();
+    let until_fault = Duration::from_secs(start) + HEALTHY - now;
+    let faulty = Duration::from_secs(arguments.seconds);
+    let end = Instant::now() + until_fault + faulty;
+    // `loadgen` assigns a request to the warm-up by its scheduled start, however late it fails.
+    let options = format!("--mix get=1,put=1 --rate {} --start-at {start}", arguments.rate);
+    let loads = loads.map(|load| load.with(&options).warm_up(HEALTHY + GRACE));
     // `atoll lease run` stops its command when a fifth of the TTL remains.
     let is_lost =
         async |lease: &Lease| timeout_at(end, lease.expiring(LEASE_TTL / 5)).await.is_ok();
     let inject = async {
-        pause(WARM_UP).await;
-        lab.inject().await.map(|()| Instant::now())
+        pause(until_fault).await;
+        lab.inject().await
     };
-    let loads =
-        join_all(interfaces.iter().map(|interface| load::run(interface, arguments.rate, end)));
-    let (injected, columns, lost) =
-        tokio::join!(inject, loads, join_all(leases.iter().map(is_lost)));
-    let injected = injected?;
+    let loads = try_join_all(loads.iter().map(|load| load.run(faulty - GRACE)));
+    let (injected, cells, lost) = tokio::join!(inject, loads, join_all(leases.iter().map(is_lost)));
+    injected?;
+    let cells = cells?;
     lab.check_effect().await?;
     Ok(Row {
         fault,
-        cells: columns.into_iter().map(|samples| Cell::new(samples, injected)).collect(),
+        cells,
         leases: LEASES,
         leases_lost: lost.into_iter().filter(|is_lost| *is_lost).count(),
     })

@@ -66,7 +66,7 @@ async fn run(arguments: &Arguments) -> Result<(), Failure> {
     );
     let mut worst: f64 = 0.0;
     for (protocol, variable) in [(Protocol::Http, "ATOLL_HTTP"), (Protocol::Redis, "ATOLL_REDIS")] {
-        let url: Url = cluster.variable(variable).await?.trim_matches('\'').parse()?;
+        let url: Url = cluster.variable(variable).await?.parse()?;
         let address = *url.socket_addrs(|| None)?.first().ok_or("the gateway has no address")?;
         let [light, noisy] =
             passwords.clone().map(|password| Login { protocol, address, password });

@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use atoll_client::{Context, Feed, Keyspace};
+use atoll_client::{Context, Feed, Keyspace, Level};
 use bytes::Bytes;
-use rig::{
-    Asker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, key, one_datacenter, pause,
-};
-use rustix::process::Pid;
+use rig::{DevCluster, Failure, NODE_MEMORY, ProcessorTime, Wan, key, one_datacenter, pause};
 use tokio::task::JoinSet;
 
-use crate::measure::{Consumer, Store, stamped};
+use crate::measure::{Consumer, Store, Writer, stamped};
 
 pub(crate) const IDLE_WATCHES: u64 = 1_000;
 
@@ -26,7 +23,7 @@ pub(crate) struct Atoll {
     followed: Keyspace,
 }
 
-pub(crate) struct Writer {
+pub(crate) struct SdkWriter {
     keyspace: Keyspace,
     contexts: BTreeMap<u64, Context>,
 }
@@ -67,12 +64,7 @@ impl Atoll {
     }
 
     async fn cpu_percent(&self, span: Duration) -> Result<f64, Failure> {
-        let pids: Vec<Pid> = self
-            .cluster
-            .seats()?
-            .iter()
-            .map(|seat| self.cluster.pid(&seat.id))
-            .collect::<Result<_, _>>()?;
+        let pids = self.cluster.pids()?;
         pause(SETTLE).await;
         let began = Instant::now();
         let before = ProcessorTime::of(&pids)?;
@@ -83,10 +75,10 @@ impl Atoll {
 }
 
 impl Store for Atoll {
-    type Writer = Writer;
+    type Writer = SdkWriter;
 
-    fn writer(&self) -> Writer {
-        Writer { keyspace: self.written.clone(), contexts: BTreeMap::new() }
+    fn writer(&self) -> SdkWriter {
+        SdkWriter { keyspace: self.written.clone(), contexts: BTreeMap::new() }
     }
 
     async fn follow(&self) -> Result<impl Consumer, Failure> {
@@ -96,12 +88,12 @@ impl Store for Atoll {
     }
 }
 
-impl Asker for Writer {
-    async fn ask(&mut self, load: &Loop, number: u64) -> Result<(), Failure> {
+impl Writer for SdkWriter {
+    async fn put(&mut self, number: u64) -> Result<(), Failure> {
         let mut put = self
             .keyspace
-            .put(key(number), stamped(load, number))
-            .level(load.level)
+            .put(key(number), stamped(number))
+            .level(Level::Quorum)
             .deadline(Duration::from_secs(10));
         if let Some(context) = self.contexts.get(&number) {
             put = put.after(context);

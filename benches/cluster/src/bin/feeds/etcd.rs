@@ -11,9 +11,9 @@ use atoll_launcher::{Process, until};
 use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
 use reqwest::{Client, Response};
-use rig::{Asker, Failure, Loop, key};
+use rig::{Failure, key};
 
-use crate::measure::{Consumer, Store, stamped};
+use crate::measure::{Consumer, Store, Writer, stamped};
 
 const MEMBERS: usize = 3;
 
@@ -207,11 +207,10 @@ impl Store for Etcd {
     }
 }
 
-impl Asker for Connection {
-    async fn ask(&mut self, load: &Loop, number: u64) -> Result<(), Failure> {
-        let mut replies: Replies = self
-            .call("KV/Put", PutRequest { key: key(number), value: stamped(load, number) })
-            .await?;
+impl Writer for Connection {
+    async fn put(&mut self, number: u64) -> Result<(), Failure> {
+        let mut replies: Replies =
+            self.call("KV/Put", PutRequest { key: key(number), value: stamped(number) }).await?;
         replies.message::<()>().await?;
         // Dropping an unfinished response would reset its stream.
         replies.response.bytes().await?;

@@ -1,16 +1,24 @@
 //! The loads, which are the same for both stores. A value carries the time at which its put began.
+//!
+//! `loadgen` cannot send them: it writes no such time, and has no client for etcd.
 
 use std::fmt;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use atoll_client::Level;
+use atoll_prng::Prng;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
-use rig::{Asked, Asker, Failure, Loop, Run};
+use rig::Failure;
 
 /// The key of the put that follows a load. A consumer that has received it has caught up.
 const LAST_KEY: u64 = 10_000;
+
+/// Puts in flight. Each writer has its own keys, so no put conflicts with another.
+const WRITERS: u64 = 64;
+
+const VALUE_BYTES: usize = 1_024;
 
 /// The longest time that a consumer may need after the load.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
@@ -19,13 +27,17 @@ static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// A store with a change feed.
 pub(crate) trait Store {
-    /// Puts [`stamped`] values.
-    type Writer: Asker;
+    type Writer: Writer;
 
     fn writer(&self) -> Self::Writer;
 
     /// A consumer of all later writes.
     async fn follow(&self) -> Result<impl Consumer, Failure>;
+}
+
+pub(crate) trait Writer: Send + 'static {
+    /// Puts a [`stamped`] value at the key `number`.
+    fn put(&mut self, number: u64) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
 pub(crate) trait Consumer {
@@ -35,7 +47,7 @@ pub(crate) trait Consumer {
 
 pub(crate) struct Bench<'a, S: Store> {
     store: &'a S,
-    load: Loop,
+    span: Duration,
     writers: Vec<S::Writer>,
 }
 
@@ -58,21 +70,18 @@ pub(crate) struct Round {
 impl<'a, S: Store> Bench<'a, S> {
     /// Writes every key once.
     pub(crate) async fn prepare(store: &'a S, span: Duration) -> Result<Self, Failure> {
-        let load = Loop {
-            asked: Asked::Put,
-            level: Level::Quorum,
-            askers: 64,
-            keys: LAST_KEY,
-            value_bytes: 1_024,
-            span,
-        };
-        let mut writers: Vec<S::Writer> = (0..load.askers).map(|_| store.writer()).collect();
-        load.fill(&mut writers).await?;
-        Ok(Self { store, load, writers })
+        let filling = (0..WRITERS).map(async |first| {
+            let mut writer = store.writer();
+            for number in (first..LAST_KEY).step_by(WRITERS as usize) {
+                writer.put(number).await?;
+            }
+            Ok::<_, Failure>(writer)
+        });
+        Ok(Self { store, span, writers: try_join_all(filling).await? })
     }
 
     pub(crate) async fn round(&mut self) -> Result<Round, Failure> {
-        let rate: f64 = self.write(None).await?.rate();
+        let (_, rate) = self.write(None).await?;
         Ok(Round {
             rate,
             full: self.followed(None).await?,
@@ -84,35 +93,53 @@ impl<'a, S: Store> Bench<'a, S> {
     pub(crate) async fn followed(&mut self, rate: Option<f64>) -> Result<Followed, Failure> {
         let store: &S = self.store;
         let consuming = tokio::time::timeout(
-            self.load.span + CATCH_UP_MAX,
+            self.span + CATCH_UP_MAX,
             consume(store.follow().await?, micros()),
         );
         let writing = async {
-            let run: Run = self.write(rate).await?;
-            self.writers[0].ask(&self.load, LAST_KEY).await?;
-            Ok::<Run, Failure>(run)
+            let written = self.write(rate).await?;
+            self.writers[0].put(LAST_KEY).await?;
+            Ok::<_, Failure>(written)
         };
-        let (run, delays) = tokio::try_join!(writing, async {
+        let ((puts, rate), delays) = tokio::try_join!(writing, async {
             consuming.await.map_err(|_| "the consumer did not catch up")?
         })?;
         let millis = |quantile: f64| delays.value_at_quantile(quantile) as f64 / 1_000.0;
         Ok(Followed {
-            rate: run.rate(),
+            rate,
             p50_ms: millis(0.5),
             p99_ms: millis(0.99),
-            delivered: delays.len() as f64 / run.micros.len() as f64,
+            delivered: delays.len() as f64 / puts as f64,
         })
     }
 
-    async fn write(&mut self, rate: Option<f64>) -> Result<Run, Failure> {
-        let run: Run = match rate {
-            Some(rate) => self.load.run_at(rate, &mut self.writers).await?,
-            None => self.load.run(&mut self.writers).await?,
-        };
-        match &run.error {
-            Some(error) => Err(format!("{} puts failed: {error}", run.errors).into()),
-            None => Ok(run),
+    /// A closed loop, limited to `rate` if there is one. Returns the number of puts and their rate.
+    async fn write(&mut self, rate: Option<f64>) -> Result<(u64, f64), Failure> {
+        let (began, span) = (Instant::now(), self.span);
+        let spacing = rate.map_or(Duration::ZERO, |rate| Duration::from_secs_f64(1.0 / rate));
+        let mut tasks = Vec::new();
+        for (index, mut writer) in (0..).zip(self.writers.drain(..)) {
+            tasks.push(tokio::spawn(async move {
+                let mut prng = Prng::process_stream(0, index, 0);
+                let mut puts = 0;
+                while began.elapsed() < span {
+                    if !spacing.is_zero() {
+                        let due = began + spacing * u32::try_from(puts * WRITERS + index)?;
+                        tokio::time::sleep_until(due.into()).await;
+                    }
+                    writer.put(prng.below(LAST_KEY / WRITERS) * WRITERS + index).await?;
+                    puts += 1;
+                }
+                Ok::<_, Failure>((writer, puts))
+            }));
         }
+        let mut total = 0;
+        for task in tasks {
+            let (writer, puts) = task.await??;
+            self.writers.push(writer);
+            total += puts;
+        }
+        Ok((total, total as f64 / began.elapsed().as_secs_f64()))
     }
 }
 
@@ -132,8 +159,8 @@ impl fmt::Display for Round {
 }
 
 /// A value that starts with the current time and the number of its key.
-pub(crate) fn stamped(load: &Loop, number: u64) -> Vec<u8> {
-    let mut value: Vec<u8> = load.value(number);
+pub(crate) fn stamped(number: u64) -> Vec<u8> {
+    let mut value = rig::value(number, 0, VALUE_BYTES);
     value[..8].copy_from_slice(&micros().to_le_bytes());
     value[8..16].copy_from_slice(&number.to_le_bytes());
     value

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use atoll_client::{Client, Context, Error, Keyspace, Level, Versions};
-use rig::{Failure, key, value};
+use rig::{Failure, KEY_PREFIX, key, value};
 
 /// Requests under way in a closed loop.
 const UNDER_WAY: usize = 64;
@@ -147,7 +147,7 @@ impl Records {
         let mut found = 0;
         while let Some(item) = items.next().await? {
             let name = str::from_utf8(item.key())?;
-            let number = name.trim_start_matches("key-").parse()?;
+            let number = name.trim_start_matches(KEY_PREFIX).parse()?;
             let written = expected.remove(&number).ok_or(format!("{name} was never written"))?;
             self.check(number, written.acknowledged, item.versions())?;
             found += 1;

@@ -5,16 +5,17 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use atoll_client::Level;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, median, pause};
+use atoll_client::{Keyspace, Level};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use rig::{DevCluster, Failure, median, pause};
 use serde_json::Value;
 use tokio::process::Command;
 
 use crate::scans::{RATE, SETTLE, medians, p99};
-use crate::{RunArguments, Scene, start_cluster};
+use crate::{Operation, RunArguments, Scene, start_cluster};
 
 /// Puts in flight for the rival of a restore: as many as a restore has.
-const PUTS_IN_FLIGHT: u64 = 1_024;
+const PUTS_IN_FLIGHT: usize = 1_024;
 
 /// Time between two samples of a command's memory.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,28 +34,20 @@ struct Timed {
 }
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    let RunArguments { keys, value_bytes, rounds, seconds, .. } = *arguments;
+    let RunArguments { keys, value_bytes, rounds, .. } = *arguments;
     let shell = Shell::new(arguments)?;
     shell.run("backup keygen key").await?;
-    let lap = Loop {
-        asked: Asked::Put,
-        level: Level::Quorum,
-        askers: PUTS_IN_FLIGHT,
-        keys,
-        value_bytes,
-        span: Duration::from_secs(seconds),
-    };
-    let (mut askers, began) =
-        (AtollAsker::deal(&[cluster.client().await?], lap.askers), Instant::now());
-    lap.fill(&mut askers).await?;
+    let keyspace = cluster.client().await?.keyspace("default");
+    let began = Instant::now();
+    arguments.fill(cluster, PUTS_IN_FLIGHT).await?;
     let put_seconds = began.elapsed().as_secs_f64();
     pause(SETTLE).await;
     let (mut against_export, mut against_full, mut bytes, mut memory) =
         (Vec::new(), Vec::new(), Vec::new(), [0; 2]);
-    for _ in 0..rounds {
+    for version in (1..).take(rounds) {
         let export = shell.run("export --fast --level QUORUM").await?;
         let (full, full_bytes) = shell.full_backup().await?;
-        Loop { keys: keys / 100, ..lap.clone() }.fill(&mut askers).await?;
+        overwrite(&keyspace, keys / 100, version, value_bytes).await?;
         // Until the nodes count as idle again.
         pause(Duration::from_secs(1)).await;
         let (incremental, added_bytes) = shell.backup().await?;
@@ -73,8 +66,8 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         share * 100.0,
         median(bytes) * 100.0
     );
-    for asked in [Asked::Get, Asked::Put] {
-        beside_requests(&shell, &Loop { asked, ..lap.clone() }, &mut askers, rounds, full).await?;
+    for operation in [Operation::Get, Operation::Put] {
+        beside_requests(arguments, cluster, &shell, operation, full).await?;
     }
     // Into an empty cluster, as the puts were.
     let mut target = start_cluster(arguments, Scene::Backups, "target").await?;
@@ -88,39 +81,39 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
     target.stop().await
 }
 
-/// Sends requests for as long as a full backup runs. The lap in which it ends is not counted.
+/// Gives the first `keys` keys a new value.
+async fn overwrite(
+    keyspace: &Keyspace,
+    keys: u64,
+    version: u32,
+    value_bytes: usize,
+) -> Result<(), Failure> {
+    let set = async |number| {
+        let value = rig::value(number, version, value_bytes);
+        keyspace.set(rig::key(number), value).level(Level::Quorum).await.map(drop)
+    };
+    Ok(stream::iter(0..keys).map(Ok).try_for_each_concurrent(PUTS_IN_FLIGHT, set).await?)
+}
+
+/// Sends requests for as long as a full backup runs.
 async fn beside_requests(
+    arguments: &RunArguments,
+    cluster: &DevCluster,
     shell: &Shell,
-    lap: &Loop,
-    askers: &mut Vec<AtollAsker>,
-    rounds: usize,
+    operation: Operation,
     idle_seconds: f64,
 ) -> Result<(), Failure> {
+    let load = arguments.load(cluster, operation, Level::Quorum).with(&format!("--rate {RATE}"));
     let (mut both, mut shares) = (Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        let (calm, mut beside) = (p99(&lap.run_at(RATE, askers).await?)?, Vec::new());
-        let has_ended = std::cell::Cell::new(false);
-        let backup = async { shell.full_backup().await.inspect(|_| has_ended.set(true)) };
-        let requests = async {
-            while let run = lap.run_at(RATE, askers).await?
-                && !has_ended.get()
-            {
-                beside.push(p99(&run)?);
-            }
-            if beside.is_empty() {
-                Err("the backup ended within one lap: raise --keys".into())
-            } else {
-                Ok(())
-            }
-        };
-        let ((backup, _), ()) = tokio::try_join!(backup, requests)?;
-        both.push((median(beside), calm));
+    for _ in 0..arguments.rounds {
+        let calm = p99(&load, arguments.duration()).await?;
+        let ((backup, _), beside) = load.beside(shell.full_backup()).await?;
+        both.push((beside.checked()?.p99_micros, calm));
         shares.push(idle_seconds / backup.seconds);
     }
     let (beside, calm, ratio) = medians(&both);
     println!(
-        "{:?} beside a backup at {:.2} of its idle rate: p99 {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}",
-        lap.asked,
+        "{operation:?} beside a backup at {:.2} of its idle rate: p99 {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}",
         median(shares)
     );
     Ok(())

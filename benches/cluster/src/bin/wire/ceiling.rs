@@ -238,7 +238,7 @@ impl Echo {
         let connection = endpoint.connect(self.address, NAME)?.await?;
         let pid = self.process.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         let pids = [pid.ok_or("the echo has ended")?];
-        let before = (ProcessorTime::of(&pids)?, ProcessorTime::own()?);
+        let before = ProcessorTime::with_own(&pids)?;
         let began = Instant::now();
         let mut askers = Vec::new();
         for number in 0..lanes.min(under_way) {
@@ -251,8 +251,7 @@ impl Echo {
             micros.add(asker.await??)?;
         }
         let took = began.elapsed().as_secs_f64();
-        let spent = ProcessorTime::of(&pids)?.micros_since(&before.0)
-            + ProcessorTime::own()?.micros_since(&before.1);
+        let spent = ProcessorTime::with_own(&pids)?.micros_since(&before);
         connection.close(VarInt::from_u32(0), b"");
         let exchanges = micros.len() as f64;
         Ok(Ceiling { rate: exchanges / took, micros, processor_micros: spent / exchanges })

@@ -1,18 +1,17 @@
 //! Gets from other languages on three nodes: HTTP against the Rust SDK, and asyncio Python against `redis.asyncio` on Redis.
 
 use std::path::Path;
-use std::time::Duration;
 
 use atoll_client::Level;
 use futures_util::future::try_join_all;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, key, median};
+use rig::{DevCluster, Failure, key, median};
 use tokio::process::Command;
 
-use crate::RunArguments;
+use crate::{Operation, RunArguments};
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    let RunArguments { under_way, keys, value_bytes, seconds, rounds, .. } = *arguments;
-    let mut askers = AtollAsker::deal(&[cluster.client().await?], under_way.try_into()?);
+    let RunArguments { under_way, keys, seconds, rounds, .. } = *arguments;
+    arguments.fill(cluster, under_way).await?;
     let (status, created) = (
         cluster.command(&["status"]).await?,
         cluster.command(&["password", "create", "bench"]).await?,
@@ -24,31 +23,22 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
     let password = created["password"].as_str().ok_or("no password")?;
     println!("get    nodes   SDK/s  HTTP/2/s  ratio  HTTP/1.1/s  ratio");
     for level in [Level::One, Level::Quorum] {
-        let span = Duration::from_secs(seconds);
-        let lap = Loop {
-            asked: Asked::Get,
-            level,
-            askers: under_way.try_into()?,
-            keys,
-            value_bytes,
-            span,
-        };
-        lap.fill(&mut askers).await?;
+        let sdk = arguments.closed_loop(cluster, Operation::Get, level);
         let (file, line) = (arguments.dir.join("urls"), |number| {
             format!("http://base/v1/keyspaces/default/keys/{}?level={level}\n", key(number))
         });
-        std::fs::write(&file, String::from_iter((0..keys).map(line)))?;
-        for asked in [&urls[..1], &urls] {
-            let (each, mut measured) = (under_way / asked.len(), Vec::new());
+        std::fs::write(&file, (0..keys).map(line).collect::<String>())?;
+        for gateways in [&urls[..1], &urls] {
+            let (each, mut measured) = (under_way / gateways.len(), Vec::new());
             let load = async |options: &str| {
-                let loads = asked
+                let loads = gateways
                     .iter()
                     .map(|url| h2load(format!("-D {seconds} -B {url} {options}"), &file, password));
                 Ok::<f64, Failure>(try_join_all(loads).await?.iter().sum())
             };
             for _ in 0..rounds {
                 measured.push([
-                    lap.run(&mut askers).await?.rate(),
+                    sdk.run(arguments.duration()).await?.rate,
                     load(&format!("-m {each}")).await?,
                     load(&format!("--h1 -c {each}")).await?,
                 ]);
@@ -57,7 +47,7 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
                 [0, 1, 2].map(|at| median(measured.iter().map(|rates| rates[at])));
             println!(
                 "{level:<6} {:>5} {sdk:>7.0} {http2:>9.0} {:>6.2} {http1:>11.0} {:>6.2}",
-                asked.len(),
+                gateways.len(),
                 http2 / sdk,
                 http1 / sdk
             );

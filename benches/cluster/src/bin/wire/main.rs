@@ -15,14 +15,13 @@ use std::time::Duration;
 
 use atoll_client::Level;
 use clap::{Parser, ValueEnum};
-use hdrhistogram::Histogram;
 use mimalloc::MiMalloc;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, median};
+use rig::{DevCluster, Failure, Load, NODE_MEMORY, ProcessorTime, Wan, median};
 use rustix::process::Pid;
 
-use ceiling::{Echo, Exchange};
+use ceiling::{Ceiling, Echo, Exchange};
 
-/// That of `atoll`, for the client and both sides of the ceiling.
+/// That of `atoll` and `loadgen`, for both sides of the ceiling.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -31,6 +30,9 @@ const FRAME_BYTES: usize = 128;
 
 /// Streams of the ceiling: two to eight cost the same.
 const LANES: usize = 4;
+
+/// The warm-up of puts, in which `loadgen` reads the contexts of nearly all of the default 10,000 keys.
+const PUT_WARM_UP: Duration = Duration::from_secs(3);
 
 /// Measures requests against bare QUIC
 #[derive(Debug, Parser)]
@@ -93,11 +95,17 @@ enum Scene {
 #[derive(Clone, Copy, Debug)]
 struct Request {
     name: &'static str,
-    asked: Asked,
+    operation: Operation,
     level: Level,
     against: Against,
     /// Exchanges of frames that one request is made of.
     exchanges: f64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Get,
+    Put,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -132,9 +140,7 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
         "{} under way, values of {} bytes, {} rounds of {} s; medians",
         arguments.under_way, arguments.value_bytes, arguments.rounds, arguments.seconds
     );
-    if arguments.scenes.is_empty()
-        || arguments.scenes.iter().any(|scene| all.contains(scene))
-    {
+    if arguments.scenes.is_empty() || arguments.scenes.iter().any(|scene| all.contains(scene)) {
         println!(
             "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
         );
@@ -146,18 +152,47 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
     Ok(())
 }
 
+impl RunArguments {
+    /// The duration of one measurement.
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+
+    /// Writes all keys.
+    async fn fill(&self, cluster: &DevCluster, in_flight: usize) -> Result<(), Failure> {
+        let keyspace = cluster.client().await?.keyspace("default");
+        rig::fill(&keyspace, 0..self.keys, self.value_bytes, in_flight).await
+    }
+
+    /// A load on all keys, without a rate.
+    fn load(&self, cluster: &DevCluster, operation: Operation, level: Level) -> Load {
+        let Self { keys, value_bytes, .. } = self;
+        let options = format!("--keys {keys} --value fixed:{value_bytes} --level {level}");
+        let load = cluster.load().with(&options);
+        match operation {
+            Operation::Get => load.with("--mix get=1"),
+            Operation::Put => load.with("--mix put=1").warm_up(PUT_WARM_UP),
+        }
+    }
+
+    /// The same in a closed loop.
+    fn closed_loop(&self, cluster: &DevCluster, operation: Operation, level: Level) -> Load {
+        self.load(cluster, operation, level).with(&format!("--closed {}", self.under_way))
+    }
+}
+
 impl Scene {
     fn topology(self) -> String {
         rig::one_datacenter(if self == Self::Node { 1 } else { 3 })
     }
 
     fn requests(self) -> Vec<Request> {
-        let (put, get) = (Asked::Put, Asked::Get);
+        let (put, get) = (Operation::Put, Operation::Get);
         match self {
             Self::Scans | Self::Clients | Self::Backups | Self::Joins => Vec::new(),
             Self::Node => vec![Request {
                 name: "get ONE, 1 node",
-                asked: get,
+                operation: get,
                 level: Level::One,
                 against: Against::Echo,
                 exchanges: 1.0,
@@ -165,14 +200,14 @@ impl Scene {
             Self::Periodic => vec![
                 Request {
                     name: "put QUORUM, 3 nodes",
-                    asked: put,
+                    operation: put,
                     level: Level::Quorum,
                     against: Against::Echo,
                     exchanges: 3.0,
                 },
                 Request {
                     name: "get QUORUM, 3 nodes",
-                    asked: get,
+                    operation: get,
                     level: Level::Quorum,
                     against: Against::Echo,
                     exchanges: 2.0,
@@ -180,7 +215,7 @@ impl Scene {
             ],
             Self::Fsync => vec![Request {
                 name: "put QUORUM, fsync",
-                asked: put,
+                operation: put,
                 level: Level::Quorum,
                 against: Against::Logs,
                 exchanges: 1.0,
@@ -223,27 +258,14 @@ async fn measure_cluster(
     scene: Scene,
     cluster: &DevCluster,
 ) -> Result<(), Failure> {
-    let span = Duration::from_secs(arguments.seconds);
-    let mut askers =
-        AtollAsker::deal(&[cluster.client().await?], u64::try_from(arguments.under_way)?);
-    let mut pids = Vec::new();
-    for seat in cluster.seats()? {
-        pids.push(cluster.pid(&seat.id)?);
-    }
+    let pids = cluster.pids()?;
+    arguments.fill(cluster, arguments.under_way).await?;
     for request in scene.requests() {
-        let lap = Loop {
-            asked: request.asked,
-            level: request.level,
-            askers: u64::try_from(arguments.under_way)?,
-            keys: arguments.keys,
-            value_bytes: arguments.value_bytes,
-            span,
-        };
-        lap.fill(&mut askers).await?;
+        let load = arguments.closed_loop(cluster, request.operation, request.level);
         let (mut ceilings, mut ours) = (Vec::new(), Vec::new());
         for _ in 0..arguments.rounds {
             ceilings.push(ceiling_of(arguments, request).await?);
-            ours.push(measure_ours(&lap, &mut askers, &pids).await?);
+            ours.push(measure_ours(&load, arguments.duration(), &pids).await?);
         }
         report(request, &ceilings, &ours);
     }
@@ -251,17 +273,19 @@ async fn measure_cluster(
 }
 
 async fn ceiling_of(arguments: &RunArguments, request: Request) -> Result<Measured, Failure> {
-    let span = Duration::from_secs(arguments.seconds);
+    let span = arguments.duration();
     let long = arguments.value_bytes + FRAME_BYTES;
     match request.against {
         Against::Echo => {
-            let exchange = match request.asked {
-                Asked::Get => Exchange { request: FRAME_BYTES, reply: long },
-                Asked::Put => Exchange { request: long, reply: FRAME_BYTES },
+            let exchange = match request.operation {
+                Operation::Get => Exchange { request: FRAME_BYTES, reply: long },
+                Operation::Put => Exchange { request: long, reply: FRAME_BYTES },
             };
             let echo = Echo::start().await?;
             let ceiling = echo.measure(exchange, (arguments.under_way, LANES), span).await?;
-            Ok(Measured::of(ceiling.rate, &ceiling.micros, ceiling.processor_micros, 0))
+            let Ceiling { rate, micros, processor_micros } = ceiling;
+            let [p50, p99] = [0.5, 0.99].map(|quantile| micros.value_at_quantile(quantile) as f64);
+            Ok(Measured { rate, p50, p99, processor_micros, errors: 0 })
         }
         Against::Logs => {
             let (dir, under_way) = (arguments.dir.join("logs"), arguments.under_way);
@@ -272,26 +296,27 @@ async fn ceiling_of(arguments: &RunArguments, request: Request) -> Result<Measur
     }
 }
 
-async fn measure_ours(
-    lap: &Loop,
-    askers: &mut Vec<AtollAsker>,
-    pids: &[Pid],
-) -> Result<Measured, Failure> {
-    let before = (ProcessorTime::of(pids)?, ProcessorTime::own()?);
-    let run = lap.run(askers).await?;
-    let spent = ProcessorTime::of(pids)?.micros_since(&before.0)
-        + ProcessorTime::own()?.micros_since(&before.1);
-    if let Some(error) = &run.error {
+async fn measure_ours(load: &Load, duration: Duration, pids: &[Pid]) -> Result<Measured, Failure> {
+    let running = load.start(duration).await?;
+    let before = ProcessorTime::of(pids)?;
+    let report = running.finish().await?;
+    let spent = ProcessorTime::of(pids)?.micros_since(&before) + report.cpu_micros;
+    if let Some(error) = report.errors.first() {
         println!("first error: {error}");
     }
-    Ok(Measured::of(run.rate(), &run.micros, spent / run.micros.len().max(1) as f64, run.errors))
-}
-
-impl Measured {
-    fn of(rate: f64, micros: &Histogram<u64>, processor_micros: f64, errors: u64) -> Self {
-        let at = |quantile| micros.value_at_quantile(quantile) as f64;
-        Self { rate, p50: at(0.5), p99: at(0.99), processor_micros, errors }
+    if report.context_reads > report.requests / 10 {
+        let percent = 100 * report.context_reads / report.requests.max(1);
+        println!(
+            "{percent}% of the puts read their context first: lower --keys, or raise --seconds"
+        );
     }
+    Ok(Measured {
+        rate: report.rate,
+        p50: report.p50_micros,
+        p99: report.p99_micros,
+        processor_micros: report.per_request(spent),
+        errors: report.failed,
+    })
 }
 
 fn report(request: Request, ceilings: &[Measured], ours: &[Measured]) {

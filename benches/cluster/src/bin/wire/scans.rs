@@ -3,36 +3,22 @@
 use std::time::{Duration, Instant};
 
 use atoll_client::{Keyspace, Level};
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, Run, median, pause};
+use rig::{DevCluster, Failure, Load, median, pause};
 
 use crate::ceiling::{Echo, Exchange};
-use crate::{FRAME_BYTES, RunArguments};
+use crate::{FRAME_BYTES, Operation, RunArguments};
 
 /// Bytes of a full page.
 const PAGE_BYTES: usize = 768 * 1_024;
 
 /// Requests a second beside a scan.
-pub(crate) const RATE: f64 = 2_000.0;
+pub(crate) const RATE: u32 = 2_000;
 
 /// Time for the flushes and compactions that follow the filling.
 pub(crate) const SETTLE: Duration = Duration::from_secs(20);
 
 /// Keys of the small keyspace.
 const SMALL_KEYS: usize = 1_000;
-
-/// Writes all keys. Returns a loop of gets, and its clients.
-pub(crate) async fn fill(
-    arguments: &RunArguments,
-    cluster: &DevCluster,
-) -> Result<(Loop, Vec<AtollAsker>), Failure> {
-    let RunArguments { keys, value_bytes, .. } = *arguments;
-    let (span, count) = (Duration::from_secs(arguments.seconds), arguments.under_way.try_into()?);
-    let lap =
-        Loop { asked: Asked::Get, level: Level::Quorum, askers: count, keys, value_bytes, span };
-    let mut askers = AtollAsker::deal(&[cluster.client().await?], count);
-    lap.fill(&mut askers).await?;
-    Ok((lap, askers))
-}
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
     cluster.command(&["keyspace", "create", "small"]).await?;
@@ -41,8 +27,8 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         small.put(number.to_string(), vec![1; arguments.value_bytes]).await?;
     }
     let alone = scan_small(&small).await?;
-    let (lap, mut askers) = fill(arguments, cluster).await?;
-    let (rounds, span) = (arguments.rounds, lap.span);
+    arguments.fill(cluster, arguments.under_way).await?;
+    let (rounds, span) = (arguments.rounds, arguments.duration());
     pause(SETTLE).await;
     let beside = scan_small(&small).await?;
     println!(
@@ -66,19 +52,19 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
             "scan at {level}, {readers} readers: {ours:.0} MB/s, bare QUIC {bare:.0} MB/s, ratio {ratio:.2}"
         );
     }
-    for asked in [Asked::Get, Asked::Put] {
-        let lap = Loop { asked, ..lap.clone() };
+    for operation in [Operation::Get, Operation::Put] {
+        let load =
+            arguments.load(cluster, operation, Level::Quorum).with(&format!("--rate {RATE}"));
         let (mut both, mut rates) = (Vec::new(), Vec::new());
         for _ in 0..rounds {
-            let calm = lap.run_at(RATE, &mut askers).await?;
-            let scanning = scan(&keyspace, (Level::Quorum, 1), span);
-            let (beside, rate) = tokio::try_join!(lap.run_at(RATE, &mut askers), scanning)?;
-            both.push((p99(&beside)?, p99(&calm)?));
+            let calm = p99(&load, span).await?;
+            let (rate, beside) = load.beside(scan(&keyspace, (Level::Quorum, 1), span)).await?;
+            both.push((beside.checked()?.p99_micros, calm));
             rates.push(rate);
         }
         let ((beside, calm, ratio), rate) = (medians(&both), median(rates));
         println!(
-            "{asked:?} beside a scan of {rate:.0} MB/s: p99 {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}"
+            "{operation:?} beside a scan of {rate:.0} MB/s: p99 {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}"
         );
     }
     Ok(())
@@ -134,11 +120,9 @@ async fn scan(
     Ok(bytes as f64 / 1e6 / began.elapsed().as_secs_f64())
 }
 
-pub(crate) fn p99(run: &Run) -> Result<f64, Failure> {
-    match &run.error {
-        None => Ok(run.micros.value_at_quantile(0.99) as f64),
-        Some(error) => Err(format!("{} requests failed: {error}", run.errors).into()),
-    }
+/// Runs `load`, and returns its p99 in microseconds. No request may fail.
+pub(crate) async fn p99(load: &Load, duration: Duration) -> Result<f64, Failure> {
+    Ok(load.run(duration).await?.checked()?.p99_micros)
 }
 
 /// Of the first figures, of the second ones, and of their ratios.

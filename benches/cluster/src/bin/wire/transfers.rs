@@ -1,16 +1,15 @@
 //! Joins against the disk and bare QUIC.
 
-use std::cell::Cell;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use atoll_client::Client;
-use rig::{DevCluster, Failure, Loop, NODE_MEMORY, median, pause};
+use atoll_client::{Client, Level};
+use rig::{DevCluster, Failure, NODE_MEMORY, pause};
 use tokio::process::Command;
 
 use crate::ceiling::{Echo, Exchange};
-use crate::scans::{self, medians, p99};
-use crate::{FRAME_BYTES, RunArguments};
+use crate::scans::{medians, p99};
+use crate::{FRAME_BYTES, Operation, RunArguments};
 
 /// The node that joins in the first round.
 const FIRST_NEWCOMER: usize = 4;
@@ -18,14 +17,17 @@ const FIRST_NEWCOMER: usize = 4;
 /// Time for the compactions that follow the previous step.
 const SETTLE: Duration = Duration::from_secs(4);
 
+/// The duration of each measurement of a peak rate. The p99 without a join takes three times as long.
+const SAMPLE: Duration = Duration::from_secs(2);
+
 /// In each round a fourth node joins an idle cluster and leaves, and another one does so under load.
 pub(crate) async fn joins(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    let (lap, mut askers) = scans::fill(arguments, cluster).await?;
-    let (admin, lap) = (cluster.admin().await?, Loop { span: Duration::from_secs(2), ..lap });
+    arguments.fill(cluster, arguments.under_way).await?;
+    let admin = cluster.admin().await?;
     let (mut idle, mut busy, mut tails) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..arguments.rounds {
         let exchange = Exchange { request: FRAME_BYTES, reply: 1 << 20 };
-        let quic = Echo::start().await?.measure(exchange, (3, 3), lap.span).await?.rate
+        let quic = Echo::start().await?.measure(exchange, (3, 3), SAMPLE).await?.rate
             * f64::from(1 << 20)
             / 1e6;
         let disk = disk_rate(&arguments.dir).await?;
@@ -34,24 +36,17 @@ pub(crate) async fn joins(arguments: &RunArguments, cluster: &DevCluster) -> Res
         idle.push((join(cluster, &admin, &node).await?, disk.min(quic)));
         leave(cluster, &admin, &node).await?;
         let node = add_paused(cluster, FIRST_NEWCOMER + 2 * round + 1).await?;
-        let rate = lap.run(&mut askers).await?.rate() / 4.0;
-        let mut sample = async || p99(&lap.run_at(rate, &mut askers).await?);
-        let (calm, mut beside, has_joined) = (
-            median([sample().await?, sample().await?, sample().await?]),
-            Vec::new(),
-            Cell::new(false),
-        );
-        let joining =
-            async { join(cluster, &admin, &node).await.inspect(|_| has_joined.set(true)) };
-        let requests = async {
-            while !has_joined.get() {
-                beside.push(sample().await?);
-            }
-            Ok(())
-        };
-        busy.push((tokio::try_join!(joining, requests)?.0, disk.min(quic)));
-        println!("  at {rate:.0} gets/s: p99 {beside:.0?} us, calm {calm:.0} us");
-        tails.push((median(beside), calm));
+        let peak =
+            arguments.closed_loop(cluster, Operation::Get, Level::Quorum).run(SAMPLE).await?;
+        let rate = peak.rate / 4.0;
+        let load = arguments.load(cluster, Operation::Get, Level::Quorum);
+        let load = load.with(&format!("--rate {rate:.0}"));
+        let calm = p99(&load, 3 * SAMPLE).await?;
+        let (megabytes_per_second, beside) = load.beside(join(cluster, &admin, &node)).await?;
+        let beside = beside.checked()?.p99_micros;
+        busy.push((megabytes_per_second, disk.min(quic)));
+        println!("  at {rate:.0} gets/s: p99 {beside:.0} us, calm {calm:.0} us");
+        tails.push((beside, calm));
         leave(cluster, &admin, &node).await?;
     }
     report("join, idle", &idle);
