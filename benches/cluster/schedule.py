@@ -1,6 +1,6 @@
 """Simulates a node on more cores than this machine has, from a profile of `wire`.
 
-    target/release/wire run periodic --under-way 512 --rounds 1 --seconds 30 &
+    target/release/wire run periodic --in-flight 512 --rounds 1 --seconds 30 &
     # While it sends the requests of interest, with the process IDs of its nodes:
     perf record -F 299 --call-graph dwarf,8192 -o wire.data -p PID,PID,PID -- sleep 5
     perf script --no-inline -i wire.data -F ip,sym | python3 benches/cluster/schedule.py

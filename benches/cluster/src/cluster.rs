@@ -13,7 +13,7 @@ use crate::{Failure, Load, pause};
 /// Longest wait for the nodes to start.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// `[storage]` settings of a node that says nothing of them; those of `atoll dev` have less, because there are many of them.
+/// The default `[storage]` sizes of a node. `atoll dev` sets smaller ones, because its nodes share a machine.
 pub const NODE_MEMORY: &str = "memtable_bytes_max = 33554432\ncache_bytes = 268435456";
 
 /// A running `atoll dev`; dropping it kills it, and with it all nodes.
@@ -22,12 +22,12 @@ pub struct DevCluster {
     cluster: atoll_launcher::DevCluster,
 }
 
-/// How far datacenters are apart.
+/// Whether latency between datacenters is emulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wan {
-    /// As far as the topology says.
+    /// With the round-trip times of the topology.
     Emulated,
-    /// They are all here.
+    /// Without added latency.
     None,
 }
 
@@ -39,7 +39,7 @@ impl Wan {
 
 /// A node and where it belongs.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct Node {
     /// Its name.
     pub id: String,
     /// Its datacenter.
@@ -104,28 +104,28 @@ impl DevCluster {
         Ok(Client::from_profile(&profile, Role::Client)?.dc(dc).connect().await?)
     }
 
-    /// An admin.
+    /// A client with the admin certificate.
     pub async fn admin(&self) -> Result<Client, Failure> {
         let profile = ProfileFile::load(&self.profile())?;
         Ok(Client::from_profile(&profile, Role::Admin)?.connect().await?)
     }
 
-    /// Gives every node these settings in `[section]`, with which it is started again.
+    /// Restarts every node with these settings in `[section]`.
     pub async fn configure(&self, section: &str, settings: &str) -> Result<(), Failure> {
-        let seats = self.seats()?;
-        for Seat { id, .. } in &seats {
-            self.steer("stop", id).await?;
+        let nodes = self.nodes()?;
+        for Node { id, .. } in &nodes {
+            self.control("stop", id).await?;
             self.edit_config(id, section, settings)?;
         }
-        for Seat { id, .. } in &seats {
-            self.steer("start", id).await?;
+        for Node { id, .. } in &nodes {
+            self.control("start", id).await?;
         }
         self.wait_until_up().await
     }
 
     /// Stops `node` and empties its data directory. Its next start waits until it is added to the cluster.
     pub async fn make_new(&self, node: &str) -> Result<(), Failure> {
-        self.steer("stop", node).await?;
+        self.control("stop", node).await?;
         std::fs::remove_dir_all(self.folder(node).join("data"))?;
         self.edit_config(node, "node", "join = true")
     }
@@ -158,13 +158,13 @@ impl DevCluster {
     }
 
     /// `atoll dev kill|stop|start|add|remove NODES`.
-    pub async fn steer(&self, verb: &str, nodes: &str) -> Result<(), Failure> {
+    pub async fn control(&self, verb: &str, nodes: &str) -> Result<(), Failure> {
         let mut command = Command::new(&self.atoll);
         command.args(["dev", verb, nodes, "--dir"]).arg(self.cluster.dir());
         output_of(command).await.map(drop)
     }
 
-    /// `atoll fault WORDS`; whether every node took it.
+    /// `atoll fault WORDS`; returns whether every node accepted it.
     pub async fn fault(&self, words: &[&str]) -> Result<bool, Failure> {
         let reports = self.command(&[&["fault"], words].concat()).await?;
         let reports = reports.as_array().ok_or("no list of reports")?;
@@ -172,28 +172,28 @@ impl DevCluster {
     }
 
     /// Its nodes, in the order of the topology.
-    pub fn seats(&self) -> Result<Vec<Seat>, Failure> {
+    pub fn nodes(&self) -> Result<Vec<Node>, Failure> {
         let text = |node: &Value, member| node[member].as_str().unwrap_or_default().to_owned();
-        let seat = |node: &Value| Seat {
+        let describe = |node: &Value| Node {
             id: text(node, "id"),
             dc: text(node, "dc"),
             rack: text(node, "rack"),
             address: text(node, "address"),
         };
-        Ok(self.roster()?.iter().map(seat).collect())
+        Ok(self.roster()?.iter().map(describe).collect())
     }
 
     /// The process of `node`.
     pub fn pid(&self, node: &str) -> Result<Pid, Failure> {
         let roster = self.roster()?;
-        let entry = roster.iter().find(|of| of["id"] == node);
-        let pid = entry.and_then(|of| of["pid"].as_i64()).ok_or("the node does not run")?;
+        let entry = roster.iter().find(|entry| entry["id"] == node);
+        let pid = entry.and_then(|entry| entry["pid"].as_i64()).ok_or("the node does not run")?;
         Ok(Pid::from_raw(i32::try_from(pid)?).ok_or("no such process")?)
     }
 
     /// The processes of all nodes.
     pub fn pids(&self) -> Result<Vec<Pid>, Failure> {
-        self.seats()?.iter().map(|node| self.pid(&node.id)).collect()
+        self.nodes()?.iter().map(|node| self.pid(&node.id)).collect()
     }
 
     fn roster(&self) -> Result<Vec<Value>, Failure> {
@@ -201,7 +201,7 @@ impl DevCluster {
         Ok(serde_json::from_str(&roster)?)
     }
 
-    /// Ends it; its nodes have ended by then, and leave its folder alone.
+    /// Stops the cluster. Afterwards no node writes to its folder.
     pub async fn stop(&mut self) -> Result<(), Failure> {
         self.cluster.process().terminate().await;
         Ok(())
@@ -231,19 +231,19 @@ pub fn one_datacenter(count: usize) -> String {
 fn with_settings(config: &str, header: &str, settings: &str) -> String {
     let name = |line: &str| line.split_once('=').map(|(name, _)| name.trim().to_owned());
     let given: Vec<_> = settings.lines().filter_map(name).collect();
-    let (mut told, mut is_within) = (String::new(), false);
+    let (mut edited, mut is_within) = (String::new(), false);
     for line in config.lines() {
         if line.starts_with('[') {
             is_within = line == header.trim_end();
         }
         if !is_within || name(line).is_none_or(|name| !given.contains(&name)) {
-            told.push_str(line);
-            told.push('\n');
+            edited.push_str(line);
+            edited.push('\n');
         }
         if line == header.trim_end() {
-            told.push_str(settings);
-            told.push('\n');
+            edited.push_str(settings);
+            edited.push('\n');
         }
     }
-    told
+    edited
 }

@@ -3,18 +3,18 @@
 mod cluster;
 mod loadgen;
 mod data;
-mod processor;
+mod cpu;
 
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub use cluster::{DevCluster, NODE_MEMORY, Seat, Wan, one_datacenter};
+pub use cluster::{DevCluster, NODE_MEMORY, Node, Wan, one_datacenter};
+pub use cpu::{CpuTime, median};
 pub use data::{KEY_PREFIX, fill, key, value};
 pub use loadgen::{Load, Report, Running, UNTIL_STOPPED};
-pub use processor::{ProcessorTime, median};
 
-/// What went wrong, for a person.
+/// An error, which is only printed.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Runs `work` until it ends, or until SIGINT or SIGTERM. Then it is dropped, which kills the processes that it has started.
@@ -28,8 +28,8 @@ pub async fn until_signal(work: impl Future<Output = Result<(), Failure>>) -> Re
     }
 }
 
-/// Lets time pass: this measures what happens meanwhile, and asserts nothing.
-pub async fn pause(span: Duration) {
-    // bounded poll: every caller counts its rounds, or names a span
-    tokio::time::sleep(span).await;
+/// Sleeps. A benchmark measures what happens meanwhile, and asserts nothing about it.
+pub async fn pause(duration: Duration) {
+    // bounded poll: every caller counts its rounds, or names a duration
+    tokio::time::sleep(duration).await;
 }

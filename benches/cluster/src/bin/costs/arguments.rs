@@ -14,9 +14,9 @@ pub(crate) const IN_FLIGHT: usize = 64;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArguments {
-    /// What to measure; all if none
+    /// What to measure [default: memory and idle]
     #[arg(value_enum)]
-    pub(crate) scenes: Vec<Scene>,
+    pub(crate) cases: Vec<Case>,
     /// The binary
     #[arg(long, default_value = "target/release/atoll")]
     pub(crate) atoll: PathBuf,
@@ -29,7 +29,7 @@ pub(crate) struct RunArguments {
     /// Rounds of `cores` and `cold`
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 1_024)]
     pub(crate) value_bytes: usize,
     /// Records of `memory`, `growth` and `cold`
@@ -41,7 +41,7 @@ pub(crate) struct RunArguments {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Scene {
+pub(crate) enum Case {
     /// Memory of a node with a million records
     Memory,
     /// Memory of a node per idle client
@@ -95,16 +95,16 @@ impl RunArguments {
         Ok(cluster)
     }
 
-    /// Runs `scene` on a cluster of [`NODE`] alone, with `periodic` durability and the memory of an ordinary node. Ends the cluster
+    /// Runs `case` on a cluster of [`NODE`] alone, with `periodic` durability and the memory of an ordinary node. Ends the cluster
     /// after a failure, too.
     pub(crate) async fn on_one_node(
         &self,
         name: &str,
-        scene: impl AsyncFnOnce(&Self, &DevCluster) -> Result<(), Failure>,
+        case: impl AsyncFnOnce(&Self, &DevCluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
         let cluster = self.start(name, rig::one_datacenter(1), &settings).await?;
-        let measured = scene(self, &cluster).await;
+        let measured = case(self, &cluster).await;
         self.end(name, cluster).await?;
         measured
     }

@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use atoll_launcher::Process;
-use rig::{DevCluster, Failure, ProcessorTime, median};
+use rig::{CpuTime, DevCluster, Failure, median};
 use rustix::process::Pid;
 
 use crate::arguments::{NODE, RunArguments};
 
 const NAME: &str = "cores";
 
-/// The processor controller of cgroups version 1, in which each thread can have a group of its own.
+/// The CPU controller of cgroups version 1, in which each thread can have a group of its own.
 const CONTROLLER: &str = "/sys/fs/cgroup/cpu";
 
-/// Microseconds that a thread may run in each period: the least that the kernel takes.
+/// Microseconds that a thread may run in each period: the kernel's minimum.
 const QUOTA_MICROS: u32 = 1_000;
 
-/// So that 16 threads take 0.8 processors, and leave the rest of two to the clients.
+/// So that 16 threads take 0.8 cores, and leave the rest of two to the clients.
 const PERIOD_MICROS: u32 = 20_000;
 
 /// Processes of `loadgen`, each with one connection to the node.
@@ -54,7 +54,7 @@ async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), F
     println!("cores: one node, {CLIENTS} clients, level ONE; medians");
     println!("threads  request   rate/s  to one thread  node CPU us  errors");
     let load = arguments.overwriting_load(cluster, KEYS).await?;
-    cluster.steer("stop", NODE).await?;
+    cluster.control("stop", NODE).await?;
     let mut firsts = [None; 2];
     for threads in [1, 2, 4, 8, 16] {
         let mut node = SlowNode::start(arguments, threads)?;
@@ -67,9 +67,9 @@ async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), F
             let (mut rounds, mut errors) = (Vec::new(), 0);
             for _ in 0..arguments.rounds {
                 let running = load.start(arguments.duration()).await?;
-                let before = ProcessorTime::of(&[node.pid])?;
+                let before = CpuTime::of(&[node.pid])?;
                 let report = running.finish().await?;
-                let spent = ProcessorTime::of(&[node.pid])?.micros_since(&before);
+                let spent = CpuTime::of(&[node.pid])?.micros_since(&before);
                 rounds.push((report.rate, report.per_request(spent)));
                 errors += report.failed;
             }

@@ -1,8 +1,8 @@
-//! What grows with the data of one node: memory, the debt of compaction, latencies, and the time to open.
+//! What grows with the data of one node: memory, the compaction backlog, latencies, and the time to open.
 //!
 //! At a hundredth, a tenth and all of the records:
 //! 1. Load what is missing, as fast as the node takes it.
-//! 2. Look at its storage and memory, and measure gets and puts at a steady rate.
+//! 2. Report its storage and memory, and measure gets and puts at a steady rate.
 //! 3. Kill it, and measure the time until it answers a get. Then measure gets again, with an empty cache.
 
 use std::time::{Duration, Instant};
@@ -78,9 +78,9 @@ async fn storage(client: &Client, rate: f64) -> Result<String, Failure> {
 
 /// Kills and starts the node. Returns the time from the start until it answers a get.
 async fn restart(cluster: &DevCluster) -> Result<Duration, Failure> {
-    cluster.steer("kill", NODE).await?;
+    cluster.control("kill", NODE).await?;
     let began = Instant::now();
-    cluster.steer("start", NODE).await?;
+    cluster.control("start", NODE).await?;
     let answered = async || -> Result<(), Failure> {
         let client = cluster.client().await?;
         client.keyspace("default").get(key(0)).level(Level::One).await?;

@@ -23,18 +23,18 @@ const CLIENTS_PER_PROCESS: usize = 250;
 /// Clients that one process connects at once.
 const CONNECTING_MAX: usize = 16;
 
-/// Until what handshakes and requests took is returned.
+/// The time for the node to free the memory of handshakes and requests.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// Sixty keep-alives, and two looks at the cluster.
+/// Sixty keep-alives, and two refreshes of the topology.
 const IDLE: Duration = Duration::from_secs(60);
 
 const NAME: &str = "idle";
 
 /// A process with clients.
-struct Crowd {
+struct ClientProcess {
     process: Child,
-    said: Lines<BufReader<ChildStdout>>,
+    output: Lines<BufReader<ChildStdout>>,
 }
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
@@ -59,39 +59,39 @@ async fn measure_node(
     pause(SETTLE).await;
     let before = Resident::of(pid)?;
     before.print("before");
-    let mut crowds = Vec::new();
+    let mut groups = Vec::new();
     let mut left = clients;
     while left > 0 {
         let some = left.min(CLIENTS_PER_PROCESS);
-        crowds.push(Crowd::start(profile, some).await?);
+        groups.push(ClientProcess::start(profile, some).await?);
         left -= some;
     }
-    look(pid, "connected").await?;
-    for (word, when) in [("once", "asked once each"), ("often", "asked a hundred times each")] {
-        for crowd in &mut crowds {
-            crowd.tell(word).await?;
+    sample(pid, "connected").await?;
+    for (word, when) in [("once", "one request each"), ("often", "a hundred requests each")] {
+        for group in &mut groups {
+            group.command(word).await?;
         }
-        look(pid, when).await?;
+        sample(pid, when).await?;
         pause(IDLE).await;
-        let idle = look(pid, "idle for a minute").await?;
+        let idle = sample(pid, "idle for a minute").await?;
         let each = (idle.rss_kib - before.rss_kib) / clients as f64;
         verdict::report(&format!("VmRSS per client, {when}"), each, (KIB_MAX, "KiB"));
     }
-    for crowd in crowds {
-        crowd.end().await?;
+    for group in groups {
+        group.end().await?;
     }
-    look(pid, "all gone").await?;
+    sample(pid, "all gone").await?;
     Ok(())
 }
 
-async fn look(pid: Pid, when: &str) -> Result<Resident, Failure> {
+async fn sample(pid: Pid, when: &str) -> Result<Resident, Failure> {
     pause(SETTLE).await;
     let now = Resident::of(pid)?;
     now.print(when);
     Ok(now)
 }
 
-impl Crowd {
+impl ClientProcess {
     /// Starts one; its clients are connected.
     async fn start(profile: &Path, count: usize) -> Result<Self, Failure> {
         let mut process = Command::new(std::env::current_exe()?)
@@ -103,20 +103,20 @@ impl Crowd {
             .kill_on_drop(true)
             .spawn()?;
         let output = process.stdout.take().ok_or("no standard output")?;
-        let mut crowd = Self { process, said: BufReader::new(output).lines() };
-        crowd.wait().await?;
-        Ok(crowd)
+        let mut group = Self { process, output: BufReader::new(output).lines() };
+        group.wait().await?;
+        Ok(group)
     }
 
-    /// Has it do something, and waits until it is done.
-    async fn tell(&mut self, word: &str) -> Result<(), Failure> {
+    /// Sends a command, and waits until it is done.
+    async fn command(&mut self, word: &str) -> Result<(), Failure> {
         let input = self.process.stdin.as_mut().ok_or("no standard input")?;
         input.write_all(format!("{word}\n").as_bytes()).await?;
         self.wait().await
     }
 
     async fn wait(&mut self) -> Result<(), Failure> {
-        self.said.next_line().await?.ok_or("the clients have ended")?;
+        self.output.next_line().await?.ok_or("the clients have ended")?;
         Ok(())
     }
 
@@ -127,7 +127,7 @@ impl Crowd {
     }
 }
 
-/// The process: connects `count` clients, says so, and does what its standard input says until that ends.
+/// The child process: connects `count` clients, and runs the commands from its standard input.
 pub(crate) async fn be_clients(profile: &Path, count: usize) -> Result<(), Failure> {
     let profile = ProfileFile::load(profile)?;
     let mut clients = Vec::new();

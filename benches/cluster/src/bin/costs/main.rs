@@ -1,5 +1,4 @@
-//! Measures what things cost that should cost little: a million
-//! records and a thousand idle clients in memory. Each scene prints its figures, their ratio and its target.
+//! Measures what a node's data, idle clients, cold values and cores cost. `costs.md` has the method and the targets.
 
 mod arguments;
 mod cold;
@@ -15,19 +14,19 @@ use std::path::PathBuf;
 use clap::Parser;
 use rig::Failure;
 
-use arguments::{RunArguments, Scene};
+use arguments::{Case, RunArguments};
 
 /// Measures costs
 #[derive(Debug, Parser)]
 enum Arguments {
-    /// Run the scenes
+    /// Run the benchmark
     Run(RunArguments),
     /// A process with idle clients
     #[command(hide = true)]
     Clients {
         /// Profile of the cluster
         profile: PathBuf,
-        /// How many
+        /// Number of clients
         count: usize,
     },
 }
@@ -42,14 +41,14 @@ async fn main() -> Result<(), Failure> {
 
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
     std::fs::create_dir(&arguments.dir)?;
-    let all = [Scene::Memory, Scene::Idle];
-    for scene in if arguments.scenes.is_empty() { &all[..] } else { &arguments.scenes } {
-        match scene {
-            Scene::Memory => memory::measure(arguments).await?,
-            Scene::Growth => growth::measure(arguments).await?,
-            Scene::Cores => cores::measure(arguments).await?,
-            Scene::Cold => cold::measure(arguments).await?,
-            Scene::Idle => idle::measure(arguments).await?,
+    let all = [Case::Memory, Case::Idle];
+    for case in if arguments.cases.is_empty() { &all[..] } else { &arguments.cases } {
+        match case {
+            Case::Memory => memory::measure(arguments).await?,
+            Case::Growth => growth::measure(arguments).await?,
+            Case::Cores => cores::measure(arguments).await?,
+            Case::Cold => cold::measure(arguments).await?,
+            Case::Idle => idle::measure(arguments).await?,
         }
     }
     std::fs::remove_dir_all(&arguments.dir)?;

@@ -2,7 +2,7 @@
 //!
 //! 1. Load all records through the SDK.
 //! 2. Get keys at random until the cache holds as many bytes as it may.
-//! 3. Look at the memory of the process.
+//! 3. Sample the memory of the process.
 
 use std::time::{Duration, Instant};
 
@@ -20,17 +20,17 @@ const MIB_MAX: f64 = 512.0;
 /// Bytes of the cache.
 const CACHE_BYTES: u64 = 256 * 1_024 * 1_024;
 
-/// Bytes of a memtable, of which there are up to five: what a node has that is not one of many on a machine.
+/// Bytes of a memtable, of which there are up to five: a node's default.
 const MEMTABLE_BYTES: u64 = 32 * 1_024 * 1_024;
 
-/// Share of the cache that counts as full: what is put in next pushes something out.
+/// Share of the cache that counts as full: the next insertion evicts an entry.
 const FULL: f64 = 0.97;
 
 /// Longest time until the cache is full.
 const GETS_MAX: Duration = Duration::from_secs(300);
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(2);
+/// The interval between samples.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// After the last request, until compactions are over and the allocator has returned what it will.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ async fn measure_node(arguments: &RunArguments, cluster: &DevCluster) -> Result<
     let took = began.elapsed().as_secs_f64();
     Resident::of(pid)?.print("loaded");
     pause(SETTLE).await;
-    Resident::of(pid)?.print("rested");
+    Resident::of(pid)?.print("idle");
     let gets = arguments.load(cluster, arguments.records);
     let gets = gets.with(&format!("--mix get=1 --closed {IN_FLIGHT}")).start(UNTIL_STOPPED).await?;
     if arguments.records * arguments.value_bytes as u64 > CACHE_BYTES {
@@ -78,20 +78,20 @@ async fn measure_node(arguments: &RunArguments, cluster: &DevCluster) -> Result<
     gets.stop().await?;
     let share = cache_share(&client).await?;
     pause(SETTLE).await;
-    let rested = Resident::of(pid)?;
-    rested.print("rested with a full cache");
+    let idle = Resident::of(pid)?;
+    idle.print("idle with a full cache");
     println!("loaded in {took:.0} s; the cache holds {:.1} % of its bytes", 100.0 * share);
     let mib = |kib: f64| kib / 1_024.0;
-    verdict::report("VmRSS with a full cache, while asked", mib(most.rss_kib), (MIB_MAX, "MiB"));
-    verdict::report("Pss with a full cache, rested", mib(rested.pss_kib), (MIB_MAX, "MiB"));
-    verdict::report("VmHWM of the whole run", mib(rested.peak_kib), (MIB_MAX, "MiB"));
+    verdict::report("VmRSS with a full cache, under load", mib(most.rss_kib), (MIB_MAX, "MiB"));
+    verdict::report("Pss with a full cache, idle", mib(idle.pss_kib), (MIB_MAX, "MiB"));
+    verdict::report("VmHWM of the whole run", mib(idle.peak_kib), (MIB_MAX, "MiB"));
     Ok(())
 }
 
 async fn wait_for_full_cache(client: &Client) -> Result<(), Failure> {
     let began = Instant::now();
     loop {
-        pause(LOOK).await;
+        pause(SAMPLE_INTERVAL).await;
         let share = cache_share(client).await?;
         if share >= FULL {
             return Ok(());
@@ -104,15 +104,15 @@ async fn wait_for_full_cache(client: &Client) -> Result<(), Failure> {
 
 /// The highest of ten samples.
 async fn peak(pid: Pid) -> Result<Resident, Failure> {
-    let mut most = Resident::of(pid)?;
+    let mut highest = Resident::of(pid)?;
     for _ in 0..10 {
-        pause(LOOK).await;
+        pause(SAMPLE_INTERVAL).await;
         let now = Resident::of(pid)?;
-        if now.rss_kib > most.rss_kib {
-            most = now;
+        if now.rss_kib > highest.rss_kib {
+            highest = now;
         }
     }
-    Ok(most)
+    Ok(highest)
 }
 
 /// Bytes in the cache, of those that it may hold.

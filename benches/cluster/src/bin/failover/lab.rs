@@ -111,9 +111,9 @@ impl Lab {
         let cluster =
             DevCluster::start(&wrapper, (&topology, Wan::None), &dir.join("cluster")).await?;
         if tools.fault == Fault::FullDisk {
-            cluster.steer("stop", VICTIM).await?;
+            cluster.control("stop", VICTIM).await?;
             run(&cluster.folder(VICTIM), "mv data ../../../disk && ln -s ../../../disk/data")?;
-            cluster.steer("start", VICTIM).await?;
+            cluster.control("start", VICTIM).await?;
             cluster.wait_until_up().await?;
         }
         Ok(Self { cluster, tools })
@@ -125,10 +125,10 @@ impl Lab {
             Fault::Killed => self.signal(Signal::KILL),
             Fault::Stopped => self.signal(Signal::TERM),
             Fault::Paused => self.signal(Signal::STOP),
-            Fault::Isolated => match self.cluster.fault(&["partition", VICTIM]).await? {
-                true => Ok(()),
-                false => Err("a node did not accept the partition".into()),
-            },
+            Fault::Isolated => {
+                let is_accepted = self.cluster.fault(&["partition", VICTIM]).await?;
+                if is_accepted { Ok(()) } else { Err("a node did not accept the partition".into()) }
+            }
             fault @ (Fault::HungDisk | Fault::Clock) => {
                 let control = File::options().write(true).open(dir.join("control"))?;
                 Ok(control.write_all_at(fault.shim_code().as_slice(), 0)?)

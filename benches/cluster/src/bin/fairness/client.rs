@@ -37,7 +37,7 @@ impl Login {
             for command in [format!("AUTH {}\r\n", self.password), format!("SELECT {DATABASE}\r\n")]
             {
                 connection.stream.write_all(command.as_bytes()).await?;
-                let reply: String = connection.line().await?;
+                let reply = connection.line().await?;
                 if reply != "+OK" {
                     return Err(reply.into());
                 }
@@ -50,7 +50,7 @@ impl Login {
 impl Connection<'_> {
     /// Sends `count` gets of `key` in a pipeline.
     pub(crate) async fn send(&mut self, key: &str, count: usize) -> Result<(), Failure> {
-        let request: String = match self.login.protocol {
+        let request = match self.login.protocol {
             Protocol::Redis => format!("GET {key}\r\n"),
             Protocol::Http => format!(
                 "GET /v1/keyspaces/{KEYSPACE}/keys/{key} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {}\r\n\r\n",
@@ -62,9 +62,9 @@ impl Connection<'_> {
 
     /// Reads one response, and returns whether it has a value.
     pub(crate) async fn receive(&mut self) -> Result<bool, Failure> {
-        let mut line: String = self.line().await?;
-        let has_value: bool = line.starts_with('$') || line.starts_with("HTTP/1.1 200");
-        let mut length: usize = match line.strip_prefix('$') {
+        let mut line = self.line().await?;
+        let has_value = line.starts_with('$') || line.starts_with("HTTP/1.1 200");
+        let mut length = match line.strip_prefix('$') {
             Some(bytes) => bytes.parse::<usize>()? + "\r\n".len(),
             None => 0,
         };

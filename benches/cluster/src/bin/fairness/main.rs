@@ -48,7 +48,7 @@ async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { atoll, limit, rounds } = arguments;
     let atoll = atoll.canonicalize().map_err(|error| format!("{}: {error}", atoll.display()))?;
     let home = tempfile::tempdir()?;
-    let topology: PathBuf = home.path().join("topology.toml");
+    let topology = home.path().join("topology.toml");
     std::fs::write(&topology, one_datacenter(1))?;
     let mut cluster =
         DevCluster::start(&atoll, (&topology, Wan::None), &home.path().join("cluster")).await?;
@@ -64,9 +64,9 @@ async fn run(arguments: &Arguments) -> Result<(), Failure> {
     println!(
         "| protocol | p99 alone | p99 beside | ratio | flood served/s | flood refused/s |\n|---|---|---|---|---|---|"
     );
-    let mut worst: f64 = 0.0;
+    let mut worst = 0.0_f64;
     for (protocol, variable) in [(Protocol::Http, "ATOLL_HTTP"), (Protocol::Redis, "ATOLL_REDIS")] {
-        let url: Url = cluster.variable(variable).await?.parse()?;
+        let url = Url::parse(&cluster.variable(variable).await?)?;
         let address = *url.socket_addrs(|| None)?.first().ok_or("the gateway has no address")?;
         let [light, noisy] =
             passwords.clone().map(|password| Login { protocol, address, password });
@@ -87,8 +87,8 @@ async fn password(cluster: &DevCluster, name: &str) -> Result<String, Failure> {
 /// Prints one row, and returns its ratio.
 async fn compare(label: &str, light: &Login, noisy: &Login, rounds: u32) -> Result<f64, Failure> {
     let counts = Counts::default();
-    let mut alone: Vec<Duration> = Vec::new();
-    let mut beside: Vec<Duration> = Vec::new();
+    let mut alone = Vec::new();
+    let mut beside = Vec::new();
     for _ in 0..rounds {
         alone.extend(measure(light.clone()).await?);
         let held = noise::occupy(noisy).await?;
@@ -101,10 +101,10 @@ async fn compare(label: &str, light: &Login, noisy: &Login, rounds: u32) -> Resu
         latencies.sort_unstable();
         latencies[latencies.len() * 99 / 100].as_secs_f64() * 1e3
     });
-    let seconds: f64 = ((WARM_UP + MEASURED) * rounds).as_secs_f64();
+    let seconds = ((WARM_UP + MEASURED) * rounds).as_secs_f64();
     let [served, refused] =
         [counts.served, counts.refused].map(|count| f64::from(count.get()) / seconds);
-    let ratio: f64 = beside / alone;
+    let ratio = beside / alone;
     println!(
         "| {label} | {alone:.3} ms | {beside:.3} ms | {ratio:.2} | {served:.0} | {refused:.0} |"
     );
@@ -122,7 +122,7 @@ async fn measure(login: Login) -> Result<Vec<Duration>, Failure> {
 async fn sample(login: &Login) -> Result<Vec<Duration>, Failure> {
     pause(WARM_UP).await;
     let mut connection = timeout(RESPONSE_TIMEOUT, login.connect()).await??;
-    let mut latencies: Vec<Duration> = Vec::new();
+    let mut latencies = Vec::new();
     let start = Instant::now();
     while start.elapsed() < MEASURED {
         let sent = Instant::now();

@@ -1,12 +1,12 @@
 //! Three Atoll nodes, with writers and consumers that use the SDK.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use atoll_client::{Context, Feed, Keyspace, Level};
 use bytes::Bytes;
-use rig::{DevCluster, Failure, NODE_MEMORY, ProcessorTime, Wan, key, one_datacenter, pause};
+use rig::{CpuTime, DevCluster, Failure, NODE_MEMORY, Wan, key, one_datacenter, pause};
 use tokio::task::JoinSet;
 
 use crate::measure::{Consumer, Store, Writer, stamped};
@@ -30,7 +30,7 @@ pub(crate) struct SdkWriter {
 
 impl Atoll {
     pub(crate) async fn start(atoll: &Path, dir: &Path) -> Result<Self, Failure> {
-        let topology: PathBuf = dir.with_extension("toml");
+        let topology = dir.with_extension("toml");
         std::fs::write(&topology, one_datacenter(3))?;
         let cluster = DevCluster::start(atoll, (&topology, Wan::None), dir).await?;
         cluster.configure("storage", NODE_MEMORY).await?;
@@ -44,9 +44,9 @@ impl Atoll {
     }
 
     /// The CPU time that watches of unchanged keys add to the nodes, in percent of a core.
-    pub(crate) async fn idle_cost(&self, span: Duration) -> Result<f64, Failure> {
-        let without: f64 = self.cpu_percent(span / 3).await?;
-        let mut watches: JoinSet<Result<(), Failure>> = JoinSet::new();
+    pub(crate) async fn idle_cost(&self, duration: Duration) -> Result<f64, Failure> {
+        let without = self.cpu_percent(duration / 3).await?;
+        let mut watches = JoinSet::<Result<(), Failure>>::new();
         for number in 0..IDLE_WATCHES {
             let mut feed = self.followed.watch(key(number));
             feed.next_page().await?;
@@ -55,7 +55,7 @@ impl Atoll {
                 Ok(())
             });
         }
-        let with: f64 = self.cpu_percent(span).await?;
+        let with = self.cpu_percent(duration).await?;
         if let Some(ended) = watches.try_join_next() {
             return Err(format!("an idle watch has ended: {ended:?}").into());
         }
@@ -63,14 +63,13 @@ impl Atoll {
         Ok(with - without)
     }
 
-    async fn cpu_percent(&self, span: Duration) -> Result<f64, Failure> {
+    async fn cpu_percent(&self, duration: Duration) -> Result<f64, Failure> {
         let pids = self.cluster.pids()?;
         pause(SETTLE).await;
         let began = Instant::now();
-        let before = ProcessorTime::of(&pids)?;
-        pause(span).await;
-        Ok(100.0 * ProcessorTime::of(&pids)?.micros_since(&before)
-            / began.elapsed().as_micros() as f64)
+        let before = CpuTime::of(&pids)?;
+        pause(duration).await;
+        Ok(100.0 * CpuTime::of(&pids)?.micros_since(&before) / began.elapsed().as_micros() as f64)
     }
 }
 

@@ -105,7 +105,7 @@ impl Etcd {
         let (peers, clients) = urls.split_at(MEMBERS);
         let all: Vec<String> =
             peers.iter().enumerate().map(|(number, url)| format!("etcd-{number}={url}")).collect();
-        let mut members: Vec<Process> = Vec::new();
+        let mut members = Vec::new();
         for (number, (peer, client)) in peers.iter().zip(clients).enumerate() {
             let name = format!("etcd-{number}");
             let mut command = Command::new(etcd);
@@ -120,7 +120,7 @@ impl Etcd {
                 format!("cannot start {}: {error}; install etcd, or pass --etcd", etcd.display())
             })?);
         }
-        let leader: Connection = until("etcd has a leader", async || {
+        let leader = until("etcd has a leader", async || {
             find_leader(clients).await.map_err(|error| error.to_string())
         })
         .await;
@@ -151,12 +151,12 @@ impl Connection {
     }
 
     async fn call(&self, method: &str, request: impl Message) -> Result<Replies, Failure> {
-        let mut body: Vec<u8> = Vec::with_capacity(PREFIX_BYTES + request.encoded_len());
+        let mut body = Vec::with_capacity(PREFIX_BYTES + request.encoded_len());
         body.push(0);
         body.extend(u32::try_from(request.encoded_len())?.to_be_bytes());
         request.encode(&mut body)?;
         let post = self.client.post(format!("{}/etcdserverpb.{method}", self.url));
-        let response: Response = post
+        let response = post
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(body)
@@ -169,7 +169,7 @@ impl Connection {
 impl Replies {
     async fn message<M: Message + Default>(&mut self) -> Result<M, Failure> {
         loop {
-            let end: Option<usize> = self
+            let end = self
                 .buffer
                 .get(1..PREFIX_BYTES)
                 .map(|mut length| PREFIX_BYTES + length.get_u32() as usize);
@@ -199,7 +199,7 @@ impl Store for Etcd {
         // This range means all keys.
         let create_request =
             WatchCreateRequest { key: "\0".to_owned(), range_end: "\0".to_owned() };
-        let mut watch: Replies = Connection::new(&self.leader.url)?
+        let mut watch = Connection::new(&self.leader.url)?
             .call("Watch/Watch", WatchRequest { create_request })
             .await?;
         watch.message::<WatchResponse>().await?;
@@ -209,7 +209,7 @@ impl Store for Etcd {
 
 impl Writer for Connection {
     async fn put(&mut self, number: u64) -> Result<(), Failure> {
-        let mut replies: Replies =
+        let mut replies =
             self.call("KV/Put", PutRequest { key: key(number), value: stamped(number) }).await?;
         replies.message::<()>().await?;
         // Dropping an unfinished response would reset its stream.

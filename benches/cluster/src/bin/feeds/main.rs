@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use atoll::{Atoll, IDLE_WATCHES};
 use etcd::Etcd;
-use measure::{Bench, Round};
+use measure::Bench;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -48,24 +48,24 @@ async fn main() -> Result<(), Failure> {
 
 async fn run(arguments: Arguments) -> Result<(), Failure> {
     let dir = TempDir::with_prefix_in("feeds-", &arguments.dir)?;
-    let span = Duration::from_secs(arguments.seconds);
+    let duration = Duration::from_secs(arguments.seconds);
     let etcd = Etcd::start(&arguments.etcd, dir.path()).await?;
 
     // A separate cluster, so that neither compactions nor leftover watches distort the other measurement.
     let idle = Atoll::start(&arguments.atoll, &dir.path().join("idle")).await?;
-    let idle_percent: f64 = idle.idle_cost(Duration::from_secs(arguments.idle_seconds)).await?;
+    let idle_percent = idle.idle_cost(Duration::from_secs(arguments.idle_seconds)).await?;
     idle.stop().await?;
 
     let atoll = Atoll::start(&arguments.atoll, &dir.path().join("loaded")).await?;
-    let mut ours: Bench<'_, Atoll> = Bench::prepare(&atoll, span).await?;
-    let mut theirs: Bench<'_, Etcd> = Bench::prepare(&etcd, span).await?;
-    let mut latency: Vec<f64> = Vec::new();
-    let mut same_rate: Vec<f64> = Vec::new();
-    let mut kept: Vec<f64> = Vec::new();
+    let mut ours = Bench::prepare(&atoll, duration).await?;
+    let mut theirs = Bench::prepare(&etcd, duration).await?;
+    let mut latency = Vec::new();
+    let mut same_rate = Vec::new();
+    let mut kept = Vec::new();
     for _ in 0..arguments.rounds {
-        let feed: Round = ours.round().await?;
-        let watch: Round = theirs.round().await?;
-        let matched: f64 = ours.followed(Some(watch.rate / 2.0)).await?.p99_ms;
+        let feed = ours.round().await?;
+        let watch = theirs.round().await?;
+        let matched = ours.followed(Some(watch.rate / 2.0)).await?.p99_ms;
         println!("Atoll {feed}; at etcd's half load p99 {matched:.2} ms\netcd  {watch}");
         latency.push(feed.half.p99_ms / watch.half.p99_ms);
         same_rate.push(matched / watch.half.p99_ms);

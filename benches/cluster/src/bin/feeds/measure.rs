@@ -47,7 +47,7 @@ pub(crate) trait Consumer {
 
 pub(crate) struct Bench<'a, S: Store> {
     store: &'a S,
-    span: Duration,
+    duration: Duration,
     writers: Vec<S::Writer>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Round {
 
 impl<'a, S: Store> Bench<'a, S> {
     /// Writes every key once.
-    pub(crate) async fn prepare(store: &'a S, span: Duration) -> Result<Self, Failure> {
+    pub(crate) async fn prepare(store: &'a S, duration: Duration) -> Result<Self, Failure> {
         let filling = (0..WRITERS).map(async |first| {
             let mut writer = store.writer();
             for number in (first..LAST_KEY).step_by(WRITERS as usize) {
@@ -77,7 +77,7 @@ impl<'a, S: Store> Bench<'a, S> {
             }
             Ok::<_, Failure>(writer)
         });
-        Ok(Self { store, span, writers: try_join_all(filling).await? })
+        Ok(Self { store, duration, writers: try_join_all(filling).await? })
     }
 
     pub(crate) async fn round(&mut self) -> Result<Round, Failure> {
@@ -91,9 +91,9 @@ impl<'a, S: Store> Bench<'a, S> {
 
     /// Writes at `rate`, or as fast as possible, and waits until a consumer has caught up.
     pub(crate) async fn followed(&mut self, rate: Option<f64>) -> Result<Followed, Failure> {
-        let store: &S = self.store;
+        let store = self.store;
         let consuming = tokio::time::timeout(
-            self.span + CATCH_UP_MAX,
+            self.duration + CATCH_UP_MAX,
             consume(store.follow().await?, micros()),
         );
         let writing = async {
@@ -115,14 +115,14 @@ impl<'a, S: Store> Bench<'a, S> {
 
     /// A closed loop, limited to `rate` if there is one. Returns the number of puts and their rate.
     async fn write(&mut self, rate: Option<f64>) -> Result<(u64, f64), Failure> {
-        let (began, span) = (Instant::now(), self.span);
+        let (began, duration) = (Instant::now(), self.duration);
         let spacing = rate.map_or(Duration::ZERO, |rate| Duration::from_secs_f64(1.0 / rate));
         let mut tasks = Vec::new();
         for (index, mut writer) in (0..).zip(self.writers.drain(..)) {
             tasks.push(tokio::spawn(async move {
                 let mut prng = Prng::process_stream(0, index, 0);
                 let mut puts = 0;
-                while began.elapsed() < span {
+                while began.elapsed() < duration {
                     if !spacing.is_zero() {
                         let due = began + spacing * u32::try_from(puts * WRITERS + index)?;
                         tokio::time::sleep_until(due.into()).await;
@@ -168,14 +168,14 @@ pub(crate) fn stamped(number: u64) -> Vec<u8> {
 
 /// The delays of the puts that began at or after `since`, in microseconds. Repeats do not count.
 async fn consume(mut consumer: impl Consumer, since: u64) -> Result<Histogram<u64>, Failure> {
-    let mut delays: Histogram<u64> = Histogram::new(3)?;
-    let mut unseen_from: Vec<u64> = vec![since; LAST_KEY as usize + 1];
+    let mut delays = Histogram::new(3)?;
+    let mut unseen_from = vec![since; LAST_KEY as usize + 1];
     loop {
         let (values, is_complete) = consumer.next().await?;
-        let now: u64 = micros();
+        let now = micros();
         for value in values {
             let began = u64::from_le_bytes(value[..8].try_into()?);
-            let number: usize = u64::from_le_bytes(value[8..16].try_into()?).try_into()?;
+            let number = usize::try_from(u64::from_le_bytes(value[8..16].try_into()?))?;
             if began >= unseen_from[number] {
                 unseen_from[number] = began + 1;
                 delays.record(now - began)?;

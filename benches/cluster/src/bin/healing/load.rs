@@ -10,13 +10,13 @@ use rig::{median, pause};
 
 use crate::records::{Failed, Records};
 
-/// Requests under way at once; beyond, a request is not begun and counts as an error.
-const UNDER_WAY_MAX: u64 = 4_000;
+/// Requests in flight at once; beyond, a request is not begun and counts as an error.
+const IN_FLIGHT_MAX: u64 = 4_000;
 
-/// Longest pause between two looks at the clock.
+/// Longest pause between two readings of the clock.
 const TICK: Duration = Duration::from_millis(1);
 
-/// A phase has a p99 for each such span. Their median does not depend on one stall of the machine.
+/// A phase has a p99 for each window of this length. Their median does not depend on one stall of the machine.
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// Different messages of errors that are printed for a phase.
@@ -36,11 +36,11 @@ struct Phase {
     messages: BTreeMap<String, u64>,
 }
 
-/// A load under way. Cheap to clone.
+/// A running load. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Load {
     phases: Arc<Mutex<Vec<Phase>>>,
-    under_way: Arc<AtomicU64>,
+    in_flight: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
 }
 
@@ -49,14 +49,14 @@ impl Load {
     pub(crate) fn start(records: Records, rate: u64) -> Self {
         let load = Self {
             phases: Arc::new(Mutex::new(vec![Phase::begin()])),
-            under_way: Arc::default(),
+            in_flight: Arc::default(),
             stopped: Arc::default(),
         };
         tokio::spawn(load.clone().run(records, rate));
         load
     }
 
-    /// Ends the phase under way, under this name.
+    /// Ends the current phase, and gives it this name.
     pub(crate) fn phase(&self, name: &'static str) {
         let mut phases = self.phases();
         if let Some(last) = phases.last_mut() {
@@ -66,10 +66,10 @@ impl Load {
         phases.push(Phase::begin());
     }
 
-    /// Begins no more requests, and waits for those under way.
+    /// Begins no more requests, and waits for those in flight.
     pub(crate) async fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
-        while self.under_way.load(Ordering::Relaxed) > 0 {
+        while self.in_flight.load(Ordering::Relaxed) > 0 {
             pause(TICK).await;
         }
     }
@@ -77,7 +77,7 @@ impl Load {
     /// The median p99 of all windows of the last phases with `names`, in milliseconds.
     pub(crate) fn last_median_p99(&self, names: &[&str]) -> f64 {
         let phases = self.phases();
-        let last = names.iter().filter_map(|name| phases.iter().rfind(|of| of.name == *name));
+        let last = names.iter().filter_map(|name| phases.iter().rfind(|phase| phase.name == *name));
         median(last.flat_map(Phase::p99_by_window))
     }
 
@@ -127,15 +127,15 @@ impl Load {
                 continue;
             }
             number += 1;
-            if self.under_way.load(Ordering::Relaxed) >= UNDER_WAY_MAX {
-                self.note(due, Err(Failed::Other("too many requests under way".to_owned())));
+            if self.in_flight.load(Ordering::Relaxed) >= IN_FLIGHT_MAX {
+                self.note(due, Err(Failed::Other("too many requests in flight".to_owned())));
                 continue;
             }
-            self.under_way.fetch_add(1, Ordering::Relaxed);
+            self.in_flight.fetch_add(1, Ordering::Relaxed);
             let (load, records) = (self.clone(), records.clone());
             tokio::spawn(async move {
                 load.note(due, records.next_request().await);
-                load.under_way.fetch_sub(1, Ordering::Relaxed);
+                load.in_flight.fetch_sub(1, Ordering::Relaxed);
             });
         }
     }

@@ -1,9 +1,9 @@
 //! Measures latencies before, during and after a topology change of a cluster of real processes (`atoll dev`).
 //!
-//! The load is an open loop: each put has its moment, and its latency counts from there, so that a stall is seen by all
-//! that had to wait for it. Puts whose moment has come are not begun beyond a bound; those count as errors.
+//! The load is an open loop: latency counts from the scheduled start of a request, so a stall shows in every request that
+//! waited for it. Requests beyond the in-flight limit are dropped, and count as errors.
 //!
-//! `recreate` measures no latencies: it looks for deletions that do not last.
+//! `recreate` measures no latencies: it looks for deleted values that reappear.
 
 mod changes;
 mod healed;
@@ -23,7 +23,7 @@ use rig::{DevCluster, Failure, Wan};
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
-    scene: Scene,
+    case: Case,
     /// The binary
     #[arg(long, global = true, default_value = "target/release/atoll")]
     atoll: PathBuf,
@@ -35,10 +35,10 @@ struct Arguments {
     value_bytes: usize,
 }
 
-/// What goes wrong.
+/// What to measure.
 #[derive(Clone, Debug, Subcommand)]
-enum Scene {
-    /// Keys are deleted and recreated while nodes are killed, frozen and cut off; nothing that was deleted comes back
+enum Case {
+    /// Keys are deleted and recreated while nodes are killed, frozen and cut off; no deleted value may reappear
     Recreate(Recreation),
     /// The topology of a full cluster changes
     Change(Changing),
@@ -50,25 +50,25 @@ async fn main() -> Result<(), Failure> {
 }
 
 async fn run(arguments: Arguments) -> Result<(), Failure> {
-    match &arguments.scene {
-        Scene::Recreate(asked) => recreate(&arguments, asked).await,
-        Scene::Change(asked) => change(&arguments, asked).await,
+    match &arguments.case {
+        Case::Recreate(options) => recreate(&arguments, options).await,
+        Case::Change(options) => change(&arguments, options).await,
     }
 }
 
-async fn recreate(arguments: &Arguments, asked: &Recreation) -> Result<(), Failure> {
-    let topology = asked.write_topology(&arguments.dir)?;
-    let planned = (topology.as_path(), asked.wan());
+async fn recreate(arguments: &Arguments, options: &Recreation) -> Result<(), Failure> {
+    let topology = options.write_topology(&arguments.dir)?;
+    let planned = (topology.as_path(), options.wan());
     let mut cluster = DevCluster::start(&arguments.atoll, planned, &arguments.dir).await?;
-    let outcome = recreate::run(asked, &cluster).await;
+    let outcome = recreate::run(options, &cluster).await;
     cluster.stop().await?;
     outcome
 }
 
-async fn change(arguments: &Arguments, asked: &Changing) -> Result<(), Failure> {
-    let planned = (Path::new(asked.topology()), Wan::None);
+async fn change(arguments: &Arguments, options: &Changing) -> Result<(), Failure> {
+    let planned = (Path::new(options.topology()), Wan::None);
     let mut cluster = DevCluster::start(&arguments.atoll, planned, &arguments.dir).await?;
-    let outcome = asked.run(&cluster, arguments.value_bytes).await;
+    let outcome = options.run(&cluster, arguments.value_bytes).await;
     cluster.stop().await?;
     outcome
 }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use atoll_client::{Client, Context, Error, Keyspace, Level, Versions};
 use rig::{Failure, KEY_PREFIX, key, value};
 
-/// Requests under way in a closed loop.
-const UNDER_WAY: usize = 64;
+/// Requests in flight in a closed loop.
+const IN_FLIGHT: usize = 64;
 
 /// Attempts of a put that fills the cluster. It writes as fast as it can, and may be told to wait.
 const FILL_ATTEMPTS: usize = 10;
@@ -72,7 +72,8 @@ impl Records {
     /// All keys of acknowledged puts.
     pub(crate) fn keys(&self) -> Vec<String> {
         let written = self.written();
-        written.iter().filter(|(_, of)| of.acknowledged > 0).map(|(of, _)| key(*of)).collect()
+        let acknowledged = written.iter().filter(|(_, puts)| puts.acknowledged > 0);
+        acknowledged.map(|(number, _)| key(*number)).collect()
     }
 
     /// Gets or puts the next key of a permutation of all keys.
@@ -81,10 +82,8 @@ impl Records {
         let request = self.requests.fetch_add(1, Ordering::Relaxed);
         let number = request.wrapping_mul(7_919) % keys;
         // Each pass over the keys writes other ones.
-        match (request + request / keys) * 37 % 100 < gets_percent {
-            true => self.get(number).await,
-            false => self.put(number).await,
-        }
+        let is_get = (request + request / keys) * 37 % 100 < gets_percent;
+        if is_get { self.get(number).await } else { self.put(number).await }
     }
 
     /// Writes every key once.
@@ -92,36 +91,36 @@ impl Records {
         let writer = |first: u64| {
             let records = self.clone();
             tokio::spawn(async move {
-                for number in (first..records.shape.keys).step_by(UNDER_WAY) {
+                for number in (first..records.shape.keys).step_by(IN_FLIGHT) {
                     records.put_with_retries(number).await?;
                 }
                 Ok::<_, Failed>(())
             })
         };
-        for writer in (0..UNDER_WAY as u64).map(writer).collect::<Vec<_>>() {
+        for writer in (0..IN_FLIGHT as u64).map(writer).collect::<Vec<_>>() {
             writer.await?.map_err(|failed| failed.to_string())?;
         }
         Ok(())
     }
 
-    /// Requests per second that a closed loop gets answered within `span`.
-    pub(crate) async fn closed_loop_rate(&self, span: Duration) -> Result<u64, Failure> {
+    /// Requests per second that a closed loop gets answered within `duration`.
+    pub(crate) async fn closed_loop_rate(&self, duration: Duration) -> Result<u64, Failure> {
         let began = Instant::now();
-        let asker = |_| {
+        let caller = |_| {
             let records = self.clone();
             tokio::spawn(async move {
                 let mut answered = 0;
-                while began.elapsed() < span {
+                while began.elapsed() < duration {
                     answered += u64::from(records.next_request().await.is_ok());
                 }
                 answered
             })
         };
         let mut answered = 0;
-        for asker in (0..UNDER_WAY).map(asker).collect::<Vec<_>>() {
-            answered += asker.await?;
+        for caller in (0..IN_FLIGHT).map(caller).collect::<Vec<_>>() {
+            answered += caller.await?;
         }
-        Ok(answered / span.as_secs().max(1))
+        Ok(answered / duration.as_secs().max(1))
     }
 
     /// Gets one key in a hundred, and returns how many these are.
@@ -220,10 +219,8 @@ impl Records {
 
 impl From<Error> for Failed {
     fn from(error: Error) -> Self {
-        match error.may_have_applied() {
-            true => Self::Unknown(error.to_string()),
-            false => Self::Other(error.to_string()),
-        }
+        let text = error.to_string();
+        if error.may_have_applied() { Self::Unknown(text) } else { Self::Other(text) }
     }
 }
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::scans::{RATE, SETTLE, medians, p99};
-use crate::{Operation, RunArguments, Scene, start_cluster};
+use crate::{Case, Operation, RunArguments, start_cluster};
 
 /// Puts in flight for the rival of a restore: as many as a restore has.
 const PUTS_IN_FLIGHT: usize = 1_024;
@@ -70,7 +70,7 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         beside_requests(arguments, cluster, &shell, operation, full).await?;
     }
     // Into an empty cluster, as the puts were.
-    let mut target = start_cluster(arguments, Scene::Backups, "target").await?;
+    let mut target = start_cluster(arguments, Case::Backups, "target").await?;
     let Timed { seconds, peak_mib } = shell
         .run("backup restore repository --key-file key --as copy --profile target/client.toml")
         .await?;
@@ -169,13 +169,7 @@ impl Shell {
 }
 
 fn peak_mib(status: &str) -> Option<u64> {
-    let kib: u64 = fs::read_to_string(status)
-        .ok()?
-        .split_once("VmHWM:")?
-        .1
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()?;
-    Some(kib >> 10)
+    let status = fs::read_to_string(status).ok()?;
+    let kib = status.split_once("VmHWM:")?.1.split_whitespace().next()?;
+    Some(kib.parse::<u64>().ok()? >> 10)
 }

@@ -2,12 +2,12 @@
 //! Atoll and nothing else: no routing, no decoding, no store.
 //!
 //! ```text
-//! frame: length u32 │ rest             each lane is a bidirectional stream; a reply has as many bytes as it was asked for
+//! frame: length u32 │ rest             each lane is a bidirectional stream; a reply has the length that its request names
 //! rest:  reply length u32 │ padding
 //! ```
 //!
-//! The asker keeps so many frames under way on each lane, and writes those that became free together: the least wake-ups
-//! and packets that a client could do with.
+//! The client keeps a fixed number of frames in flight on each lane, and writes all that are ready together. That needs the
+//! fewest wake-ups and packets that any client could have.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -22,7 +22,7 @@ use quinn::{
     TokioRuntime, TransportConfig, VarInt,
 };
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
-use rig::{Failure, ProcessorTime};
+use rig::{CpuTime, Failure};
 use rustix::process::Pid;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -43,13 +43,13 @@ pub(crate) struct Exchange {
     pub(crate) reply: usize,
 }
 
-/// What the ceiling came to.
+/// The result of a measurement.
 #[derive(Debug)]
 pub(crate) struct Ceiling {
     pub(crate) rate: f64,
     pub(crate) micros: Histogram<u64>,
-    /// Processor time of both sides for one exchange, in microseconds.
-    pub(crate) processor_micros: f64,
+    /// CPU time of both sides for one exchange, in microseconds.
+    pub(crate) cpu_micros: f64,
 }
 
 /// An echoing process; dropping it ends it.
@@ -59,7 +59,7 @@ pub(crate) struct Echo {
     secrets: Secrets,
 }
 
-/// What a side needs to be believed: DER of the authority, its certificate and its key.
+/// The credentials of one side: the CA's certificate, and its own certificate and key, in DER.
 struct Secrets {
     authority: Vec<u8>,
     certificate: Vec<u8>,
@@ -159,7 +159,7 @@ pub(crate) async fn serve() -> Result<(), Failure> {
             });
         }
     });
-    // Ends with the asker.
+    // Ends with the client.
     let _ = input.read(&mut [0]).await;
     serving.abort();
     Ok(())
@@ -181,7 +181,7 @@ async fn echo(mut sender: quinn::SendStream, mut receiver: quinn::RecvStream) {
     }
 }
 
-/// A frame of `bytes` bytes in all, which asks for `wanted` bytes.
+/// A frame of `bytes` bytes in all, which requests `wanted` bytes.
 fn put_frame(out: &mut BytesMut, bytes: usize, wanted: u32) {
     let rest = bytes.saturating_sub(4).max(4);
     out.put_u32(u32::try_from(rest).unwrap_or(u32::MAX));
@@ -220,12 +220,12 @@ impl Echo {
         Ok(Self { process, address: address.parse()?, secrets })
     }
 
-    /// Exchanges frames for `span`, `under_way` at once over `lanes` streams.
+    /// Exchanges frames for `duration`, `in_flight` at once over `lanes` streams.
     pub(crate) async fn measure(
         &self,
         exchange: Exchange,
-        (under_way, lanes): (usize, usize),
-        span: Duration,
+        (in_flight, lanes): (usize, usize),
+        duration: Duration,
     ) -> Result<Ceiling, Failure> {
         let (chain, key) = self.secrets.own();
         let tls = rustls::ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
@@ -238,39 +238,39 @@ impl Echo {
         let connection = endpoint.connect(self.address, NAME)?.await?;
         let pid = self.process.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         let pids = [pid.ok_or("the echo has ended")?];
-        let before = ProcessorTime::with_own(&pids)?;
+        let before = CpuTime::with_own(&pids)?;
         let began = Instant::now();
-        let mut askers = Vec::new();
-        for number in 0..lanes.min(under_way) {
-            let share = (under_way - number).div_ceil(lanes);
+        let mut tasks = Vec::new();
+        for number in 0..lanes.min(in_flight) {
+            let share = (in_flight - number).div_ceil(lanes);
             let lane = connection.open_bi().await?;
-            askers.push(tokio::spawn(ask(lane, exchange, share, (began, span))));
+            tasks.push(tokio::spawn(drive(lane, exchange, share, (began, duration))));
         }
         let mut micros = Histogram::new(3)?;
-        for asker in askers {
-            micros.add(asker.await??)?;
+        for task in tasks {
+            micros.add(task.await??)?;
         }
         let took = began.elapsed().as_secs_f64();
-        let spent = ProcessorTime::with_own(&pids)?.micros_since(&before);
+        let spent = CpuTime::with_own(&pids)?.micros_since(&before);
         connection.close(VarInt::from_u32(0), b"");
         let exchanges = micros.len() as f64;
-        Ok(Ceiling { rate: exchanges / took, micros, processor_micros: spent / exchanges })
+        Ok(Ceiling { rate: exchanges / took, micros, cpu_micros: spent / exchanges })
     }
 }
 
-/// Keeps `under_way` frames under way on one lane.
-async fn ask(
+/// Keeps `in_flight` frames in flight on one lane.
+async fn drive(
     (mut sender, mut receiver): (quinn::SendStream, quinn::RecvStream),
     exchange: Exchange,
-    under_way: usize,
-    (began, span): (Instant, Duration),
+    in_flight: usize,
+    (began, duration): (Instant, Duration),
 ) -> Result<Histogram<u64>, Failure> {
     let mut micros = Histogram::new(3)?;
     let wanted = u32::try_from(exchange.reply)?;
     // Replies come in the order of the requests.
     let mut sent = std::collections::VecDeque::new();
-    let (mut unread, mut free) = (BytesMut::new(), under_way);
-    while began.elapsed() < span {
+    let (mut unread, mut free) = (BytesMut::new(), in_flight);
+    while began.elapsed() < duration {
         let mut requests = BytesMut::with_capacity(free * exchange.request);
         let now = Instant::now();
         for _ in 0..std::mem::take(&mut free) {

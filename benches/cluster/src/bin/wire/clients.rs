@@ -10,8 +10,8 @@ use tokio::process::Command;
 use crate::{Operation, RunArguments};
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    let RunArguments { under_way, keys, seconds, rounds, .. } = *arguments;
-    arguments.fill(cluster, under_way).await?;
+    let RunArguments { in_flight, keys, seconds, rounds, .. } = *arguments;
+    arguments.fill(cluster, in_flight).await?;
     let (status, created) = (
         cluster.command(&["status"]).await?,
         cluster.command(&["password", "create", "bench"]).await?,
@@ -29,7 +29,7 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         });
         std::fs::write(&file, (0..keys).map(line).collect::<String>())?;
         for gateways in [&urls[..1], &urls] {
-            let (each, mut measured) = (under_way / gateways.len(), Vec::new());
+            let (each, mut measured) = (in_flight / gateways.len(), Vec::new());
             let load = async |options: &str| {
                 let loads = gateways
                     .iter()
@@ -57,7 +57,7 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
     python
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/asyncio_gets.py"))
         .arg(arguments.dir.join("cluster/client.toml"));
-    python.args(format!("{under_way} {keys} {rounds} {seconds}").split(' '));
+    python.args(format!("{in_flight} {keys} {rounds} {seconds}").split(' '));
     if python.kill_on_drop(true).status().await?.success() {
         Ok(())
     } else {

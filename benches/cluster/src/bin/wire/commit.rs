@@ -1,6 +1,6 @@
 //! The bare cost of durable puts: three logs on one disk, each with group commit, and nothing else.
 //!
-//! So many puts are under way. Each is queued at all three logs and over once two have synced it; then the next begins in its
+//! A fixed number of puts are in flight. Each is queued at all three logs and over once two have synced it; then the next begins in its
 //! place. A log takes what has queued up, appends it with one write and syncs: what queues meanwhile is the next group.
 
 use std::fs::File;
@@ -24,7 +24,7 @@ struct Queue {
     more: Condvar,
 }
 
-/// One of the puts that are under way: its number, and the logs that have synced it.
+/// One of the puts that are in flight: its number, and the logs that have synced it.
 #[derive(Default)]
 struct Slot {
     number: u64,
@@ -39,17 +39,17 @@ struct Bench {
     stopped: AtomicBool,
 }
 
-/// Puts per second of `record_bytes`, `under_way` at once, with logs in `dir`.
+/// Puts per second of `record_bytes`, `in_flight` at once, with logs in `dir`.
 pub(crate) fn measure(
     dir: &Path,
-    (under_way, record_bytes): (usize, usize),
-    span: Duration,
+    (in_flight, record_bytes): (usize, usize),
+    duration: Duration,
 ) -> Result<f64, Failure> {
     std::fs::create_dir_all(dir)?;
-    let slots = (0..under_way).map(|_| Mutex::default()).collect();
+    let slots = (0..in_flight).map(|_| Mutex::default()).collect();
     let (done, stopped) = (AtomicU64::new(0), AtomicBool::new(false));
     let bench = Bench { queues: Default::default(), slots, done, stopped };
-    (0..under_way).for_each(|place| bench.queue(place));
+    (0..in_flight).for_each(|place| bench.queue(place));
     let began = Instant::now();
     let written: Result<Vec<()>, Failure> = std::thread::scope(|scope| {
         let logs: Vec<_> = (0..LOGS)
@@ -59,7 +59,7 @@ pub(crate) fn measure(
             })
             .collect();
         // bounded poll: once, for as long as is measured
-        std::thread::sleep(span);
+        std::thread::sleep(duration);
         bench.stopped.store(true, Ordering::Relaxed);
         bench.queues.iter().for_each(|queue| queue.more.notify_all());
         logs.into_iter().map(|log| log.join().map_err(|_| "a log panicked")?).collect()

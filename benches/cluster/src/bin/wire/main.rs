@@ -1,5 +1,4 @@
-//! Measures requests against what the same frames cost over bare QUIC, in one run: how much of the machine Atoll leaves to
-//! its users.
+//! Compares requests with the same frames over bare QUIC, in one run.
 //!
 //! Client and nodes share the machine, as the two sides of the ceiling do. Rounds alternate, and medians are printed.
 
@@ -16,7 +15,7 @@ use std::time::Duration;
 use atoll_client::Level;
 use clap::{Parser, ValueEnum};
 use mimalloc::MiMalloc;
-use rig::{DevCluster, Failure, Load, NODE_MEMORY, ProcessorTime, Wan, median};
+use rig::{CpuTime, DevCluster, Failure, Load, NODE_MEMORY, Wan, median};
 use rustix::process::Pid;
 
 use ceiling::{Ceiling, Echo, Exchange};
@@ -25,7 +24,7 @@ use ceiling::{Ceiling, Echo, Exchange};
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Bytes of a frame around key, context and value: header, message, certificates of nothing.
+/// Bytes of a frame around key, context and value: the header and the other fields of the message.
 const FRAME_BYTES: usize = 128;
 
 /// Streams of the ceiling: two to eight cost the same.
@@ -37,7 +36,7 @@ const PUT_WARM_UP: Duration = Duration::from_secs(3);
 /// Measures requests against bare QUIC
 #[derive(Debug, Parser)]
 enum Arguments {
-    /// Exchange with a child, and run the scenes
+    /// Run the benchmark
     Run(RunArguments),
     /// The other side of the ceiling
     #[command(hide = true)]
@@ -46,35 +45,35 @@ enum Arguments {
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
-    /// What to measure; all if none
+    /// What to measure [default: node, periodic and fsync]
     #[arg(value_enum)]
-    scenes: Vec<Scene>,
+    cases: Vec<Case>,
     /// The binary
     #[arg(long, default_value = "target/release/atoll")]
     atoll: PathBuf,
     /// Folder of the clusters; must not exist
     #[arg(long, default_value = "wire-clusters")]
     dir: PathBuf,
-    /// Requests under way
-    #[arg(long, default_value_t = 64)]
-    under_way: usize,
+    /// Requests in flight
+    #[arg(long, alias = "under-way", default_value_t = 64)]
+    in_flight: usize,
     /// Rounds, each of the ceiling and of every request
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds of each
+    /// Seconds of each measurement
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 1_024)]
     value_bytes: usize,
-    /// Different keys
+    /// Number of keys
     #[arg(long, default_value_t = 10_000)]
     keys: u64,
 }
 
-/// A cluster and what it is asked.
+/// A cluster and its load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Scene {
+enum Case {
     /// One node, gets at ONE
     Node,
     /// Three nodes, RF 3, puts and gets at QUORUM, `periodic` durability
@@ -91,7 +90,7 @@ enum Scene {
     Joins,
 }
 
-/// One request, and how much of which ceiling it is to reach.
+/// A kind of request, and the ceiling that it is compared with.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     name: &'static str,
@@ -121,7 +120,7 @@ struct Measured {
     rate: f64,
     p50: f64,
     p99: f64,
-    processor_micros: f64,
+    cpu_micros: f64,
     errors: u64,
 }
 
@@ -135,18 +134,18 @@ async fn main() -> Result<(), Failure> {
 
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
     std::fs::create_dir(&arguments.dir)?;
-    let all = [Scene::Node, Scene::Periodic, Scene::Fsync];
+    let all = [Case::Node, Case::Periodic, Case::Fsync];
     println!(
-        "{} under way, values of {} bytes, {} rounds of {} s; medians",
-        arguments.under_way, arguments.value_bytes, arguments.rounds, arguments.seconds
+        "{} in flight, values of {} bytes, {} rounds of {} s; medians",
+        arguments.in_flight, arguments.value_bytes, arguments.rounds, arguments.seconds
     );
-    if arguments.scenes.is_empty() || arguments.scenes.iter().any(|scene| all.contains(scene)) {
+    if arguments.cases.is_empty() || arguments.cases.iter().any(|case| all.contains(case)) {
         println!(
             "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
         );
     }
-    for &scene in if arguments.scenes.is_empty() { &all[..] } else { &arguments.scenes } {
-        measure(arguments, scene).await?;
+    for &case in if arguments.cases.is_empty() { &all[..] } else { &arguments.cases } {
+        measure(arguments, case).await?;
     }
     std::fs::remove_dir_all(&arguments.dir)?;
     Ok(())
@@ -177,11 +176,11 @@ impl RunArguments {
 
     /// The same in a closed loop.
     fn closed_loop(&self, cluster: &DevCluster, operation: Operation, level: Level) -> Load {
-        self.load(cluster, operation, level).with(&format!("--closed {}", self.under_way))
+        self.load(cluster, operation, level).with(&format!("--closed {}", self.in_flight))
     }
 }
 
-impl Scene {
+impl Case {
     fn topology(self) -> String {
         rig::one_datacenter(if self == Self::Node { 1 } else { 3 })
     }
@@ -226,27 +225,26 @@ impl Scene {
 
 async fn start_cluster(
     arguments: &RunArguments,
-    scene: Scene,
+    case: Case,
     folder: &str,
 ) -> Result<DevCluster, Failure> {
     let (topology, dir) = (arguments.dir.join("topology.toml"), arguments.dir.join(folder));
-    std::fs::write(&topology, scene.topology())?;
+    std::fs::write(&topology, case.topology())?;
     let cluster = DevCluster::start(&arguments.atoll, (&topology, Wan::None), &dir).await?;
-    let durability =
-        if matches!(scene, Scene::Fsync | Scene::Joins) { "fsync" } else { "periodic" };
+    let durability = if matches!(case, Case::Fsync | Case::Joins) { "fsync" } else { "periodic" };
     let settings = format!("durability = \"{durability}\"\n{NODE_MEMORY}");
     cluster.configure("storage", &settings).await?;
     Ok(cluster)
 }
 
-async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> {
-    let mut cluster = start_cluster(arguments, scene, "cluster").await?;
-    let measured = match scene {
-        Scene::Scans => scans::measure(arguments, &cluster).await,
-        Scene::Backups => backups::measure(arguments, &cluster).await,
-        Scene::Joins => transfers::joins(arguments, &cluster).await,
-        Scene::Clients => clients::measure(arguments, &cluster).await,
-        _ => measure_cluster(arguments, scene, &cluster).await,
+async fn measure(arguments: &RunArguments, case: Case) -> Result<(), Failure> {
+    let mut cluster = start_cluster(arguments, case, "cluster").await?;
+    let measured = match case {
+        Case::Scans => scans::measure(arguments, &cluster).await,
+        Case::Backups => backups::measure(arguments, &cluster).await,
+        Case::Joins => transfers::joins(arguments, &cluster).await,
+        Case::Clients => clients::measure(arguments, &cluster).await,
+        _ => measure_cluster(arguments, case, &cluster).await,
     };
     cluster.stop().await?;
     std::fs::remove_dir_all(arguments.dir.join("cluster"))?;
@@ -255,12 +253,12 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
 
 async fn measure_cluster(
     arguments: &RunArguments,
-    scene: Scene,
+    case: Case,
     cluster: &DevCluster,
 ) -> Result<(), Failure> {
     let pids = cluster.pids()?;
-    arguments.fill(cluster, arguments.under_way).await?;
-    for request in scene.requests() {
+    arguments.fill(cluster, arguments.in_flight).await?;
+    for request in case.requests() {
         let load = arguments.closed_loop(cluster, request.operation, request.level);
         let (mut ceilings, mut ours) = (Vec::new(), Vec::new());
         for _ in 0..arguments.rounds {
@@ -273,7 +271,7 @@ async fn measure_cluster(
 }
 
 async fn ceiling_of(arguments: &RunArguments, request: Request) -> Result<Measured, Failure> {
-    let span = arguments.duration();
+    let duration = arguments.duration();
     let long = arguments.value_bytes + FRAME_BYTES;
     match request.against {
         Against::Echo => {
@@ -282,25 +280,25 @@ async fn ceiling_of(arguments: &RunArguments, request: Request) -> Result<Measur
                 Operation::Put => Exchange { request: long, reply: FRAME_BYTES },
             };
             let echo = Echo::start().await?;
-            let ceiling = echo.measure(exchange, (arguments.under_way, LANES), span).await?;
-            let Ceiling { rate, micros, processor_micros } = ceiling;
+            let ceiling = echo.measure(exchange, (arguments.in_flight, LANES), duration).await?;
+            let Ceiling { rate, micros, cpu_micros } = ceiling;
             let [p50, p99] = [0.5, 0.99].map(|quantile| micros.value_at_quantile(quantile) as f64);
-            Ok(Measured { rate, p50, p99, processor_micros, errors: 0 })
+            Ok(Measured { rate, p50, p99, cpu_micros, errors: 0 })
         }
         Against::Logs => {
-            let (dir, under_way) = (arguments.dir.join("logs"), arguments.under_way);
-            let logs = move || commit::measure(&dir, (under_way, long), span);
+            let (dir, in_flight) = (arguments.dir.join("logs"), arguments.in_flight);
+            let logs = move || commit::measure(&dir, (in_flight, long), duration);
             let rate = tokio::task::spawn_blocking(logs).await??;
-            Ok(Measured { rate, p50: 0.0, p99: 0.0, processor_micros: 0.0, errors: 0 })
+            Ok(Measured { rate, p50: 0.0, p99: 0.0, cpu_micros: 0.0, errors: 0 })
         }
     }
 }
 
 async fn measure_ours(load: &Load, duration: Duration, pids: &[Pid]) -> Result<Measured, Failure> {
     let running = load.start(duration).await?;
-    let before = ProcessorTime::of(pids)?;
+    let before = CpuTime::of(pids)?;
     let report = running.finish().await?;
-    let spent = ProcessorTime::of(pids)?.micros_since(&before) + report.cpu_micros;
+    let spent = CpuTime::of(pids)?.micros_since(&before) + report.cpu_micros;
     if let Some(error) = report.errors.first() {
         println!("first error: {error}");
     }
@@ -314,13 +312,13 @@ async fn measure_ours(load: &Load, duration: Duration, pids: &[Pid]) -> Result<M
         rate: report.rate,
         p50: report.p50_micros,
         p99: report.p99_micros,
-        processor_micros: report.per_request(spent),
+        cpu_micros: report.per_request(spent),
         errors: report.failed,
     })
 }
 
 fn report(request: Request, ceilings: &[Measured], ours: &[Measured]) {
-    let of = |all: &[Measured], what: fn(&Measured) -> f64| median(all.iter().map(what));
+    let median_of = |all: &[Measured], figure: fn(&Measured) -> f64| median(all.iter().map(figure));
     let ratios = ours
         .iter()
         .zip(ceilings)
@@ -328,20 +326,21 @@ fn report(request: Request, ceilings: &[Measured], ours: &[Measured]) {
     let tails = ours.iter().zip(ceilings).map(|(ours, ceiling)| ours.p99 / ceiling.p99);
     // Bare logs are measured by their rate alone.
     let (ceiling_p99, tail) = match request.against {
-        Against::Echo => {
-            (format!("{:.0}", of(ceilings, |of| of.p99)), format!("{:.1}", median(tails)))
-        }
+        Against::Echo => (
+            format!("{:.0}", median_of(ceilings, |round| round.p99)),
+            format!("{:.1}", median(tails)),
+        ),
         Against::Logs => ("-".to_owned(), "-".to_owned()),
     };
     println!(
         "{:<20} {:>7.0} {:>8.0} {:>8.0} {:>7.1} {:>7} {:>10.0} {:>15} {:>6.2} {:>10}",
         request.name,
-        of(ours, |of| of.rate),
-        of(ours, |of| of.p50),
-        of(ours, |of| of.p99),
-        of(ours, |of| of.processor_micros),
-        ours.iter().map(|of| of.errors).sum::<u64>(),
-        of(ceilings, |of| of.rate) / request.exchanges,
+        median_of(ours, |round| round.rate),
+        median_of(ours, |round| round.p50),
+        median_of(ours, |round| round.p99),
+        median_of(ours, |round| round.cpu_micros),
+        ours.iter().map(|round| round.errors).sum::<u64>(),
+        median_of(ceilings, |round| round.rate) / request.exchanges,
         ceiling_p99,
         median(ratios),
         tail,

@@ -1,4 +1,4 @@
-//! Scans of everything: their bytes a second against bare QUIC, and what they do to the requests beside them.
+//! Full scans: their throughput against bare QUIC, and the latency of requests beside them.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use crate::{FRAME_BYTES, Operation, RunArguments};
 /// Bytes of a full page.
 const PAGE_BYTES: usize = 768 * 1_024;
 
-/// Requests a second beside a scan.
+/// Requests per second beside a scan.
 pub(crate) const RATE: u32 = 2_000;
 
 /// Time for the flushes and compactions that follow the filling.
@@ -27,8 +27,8 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         small.put(number.to_string(), vec![1; arguments.value_bytes]).await?;
     }
     let alone = scan_small(&small).await?;
-    arguments.fill(cluster, arguments.under_way).await?;
-    let (rounds, span) = (arguments.rounds, arguments.duration());
+    arguments.fill(cluster, arguments.in_flight).await?;
+    let (rounds, duration) = (arguments.rounds, arguments.duration());
     pause(SETTLE).await;
     let beside = scan_small(&small).await?;
     println!(
@@ -41,9 +41,9 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         for _ in 0..rounds {
             let (exchange, lanes) =
                 (Exchange { request: FRAME_BYTES, reply: PAGE_BYTES }, readers as usize);
-            let bare = Echo::start().await?.measure(exchange, (lanes, lanes), span).await?;
+            let bare = Echo::start().await?.measure(exchange, (lanes, lanes), duration).await?;
             both.push((
-                scan(&keyspace, (level, readers), span).await?,
+                scan(&keyspace, (level, readers), duration).await?,
                 bare.rate * PAGE_BYTES as f64 / 1e6,
             ));
         }
@@ -57,8 +57,8 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
             arguments.load(cluster, operation, Level::Quorum).with(&format!("--rate {RATE}"));
         let (mut both, mut rates) = (Vec::new(), Vec::new());
         for _ in 0..rounds {
-            let calm = p99(&load, span).await?;
-            let (rate, beside) = load.beside(scan(&keyspace, (Level::Quorum, 1), span)).await?;
+            let calm = p99(&load, duration).await?;
+            let (rate, beside) = load.beside(scan(&keyspace, (Level::Quorum, 1), duration)).await?;
             both.push((beside.checked()?.p99_micros, calm));
             rates.push(rate);
         }
@@ -88,18 +88,18 @@ async fn scan_small(small: &Keyspace) -> Result<f64, Failure> {
     Ok(median(millis))
 }
 
-/// Has `readers` scan a segment each, again and again for `span`; megabytes of keys and values a second.
+/// Each of the `readers` scans one segment repeatedly for `duration`. Returns megabytes of keys and values per second.
 async fn scan(
     keyspace: &Keyspace,
     (level, readers): (Level, u32),
-    span: Duration,
+    duration: Duration,
 ) -> Result<f64, Failure> {
     let began = Instant::now();
     let read = |index| {
         let first = keyspace.scan().level(level).segment(index, readers);
         tokio::spawn(async move {
             let (mut next, mut bytes) = (first.clone(), 0);
-            while began.elapsed() < span {
+            while began.elapsed() < duration {
                 let page = next.page().await?;
                 bytes += page
                     .items()
@@ -125,8 +125,8 @@ pub(crate) async fn p99(load: &Load, duration: Duration) -> Result<f64, Failure>
     Ok(load.run(duration).await?.checked()?.p99_micros)
 }
 
-/// Of the first figures, of the second ones, and of their ratios.
+/// The medians of the first figures, of the second ones, and of their ratios.
 pub(crate) fn medians(both: &[(f64, f64)]) -> (f64, f64, f64) {
-    let of = |what: fn(&(f64, f64)) -> f64| median(both.iter().map(what));
-    (of(|of| of.0), of(|of| of.1), of(|of| of.0 / of.1))
+    let median_of = |figure: fn(&(f64, f64)) -> f64| median(both.iter().map(figure));
+    (median_of(|pair| pair.0), median_of(|pair| pair.1), median_of(|pair| pair.0 / pair.1))
 }

@@ -22,7 +22,7 @@ const SAMPLE: Duration = Duration::from_secs(2);
 
 /// In each round a fourth node joins an idle cluster and leaves, and another one does so under load.
 pub(crate) async fn joins(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    arguments.fill(cluster, arguments.under_way).await?;
+    arguments.fill(cluster, arguments.in_flight).await?;
     let admin = cluster.admin().await?;
     let (mut idle, mut busy, mut tails) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..arguments.rounds {
@@ -60,10 +60,10 @@ pub(crate) async fn joins(arguments: &RunArguments, cluster: &DevCluster) -> Res
 async fn add_paused(cluster: &DevCluster, number: usize) -> Result<String, Failure> {
     let node = format!("eu-{number}");
     cluster.command(&["topology", "pause"]).await?;
-    cluster.steer("add", &node).await?;
+    cluster.control("add", &node).await?;
     cluster.edit_config(&node, "storage", NODE_MEMORY)?;
-    cluster.steer("stop", &node).await?;
-    cluster.steer("start", &node).await?;
+    cluster.control("stop", &node).await?;
+    cluster.control("start", &node).await?;
     cluster.wait_until_up().await?;
     pause(SETTLE).await;
     Ok(node)
@@ -94,7 +94,7 @@ async fn join(cluster: &DevCluster, admin: &Client, node: &str) -> Result<f64, F
 }
 
 async fn leave(cluster: &DevCluster, admin: &Client, node: &str) -> Result<(), Failure> {
-    cluster.steer("remove", node).await?;
+    cluster.control("remove", node).await?;
     wait_for_moves(admin).await
 }
 

@@ -1,4 +1,4 @@
-//! What one change of the topology costs: time and bytes, beside the plan and the least possible.
+//! What one change of the topology costs: time and bytes, beside the plan and the minimum.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,24 +29,24 @@ impl Cost {
         Ok(Self { plan, began: Instant::now(), copied, joint_times })
     }
 
-    /// Prints it, once the change has ended. `least` are the bytes of keys and values that had to move.
+    /// Prints it, once the change has ended. `minimum` are the bytes of keys and values that had to move.
     pub(super) async fn report(
         self,
-        (name, least): (&str, u64),
+        (name, minimum): (&str, u64),
         admin: &Client,
         watch: &Watch,
     ) -> Result<(), Failure> {
         let took = self.began.elapsed().as_secs_f64();
         let now = copied(admin).await?;
         let [all, far] = [0, 1].map(|counter| {
-            let before = |node| self.copied.get(node).map_or(0, |of| of[counter]);
-            let grown = now.iter().map(|(node, of)| of[counter].saturating_sub(before(node)));
+            let before = |node| self.copied.get(node).map_or(0, |bytes| bytes[counter]);
+            let grown = now.iter().map(|(node, bytes)| bytes[counter].saturating_sub(before(node)));
             grown.sum::<u64>() as f64
         });
         println!(
-            "{name}: {took:.0} s; {:.0} MiB copied, {:.2} x the least, {:.0} MiB of it between datacenters",
+            "{name}: {took:.0} s; {:.0} MiB copied, {:.2} x the minimum, {:.0} MiB of it between datacenters",
             all / MIB,
-            all / least as f64,
+            all / minimum as f64,
             far / MIB
         );
         let planned = |member| self.plan[member].as_f64();
@@ -69,9 +69,9 @@ impl Cost {
 async fn copied(admin: &Client) -> Result<Copied, Failure> {
     let reports = admin.activity().await?.into_iter();
     let counted = reports.filter_map(|report| {
-        let told = report.told.ok()?;
+        let activity = report.told.ok()?;
         let counters = ["repair_bytes", "repair_bytes_between_datacenters"];
-        Some((report.node, counters.map(|name| told.counter(name).unwrap_or(0))))
+        Some((report.node, counters.map(|name| activity.counter(name).unwrap_or(0))))
     });
     Ok(counted.collect())
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use atoll_client::{Client, Level};
 use clap::{Args, Subcommand};
-use rig::{DevCluster, Failure, NODE_MEMORY, Seat, pause};
+use rig::{DevCluster, Failure, NODE_MEMORY, Node, pause};
 use serde_json::Value;
 
 use crate::healed::apart;
@@ -55,13 +55,13 @@ pub(crate) struct Changing {
 enum Change {
     /// Three nodes become six, and three again
     Resize {
-        /// So many times
+        /// Repetitions
         #[arg(long, default_value_t = 3)]
         runs: u32,
     },
     /// The same once, with a node killed in each stage of the moves
     ResizeWithKills,
-    /// One node of three is lost for good, and a new one takes its place
+    /// One node of three is lost permanently, and a new one takes its place
     Replace,
     /// A third datacenter is added to two, and removed again
     Datacenter,
@@ -95,7 +95,7 @@ impl Changing {
         cluster.configure("storage", NODE_MEMORY).await?;
         if matches!(self.change, Change::Datacenter) {
             cluster.command(&["topology", "remove-dc", "ap"]).await?;
-            cluster.steer("stop", "ap").await?;
+            cluster.control("stop", "ap").await?;
         }
         let gets_percent = 100_u64.saturating_sub(self.puts_percent);
         let shape =
@@ -139,31 +139,31 @@ impl Run<'_> {
     /// Three nodes join and leave. `trouble` happens on each way.
     async fn resize(&self, trouble: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
         // Half of three replicas of everything.
-        let least = self.records.bytes() * 3 / 2;
+        let minimum = self.records.bytes() * 3 / 2;
         // They have no addresses yet, and a plan dials none.
         let addition = |((node, rack), port)| format!("--add=eu/{rack}/{node}=127.0.0.1:{port}");
         let additions: Vec<String> = NEWCOMERS.into_iter().zip(1..).map(addition).collect();
         let plan = self.plan(&additions).await?;
         self.topology(&["pause"]).await?;
         for (node, _) in NEWCOMERS {
-            self.cluster.steer("add", node).await?;
+            self.cluster.control("add", node).await?;
             self.cluster.edit_config(node, "storage", NODE_MEMORY)?;
-            self.cluster.steer("kill", node).await?;
-            self.cluster.steer("start", node).await?;
+            self.cluster.control("kill", node).await?;
+            self.cluster.control("start", node).await?;
         }
         self.cluster.wait_until_up().await?;
         self.load.phase("");
         let cost = Cost::begin(plan, &self.admin, &self.watch).await?;
         self.topology(&["resume"]).await?;
         self.wait_for_moves(&trouble).await?;
-        self.finish(("joining", least), cost).await?;
+        self.finish(("joining", minimum), cost).await?;
         self.phase("dropping", AFTERMATH).await;
         self.phase("at rest", self.rest).await;
 
         let drains = NEWCOMERS.map(|(node, _)| format!("--weigh={node}=0"));
         let cost = self.apply(&drains).await?;
         self.wait_for_moves(&trouble).await?;
-        self.finish(("leaving", least), cost).await?;
+        self.finish(("leaving", minimum), cost).await?;
         let [joining, leaving, moving, rest] =
             [&["joining"][..], &["leaving"], &["joining", "leaving"], &["at rest"]]
                 .map(|names| self.load.last_median_p99(names));
@@ -174,7 +174,7 @@ impl Run<'_> {
             leaving / rest
         );
         for (node, _) in NEWCOMERS {
-            self.cluster.steer("remove", node).await?;
+            self.cluster.control("remove", node).await?;
         }
         self.load.phase("removal");
         Ok(())
@@ -194,41 +194,41 @@ impl Run<'_> {
     async fn kill(&self, node: &str) -> Result<(), Failure> {
         let seen = self.watch.seen();
         println!("{node} is killed: {} partitions move, {} are joint", seen.moving, seen.joint);
-        self.cluster.steer("kill", node).await?;
+        self.cluster.control("kill", node).await?;
         pause(AWAY).await;
-        self.cluster.steer("start", node).await?;
+        self.cluster.control("start", node).await?;
         self.cluster.wait_until_up().await
     }
 
     async fn replace(&self) -> Result<(), Failure> {
         // `atoll dev` makes the files of the new machine; the cluster forgets it again before it gets data.
         self.topology(&["pause"]).await?;
-        self.cluster.steer("add", "eu-4").await?;
+        self.cluster.control("add", "eu-4").await?;
         self.topology(&["remove", "eu-4"]).await?;
         self.topology(&["resume"]).await?;
         self.cluster.edit_config("eu-4", "storage", NODE_MEMORY)?;
         self.cluster.make_new("eu-4").await?;
-        let seats = self.cluster.seats()?;
-        let new = seats.iter().find(|seat| seat.id == "eu-4").ok_or("there is no eu-4")?;
+        let nodes = self.cluster.nodes()?;
+        let new = nodes.iter().find(|node| node.id == "eu-4").ok_or("there is no eu-4")?;
         self.load.phase("");
         self.phase("at rest", self.rest).await;
-        self.cluster.steer("kill", "eu-1").await?;
+        self.cluster.control("kill", "eu-1").await?;
         self.phase("lost", AWAY).await;
         let cost = Cost::begin(Value::Null, &self.admin, &self.watch).await?;
         let replace = ["replace", "eu-1", &place(new), &new.address, "--lost"];
-        tokio::try_join!(self.topology(&replace), self.cluster.steer("start", "eu-4"))?;
+        tokio::try_join!(self.topology(&replace), self.cluster.control("start", "eu-4"))?;
         self.finish(("replacing", self.records.bytes()), cost).await
     }
 
     async fn datacenter(&self) -> Result<(), Failure> {
         self.phase("at rest", self.rest).await;
         let mut changes = vec!["--add-dc=ap".to_owned(), "--factor=default:ap=3".to_owned()];
-        for seat in self.cluster.seats()?.iter().filter(|seat| seat.dc == "ap") {
-            self.cluster.make_new(&seat.id).await?;
-            changes.push(format!("--add={}={}", place(seat), seat.address));
+        for node in self.cluster.nodes()?.iter().filter(|node| node.dc == "ap") {
+            self.cluster.make_new(&node.id).await?;
+            changes.push(format!("--add={}={}", place(node), node.address));
         }
         let cost = self.apply(&changes).await?;
-        self.cluster.steer("start", "ap").await?;
+        self.cluster.control("start", "ap").await?;
         self.topology(&["show", "--wait"]).await?;
         self.finish(("adding", self.records.bytes() * 3), cost).await?;
         let in_new = self.records.through(&self.cluster.client_in("ap").await?);
@@ -236,7 +236,7 @@ impl Run<'_> {
         self.load.phase("three");
         self.topology(&["remove-dc", "ap"]).await?;
         self.load.phase("removing");
-        self.cluster.steer("stop", "ap").await?;
+        self.cluster.control("stop", "ap").await?;
         self.phase("after", AFTERMATH).await;
         Ok(())
     }
@@ -256,8 +256,8 @@ impl Run<'_> {
         cost.report(change, &self.admin, &self.watch).await
     }
 
-    async fn phase(&self, name: &'static str, span: Duration) {
-        pause(span).await;
+    async fn phase(&self, name: &'static str, duration: Duration) {
+        pause(duration).await;
         self.load.phase(name);
     }
 
@@ -277,6 +277,6 @@ impl Run<'_> {
 }
 
 /// `DC/RACK/NODE`.
-fn place(seat: &Seat) -> String {
-    format!("{}/{}/{}", seat.dc, seat.rack, seat.id)
+fn place(node: &Node) -> String {
+    format!("{}/{}/{}", node.dc, node.rack, node.id)
 }

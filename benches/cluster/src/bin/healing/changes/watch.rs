@@ -1,6 +1,6 @@
 //! Follows the topology: how many partitions move, and for how long each is joint.
 //!
-//! It asks at rest as often as while data moves, so that it adds the same load to every phase.
+//! It polls at rest as often as while data moves, so that it adds the same load to every phase.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use atoll_client::Client;
 use rig::{Failure, pause};
 use tokio::sync::watch;
 
-/// Between two looks. Joint times are exact to this.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The interval between polls, which is the resolution of joint times.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Longest wait for a stage.
 const WAIT_MAX: Duration = Duration::from_secs(1_200);
 
-/// What the last look has shown.
+/// The result of the last poll.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
     /// Partitions that change their owners.
@@ -40,10 +40,10 @@ impl Watch {
         self.0.borrow().clone()
     }
 
-    /// Waits until a look shows what `is_so` wants.
-    pub(super) async fn until(&self, is_so: impl FnMut(&Seen) -> bool) -> Result<(), Failure> {
-        let mut looks = self.0.clone();
-        tokio::time::timeout(WAIT_MAX, looks.wait_for(is_so)).await??;
+    /// Waits until a poll meets `condition`.
+    pub(super) async fn until(&self, condition: impl FnMut(&Seen) -> bool) -> Result<(), Failure> {
+        let mut polls = self.0.clone();
+        tokio::time::timeout(WAIT_MAX, polls.wait_for(condition)).await??;
         Ok(())
     }
 }
@@ -51,7 +51,7 @@ impl Watch {
 async fn follow(client: Client, seen: watch::Sender<Seen>) {
     let mut since = BTreeMap::new();
     while !seen.is_closed() {
-        pause(LOOK_EVERY).await;
+        pause(POLL_INTERVAL).await;
         let Ok(topology) = client.topology().await else { continue };
         let joint = topology.moves().filter_map(|(place, next)| Some((place, next.joint()?)));
         let began = |name| (name, since.remove(&name).unwrap_or_else(Instant::now));

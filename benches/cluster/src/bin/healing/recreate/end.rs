@@ -5,7 +5,7 @@ use std::time::Instant;
 use atoll_client::{Client, Level, RepairCommand, ReplicaReport, ReplicaState, TombstonesReport};
 
 use super::rounds::{Owned, Tally, shown};
-use crate::healed::{ASKED_AT_ONCE, pending, until, waiting};
+use crate::healed::{EXPLAINS_MAX, pending, until, waiting};
 use rig::DevCluster;
 use rig::Failure;
 
@@ -22,11 +22,11 @@ pub(super) async fn check(
     let say = |what: &str| println!("{what} {:.1} s after the end", since.elapsed().as_secs_f64());
     cluster.wait_until_up().await?;
     let admin = cluster.admin().await?;
-    // A node that is busy, or has just started, may not answer the first question.
+    // A node that is busy, or has just started, may not answer the first request.
     until(since, || async { Ok(waiting(client).await.unwrap_or(1) == 0) }).await?;
     say("hints delivered");
     for round in ["in the end", "after comparing everything"] {
-        // Asking for a key repairs it, so that replicas are looked at first.
+        // A get repairs its key, so the replicas are inspected first.
         let purged = until(since, || async { Ok(dead(client).await == 0) }).await;
         if let Err(error) = purged {
             return Err(format!("{error}: {:?}", client.tombstones().await).into());
@@ -48,25 +48,25 @@ pub(super) async fn check(
 
 /// Deletions that wait at all nodes; a node that does not answer counts as one.
 async fn dead(client: &Client) -> u64 {
-    let of = |report: &TombstonesReport| match &report.told {
+    let count = |report: &TombstonesReport| match &report.told {
         Ok(status) => status.waiting,
         Err(_) => 1,
     };
-    client.tombstones().await.map_or(1, |reports| reports.iter().map(of).sum())
+    client.tombstones().await.map_or(1, |reports| reports.iter().map(count).sum())
 }
 
 /// Keys whose replicas are neither all without a record nor all with the same one that has a value.
 async fn wrong(client: &Client, keys: &[Owned]) -> Result<Vec<String>, Failure> {
     let mut wrong = Vec::new();
-    for some in keys.chunks(ASKED_AT_ONCE) {
-        let asked: Vec<_> = some
+    for some in keys.chunks(EXPLAINS_MAX) {
+        let requests: Vec<_> = some
             .iter()
             .map(|owned| {
                 let (client, key) = (client.clone(), owned.key.clone());
                 tokio::spawn(async move { client.explain("default", key).await })
             })
             .collect();
-        for (owned, explained) in some.iter().zip(asked) {
+        for (owned, explained) in some.iter().zip(requests) {
             let explained = explained.await?;
             let Ok(explained) = explained else {
                 wrong.push(owned.key.clone());
@@ -97,7 +97,7 @@ fn is_settled(replicas: &[ReplicaReport]) -> bool {
     records.len() == replicas.len() && records.iter().all(|record| *record == records[0])
 }
 
-/// Reads every key at ALL: there is what should be.
+/// Reads every key at ALL, and checks its values.
 async fn read(
     client: &Client,
     (keys, tally): (&[Owned], &Tally),

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use rig::Failure;
 use rig::pause;
-use rig::{DevCluster, Seat};
+use rig::{DevCluster, Node};
 
 /// How long a fault lasts, in milliseconds: shorter and longer than it takes to be noticed.
 const FAULT_MS: (u64, u64) = (300, 6_000);
@@ -57,10 +57,10 @@ pub(crate) async fn run(
     (began, stopped): (Instant, &AtomicBool),
 ) -> Result<Injected, Failure> {
     let mut injected = Injected::new();
-    let seats = cluster.seats()?;
+    let nodes = cluster.nodes()?;
     while !stopped.load(Ordering::Relaxed) {
-        let first = draw(&mut prng, &seats);
-        let second = (prng.index(SECOND_ONCE_IN) == 0).then(|| draw(&mut prng, &seats));
+        let first = draw(&mut prng, &nodes);
+        let second = (prng.index(SECOND_ONCE_IN) == 0).then(|| draw(&mut prng, &nodes));
         let mut remedies = Vec::new();
         let mut outcome = Ok(());
         for fault in std::iter::once(first.clone()).chain(second.filter(|second| *second != first))
@@ -77,7 +77,7 @@ pub(crate) async fn run(
             }
             println!("{at:>6.1} s  {fault:?}");
             *injected.entry(fault.name()).or_default() += 1;
-            pause(span(&mut prng, FAULT_MS)).await;
+            pause(duration(&mut prng, FAULT_MS)).await;
         }
         // A node that starts waits for the others, so that links come first. A node that is away does not hear of that, so that they
         // come last, too.
@@ -89,7 +89,7 @@ pub(crate) async fn run(
             outcome = outcome.and(end(cluster, remedy).await);
         }
         outcome?;
-        pause(span(&mut prng, CALM_MS)).await;
+        pause(duration(&mut prng, CALM_MS)).await;
     }
     Ok(injected)
 }
@@ -105,16 +105,16 @@ impl Fault {
     }
 }
 
-/// A span within these bounds, which are milliseconds.
-fn span(prng: &mut Prng, (least, most): (u64, u64)) -> Duration {
-    Duration::from_millis(prng.between(least, most))
+/// A random duration within these bounds, in milliseconds.
+fn duration(prng: &mut Prng, (min, max): (u64, u64)) -> Duration {
+    Duration::from_millis(prng.between(min, max))
 }
 
-fn draw(prng: &mut Prng, seats: &[Seat]) -> Fault {
-    let node = |prng: &mut Prng| prng.index(seats.len());
+fn draw(prng: &mut Prng, nodes: &[Node]) -> Fault {
+    let node = |prng: &mut Prng| prng.index(nodes.len());
     let one = node(prng);
-    let other = (one + 1 + prng.index(seats.len() - 1)) % seats.len();
-    let (one, other) = (&seats[one], &seats[other]);
+    let other = (one + 1 + prng.index(nodes.len() - 1)) % nodes.len();
+    let (one, other) = (&nodes[one], &nodes[other]);
     match prng.below(8) {
         0..=2 => Fault::Kill(one.id.clone()),
         3 | 4 => Fault::Freeze(one.id.clone()),
@@ -127,7 +127,7 @@ fn draw(prng: &mut Prng, seats: &[Seat]) -> Fault {
 async fn begin(cluster: &DevCluster, fault: &Fault) -> Result<Remedy, Failure> {
     match fault {
         Fault::Kill(node) => {
-            cluster.steer("kill", node).await?;
+            cluster.control("kill", node).await?;
             Ok(Remedy::Start(node.clone()))
         }
         Fault::Freeze(node) => {
@@ -148,7 +148,7 @@ async fn begin(cluster: &DevCluster, fault: &Fault) -> Result<Remedy, Failure> {
 
 async fn end(cluster: &DevCluster, remedy: Remedy) -> Result<(), Failure> {
     match remedy {
-        Remedy::Start(node) => cluster.steer("start", &node).await,
+        Remedy::Start(node) => cluster.control("start", &node).await,
         // It may have been killed meanwhile, by the second fault.
         Remedy::Continue(pid) => kill_process(pid, Signal::CONT).or(Ok(())),
         Remedy::Heal => heal(cluster).await,

@@ -27,10 +27,10 @@ use rig::pause;
 use rig::{DevCluster, Wan};
 use rounds::{Owned, Tally, Worker};
 
-/// Between two looks at what was purged; a node that is killed takes with it what it purged since.
+/// The interval between samples of the purge counters. A killed node loses its count since the last one.
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
 
-/// How much is done.
+/// The options of `recreate`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Recreation {
     /// Rounds of all clients together
@@ -42,16 +42,16 @@ pub(crate) struct Recreation {
     /// Keys that each client has for itself
     #[arg(long, default_value_t = 20)]
     keys_each: usize,
-    /// Decides about faults and levels
+    /// Seed for faults and levels
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Rounds per second of all clients together, at most: a key has to rest to be purged before it is recreated
     #[arg(long, default_value_t = 50)]
     rounds_per_second: u32,
-    /// The cluster
+    /// Topology file
     #[arg(long, default_value = "topology/two-dcs.toml")]
     topology: PathBuf,
-    /// Its partitions, whatever the topology says: a node that has started looks through all of them before it purges
+    /// Partitions, overriding the topology: a node scans all of them after a start before it purges
     #[arg(long, default_value_t = 16)]
     partitions: u32,
     /// Emulate the round-trip times between the topology's datacenters: both rounds and purges take longer
@@ -69,19 +69,19 @@ pub(crate) struct Recreation {
 }
 
 impl Recreation {
-    /// Writes the topology as it is wanted beside `dir`; its path.
+    /// Writes the adjusted topology beside `dir`, and returns its path.
     pub(crate) fn write_topology(&self, dir: &Path) -> Result<PathBuf, Failure> {
         let usual = std::fs::read_to_string(&self.topology)?;
         let wanted = format!("partitions = {}", self.partitions);
-        let is_it = |line: &&str| line.starts_with("partitions = ");
+        let is_count = |line: &&str| line.starts_with("partitions = ");
         let line =
-            usual.lines().find(is_it).ok_or("the topology does not say how many partitions")?;
+            usual.lines().find(is_count).ok_or("the topology does not say how many partitions")?;
         let path = dir.with_extension("topology.toml");
         std::fs::write(&path, usual.replace(line, &wanted))?;
         Ok(path)
     }
 
-    /// How far datacenters are apart.
+    /// Whether latency between datacenters is emulated.
     pub(crate) fn wan(&self) -> Wan {
         if self.wan { Wan::Emulated } else { Wan::None }
     }
@@ -90,13 +90,13 @@ impl Recreation {
 /// Keys purged, by node: by its earlier processes, and by the present one.
 type Purged = BTreeMap<String, (u64, u64)>;
 
-/// Runs it.
-pub(crate) async fn run(asked: &Recreation, cluster: &DevCluster) -> Result<(), Failure> {
-    if [asked.clients, asked.keys_each].contains(&0) || asked.rounds_per_second == 0 {
+/// Runs the rounds and the faults, and checks the result.
+pub(crate) async fn run(options: &Recreation, cluster: &DevCluster) -> Result<(), Failure> {
+    if [options.clients, options.keys_each].contains(&0) || options.rounds_per_second == 0 {
         return Err("at least one client with one key and one round per second is needed".into());
     }
-    println!("seed {}", asked.seed);
-    let Recreation { purge_after, repair_cycle, .. } = asked;
+    println!("seed {}", options.seed);
+    let Recreation { purge_after, repair_cycle, .. } = options;
     let settings = format!("cycle = \"{repair_cycle}\"\npurge_after = \"{purge_after}\"");
     cluster.configure("repair", &settings).await?;
     let client = cluster.client().await?;
@@ -106,11 +106,12 @@ pub(crate) async fn run(asked: &Recreation, cluster: &DevCluster) -> Result<(), 
     let sampled = AtomicBool::new(false);
     let whole = async {
         let working = async {
-            let keys = work(asked, cluster, &tally).await;
+            let keys = work(options, cluster, &tally).await;
             stopped.store(true, Ordering::Relaxed);
             keys
         };
-        let breaking = faults::run(cluster, Prng::stream(asked.seed, "faults"), (began, &stopped));
+        let breaking =
+            faults::run(cluster, Prng::stream(options.seed, "faults"), (began, &stopped));
         let (keys, injected) = tokio::join!(working, breaking);
         let took = began.elapsed();
         let ended = match &keys {
@@ -137,7 +138,7 @@ pub(crate) async fn run(asked: &Recreation, cluster: &DevCluster) -> Result<(), 
     }
 }
 
-/// Waits until a deletion is purged: a node that has started looks through everything before.
+/// Waits until a deletion is purged: after a start, a node first scans all its data.
 async fn warm_up(client: &Client) -> Result<(), Failure> {
     let (since, keyspace) = (Instant::now(), client.keyspace("default"));
     let written = keyspace.put("warm-up", "value").level(Level::All).await?;
@@ -154,29 +155,29 @@ async fn warm_up(client: &Client) -> Result<(), Failure> {
 
 /// All clients, which take turns at datacenters; returns what they know in the end.
 async fn work(
-    asked: &Recreation,
+    options: &Recreation,
     cluster: &DevCluster,
     tally: &Arc<Tally>,
 ) -> Result<Vec<Owned>, Failure> {
-    let mut dcs: Vec<String> = cluster.seats()?.into_iter().map(|seat| seat.dc).collect();
+    let mut dcs: Vec<String> = cluster.nodes()?.into_iter().map(|node| node.dc).collect();
     dcs.dedup();
     let mut clients = Vec::new();
     for dc in &dcs {
         clients.push(cluster.client_in(dc).await?);
     }
     let mut workers = Vec::new();
-    for number in 0..asked.clients {
-        let keys = (0..asked.keys_each).map(|key| Owned::new(format!("key-{number}-{key}")));
+    for number in 0..options.clients {
+        let keys = (0..options.keys_each).map(|key| Owned::new(format!("key-{number}-{key}")));
         let worker = Worker {
             keyspace: clients[number % clients.len()].keyspace("default"),
             keys: keys.collect(),
-            prng: Prng::stream(asked.seed, &format!("client/{number}")),
+            prng: Prng::stream(options.seed, &format!("client/{number}")),
             tally: Arc::clone(tally),
-            spacing: Duration::from_secs(1) * u32::try_from(asked.clients)?
-                / asked.rounds_per_second,
+            spacing: Duration::from_secs(1) * u32::try_from(options.clients)?
+                / options.rounds_per_second,
         };
-        let rounds =
-            asked.rounds / asked.clients + usize::from(number < asked.rounds % asked.clients);
+        let rounds = options.rounds / options.clients
+            + usize::from(number < options.rounds % options.clients);
         workers.push(tokio::spawn(worker.run(rounds)));
     }
     let mut keys = Vec::new();
@@ -186,7 +187,7 @@ async fn work(
         }
         Ok::<_, Failure>(())
     };
-    let limit = Duration::from_secs(asked.seconds_max);
+    let limit = Duration::from_secs(options.seconds_max);
     let outcome = tokio::time::timeout(limit, collect).await;
     for worker in workers {
         worker.abort();
@@ -216,22 +217,26 @@ async fn sample_purged(client: &Client, stopped: &AtomicBool) -> Purged {
 }
 
 fn report(tally: &Tally, injected: Option<&Injected>, purged: &Purged) {
-    let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let faults = injected.cloned().unwrap_or_default();
     let kinds: Vec<String> = faults.iter().map(|(name, times)| format!("{name} {times}")).collect();
-    let keys_purged: u64 = purged.values().map(|(earlier, present)| earlier + present).sum();
-    println!("rounds            {}", of(&tally.rounds));
-    println!("puts              {}, outcome unknown {}", of(&tally.puts), of(&tally.puts_unknown));
-    let unknown = of(&tally.deletes_unknown);
-    println!("deletes           {}, attempts of unknown outcome {unknown}", of(&tally.deletes));
+    let keys_purged = purged.values().map(|(earlier, present)| earlier + present).sum::<u64>();
+    println!("rounds            {}", read(&tally.rounds));
+    println!(
+        "puts              {}, outcome unknown {}",
+        read(&tally.puts),
+        read(&tally.puts_unknown)
+    );
+    let unknown = read(&tally.deletes_unknown);
+    println!("deletes           {}, attempts of unknown outcome {unknown}", read(&tally.deletes));
     println!(
         "gets              {}, stale after a local delete {}",
-        of(&tally.gets),
-        of(&tally.stale)
+        read(&tally.gets),
+        read(&tally.stale)
     );
-    println!("attempts repeated {}", of(&tally.refused));
+    println!("attempts repeated {}", read(&tally.refused));
     println!("faults            {} ({})", faults.values().sum::<u32>(), kinds.join(", "));
     println!("keys purged       {keys_purged}, as far as known");
-    println!("resurrections     {}", of(&tally.resurrections));
-    println!("lost, invented    {}, {}", of(&tally.losses), of(&tally.inventions));
+    println!("resurrections     {}", read(&tally.resurrections));
+    println!("lost, invented    {}, {}", read(&tally.losses), read(&tally.inventions));
 }

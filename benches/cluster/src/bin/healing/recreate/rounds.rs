@@ -6,7 +6,7 @@
 //! 4. Get at QUORUM: what is deleted is not there.
 //!
 //! Invariants
-//! - No other client writes the keys, and no two writes of a key are under way, but for those without an answer.
+//! - No other client writes the keys, and no two writes of a key are in flight, but for those without an answer.
 //! - A write that may have been applied is never repeated as if it had not been: a put gets another value, a delete
 //!   carries the same context.
 

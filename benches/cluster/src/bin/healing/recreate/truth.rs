@@ -127,7 +127,7 @@ impl Truth {
 mod tests {
     use super::{Breach, Reach, Truth};
 
-    fn of(values: &[&str]) -> Vec<String> {
+    fn strings(values: &[&str]) -> Vec<String> {
         values.iter().map(|value| (*value).to_owned()).collect()
     }
 
@@ -135,12 +135,12 @@ mod tests {
     fn what_was_deleted_at_a_quorum_must_not_be_seen() {
         let mut truth = Truth::default();
         truth.on_put("a", Reach::Quorum);
-        assert_eq!(truth.on_get(&of(&["a"])), []);
-        truth.on_superseded(&of(&["a"]), Reach::Unknown);
-        assert_eq!(truth.on_get(&of(&["a"])), []);
-        truth.on_superseded(&of(&["a"]), Reach::Quorum);
-        assert_eq!(truth.on_get(&of(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
-        assert_eq!(truth.on_end(&of(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
+        assert_eq!(truth.on_get(&strings(&["a"])), []);
+        truth.on_superseded(&strings(&["a"]), Reach::Unknown);
+        assert_eq!(truth.on_get(&strings(&["a"])), []);
+        truth.on_superseded(&strings(&["a"]), Reach::Quorum);
+        assert_eq!(truth.on_get(&strings(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
+        assert_eq!(truth.on_end(&strings(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
         assert_eq!(truth.on_end(&[]), []);
     }
 
@@ -148,11 +148,11 @@ mod tests {
     fn what_was_deleted_locally_is_dead_once_a_get_missed_it() {
         let mut truth = Truth::default();
         truth.on_put("a", Reach::Quorum);
-        truth.on_superseded(&of(&["a"]), Reach::Local);
-        assert_eq!(truth.on_get(&of(&["a"])), []);
-        assert_eq!(truth.on_end(&of(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
+        truth.on_superseded(&strings(&["a"]), Reach::Local);
+        assert_eq!(truth.on_get(&strings(&["a"])), []);
+        assert_eq!(truth.on_end(&strings(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
         assert_eq!(truth.on_get(&[]), []);
-        assert_eq!(truth.on_get(&of(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
+        assert_eq!(truth.on_get(&strings(&["a"])), [("a".to_owned(), Breach::Resurrected)]);
     }
 
     #[test]
@@ -160,13 +160,13 @@ mod tests {
         let mut truth = Truth::default();
         truth.on_put("a", Reach::Unknown);
         assert_eq!(truth.on_get(&[]), []);
-        assert_eq!(truth.on_end(&of(&["a"])), []);
+        assert_eq!(truth.on_end(&strings(&["a"])), []);
         assert_eq!(truth.on_end(&[]), []);
-        assert_eq!(truth.on_get(&of(&["a"])), []);
+        assert_eq!(truth.on_get(&strings(&["a"])), []);
         assert_eq!(truth.on_get(&[]), [("a".to_owned(), Breach::Lost)]);
-        assert_eq!(truth.on_get(&of(&["a", "b"])), [("b".to_owned(), Breach::Invented)]);
+        assert_eq!(truth.on_get(&strings(&["a", "b"])), [("b".to_owned(), Breach::Invented)]);
         truth.on_put("c", Reach::Local);
-        assert_eq!(truth.on_get(&of(&["a"])), []);
-        assert_eq!(truth.on_end(&of(&["a"])), [("c".to_owned(), Breach::Lost)]);
+        assert_eq!(truth.on_get(&strings(&["a"])), []);
+        assert_eq!(truth.on_end(&strings(&["a"])), [("c".to_owned(), Breach::Lost)]);
     }
 }

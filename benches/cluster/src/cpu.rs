@@ -1,19 +1,19 @@
-//! Processor time of processes, from `/proc`.
+//! CPU time of processes, from `/proc`.
 
 use rustix::process::Pid;
 
 use crate::Failure;
 
-/// Microseconds of a tick: Linux shows processor time in hundredths of a second.
+/// Microseconds of a tick: Linux shows CPU time in hundredths of a second.
 const MICROS_PER_TICK: f64 = 10_000.0;
 
-/// Processor time of some processes at one moment.
+/// CPU time of some processes at one moment.
 #[derive(Clone, Debug)]
-pub struct ProcessorTime {
+pub struct CpuTime {
     micros: f64,
 }
 
-impl ProcessorTime {
+impl CpuTime {
     /// That of `pids`, all threads, since they started.
     ///
     /// # Errors
@@ -50,7 +50,7 @@ fn of_file(path: &str) -> Result<f64, Failure> {
     Ok((ticks(11)? + ticks(12)?) * MICROS_PER_TICK)
 }
 
-/// The median; of an even number the greater one in the middle. 0 of none.
+/// The median: the upper one of an even number of values, and 0 without values.
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
