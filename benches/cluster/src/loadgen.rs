@@ -76,10 +76,9 @@ impl Load {
         Self { warm_up, ..self }
     }
 
-    /// Writes every key once, with `loadgen load`.
+    /// Writes every key once with `loadgen load`, one at a time.
     pub async fn populate(&self) -> Result<(), Failure> {
-        let mut running = self.spawn(&["load"])?;
-        if running.process.wait().await?.success() { Ok(()) } else { Err(running.failure()) }
+        self.spawn(&["load", "--closed=1"])?.finish().await?.checked().map(drop)
     }
 
     /// Measures for `duration`, after the warm-up.

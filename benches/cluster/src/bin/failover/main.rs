@@ -19,7 +19,7 @@ use lab::{Fault, Lab, Tools};
 use report::Row;
 
 /// The time that all loads get to connect.
-const CONNECT: Duration = Duration::from_secs(4);
+const CONNECT: Duration = Duration::from_secs(10);
 
 /// The time under load before the fault.
 const HEALTHY: Duration = Duration::from_secs(3);
