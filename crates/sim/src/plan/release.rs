@@ -42,6 +42,9 @@ pub enum Release {
     /// `d5bae545`: cluster version 5.
     #[serde(rename = "d5bae545")]
     Tenth,
+    /// `4ed2fce9`: cluster version 6.
+    #[serde(rename = "4ed2fce9")]
+    Eleventh,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -65,7 +68,7 @@ pub struct OldNode {
 
 impl Release {
     /// All releases before the current one.
-    pub(crate) const OLDER: [Self; 10] = [
+    pub(crate) const OLDER: [Self; 11] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -76,6 +79,7 @@ impl Release {
         Self::Eighth,
         Self::Ninth,
         Self::Tenth,
+        Self::Eleventh,
     ];
 
     /// The features that nodes of this release announce.
@@ -91,6 +95,7 @@ impl Release {
             Self::Eighth => Features(0x6_3dff_ffff),
             Self::Ninth => Features(0x26_3dff_ffff),
             Self::Tenth => Features(0x1e6_3dff_ffff),
+            Self::Eleventh => Features(0x3e6_3dff_ffff),
             Self::Current => Features::OWN,
         }
     }
@@ -137,6 +142,7 @@ impl Display for Release {
             Self::Eighth => "c1c2ad13",
             Self::Ninth => "7df8fc9c",
             Self::Tenth => "d5bae545",
+            Self::Eleventh => "4ed2fce9",
             Self::Current => "the current release",
         })
     }

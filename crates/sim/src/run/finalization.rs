@@ -19,7 +19,7 @@ pub(super) fn may_finalize_under_faults(plan: &Plan) -> bool {
         && plan.knobs.old_nodes.iter().all(|old| old.rollback_ms.is_none())
 }
 
-/// Tries to finalize a healed cluster that had older releases. That must succeed if none is left.
+/// Tries to finalize a healed cluster that had older releases. That must succeed if all nodes support the latest cluster version.
 pub(super) fn finish_upgrade(world: &mut World) {
     if world.plan().knobs.old_nodes.is_empty() {
         return;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::Features;
 
 use super::{Command, World};
@@ -37,9 +38,9 @@ impl World {
         }
     }
 
-    /// Whether every node runs the current release.
+    /// Whether every node supports the latest cluster version.
     pub(crate) fn is_upgraded(&self) -> bool {
-        self.present().all(|member| member.release == Release::Current)
+        self.present().all(|member| member.release.cluster_version() == ClusterVersion::LATEST)
     }
 
     /// When a node first reaches a higher cluster version, checks that this was permitted and that every member supports it

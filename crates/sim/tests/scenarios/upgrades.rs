@@ -17,6 +17,7 @@ fn a_rolling_upgrade_from_each_release_loses_no_write() {
         Release::Eighth,
         Release::Ninth,
         Release::Tenth,
+        Release::Eleventh,
     ] {
         Scenario::nodes(3)
             .old_node(0, release, Some(500))

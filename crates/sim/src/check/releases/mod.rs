@@ -91,12 +91,19 @@ const EIGHTH_METHODS: &[&str] = &[
 /// The methods that [`Release::Ninth`] added.
 const NINTH_METHODS: &[&str] = &["keyspace.sizes", "node.sizes"];
 
+/// The methods that [`Release::Eleventh`] added.
+const ELEVENTH_METHODS: &[&str] = &["repair.accept_loss", "repair.orphans", "topology.may_vote"];
+
 /// The bit of an extension's tag that forbids a receiver to skip it.
 const CRITICAL: u16 = 1 << 15;
 
 /// The tags of the critical extensions (those that a receiver must not skip) that [`Release::Sixth`] supports.
 const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
 const DELTA: u16 = 6 | CRITICAL;
+
+/// The tags of the critical extensions that [`Release::Eleventh`] added.
+const REVERSE: u16 = 39 | CRITICAL;
+const LOOKUP: u16 = 41 | CRITICAL;
 
 /// The tag of the gossip extension that replaces the list of silent peers. An older release would skip it, and conclude that no
 /// node is silent.
@@ -114,6 +121,9 @@ const FINALIZATION_SECTION: u16 = 13 | CRITICAL;
 /// The first and last tags of the topology sections that [`Release::Eighth`] added.
 const TABLES_SECTION: u16 = 14 | CRITICAL;
 const SHARES_SECTION: u16 = 16 | CRITICAL;
+
+/// The tag of the topology section that [`Release::Eleventh`] added.
+const LOST_MAJORITIES_SECTION: u16 = 17 | CRITICAL;
 
 /// The first byte of a topology difference, which [`Release::Eighth`] added. An empty update means that nothing has changed.
 const DIFFERENCE: u8 = 0xff;
@@ -226,8 +236,9 @@ fn of_frame<M: DeserializeOwned>(
         match take_field(&mut extensions)?.0 {
             // The payload is a delta, so it must not be checked as if it were a record.
             DELTA => payload = &[],
-            SILENCE_DIGEST => oldest = Release::Eighth,
-            OTHER_OPERATIONS => oldest = Release::Tenth,
+            SILENCE_DIGEST => oldest = oldest.max(Release::Eighth),
+            OTHER_OPERATIONS => oldest = oldest.max(Release::Tenth),
+            REVERSE | LOOKUP => oldest = oldest.max(Release::Eleventh),
             0..CRITICAL | EXPECTED_EPOCH => {}
             _ => return None,
         }
@@ -261,6 +272,7 @@ fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
         PeerRequest::Call(call) if SEVENTH_METHODS.contains(&&*call.method) => Release::Seventh,
         PeerRequest::Call(call) if EIGHTH_METHODS.contains(&&*call.method) => Release::Eighth,
         PeerRequest::Call(call) if NINTH_METHODS.contains(&&*call.method) => Release::Ninth,
+        PeerRequest::Call(call) if ELEVENTH_METHODS.contains(&&*call.method) => Release::Eleventh,
         PeerRequest::Call(call) if !SIXTH_METHODS.contains(&&*call.method) => Release::Current,
         PeerRequest::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
         PeerRequest::Tree(request) => variant(request, REPAIR_REQUESTS),
@@ -310,6 +322,9 @@ fn of_section_edit(json: &str) -> Release {
         }
         Ok(SectionEdit::Finalize { version: ClusterVersion::V4 }) => Release::Ninth,
         Ok(SectionEdit::Finalize { version: ClusterVersion::V5 }) => Release::Tenth,
+        Ok(
+            SectionEdit::Finalize { version: ClusterVersion::V6 } | SectionEdit::LostMajority(_),
+        ) => Release::Eleventh,
         _ => Release::Current,
     }
 }
@@ -341,6 +356,9 @@ fn of_document(document: &[u8]) -> Release {
         }
         (FINALIZATION_SECTION, [4, 0, 0, 0, ..]) => Release::Ninth,
         (FINALIZATION_SECTION, [5, 0, 0, 0, ..]) => Release::Tenth,
+        (FINALIZATION_SECTION, [6, 0, 0, 0, ..]) | (LOST_MAJORITIES_SECTION, _) => {
+            Release::Eleventh
+        }
         _ => Release::Current,
     });
     match document.first() {

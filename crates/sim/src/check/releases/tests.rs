@@ -60,15 +60,23 @@ fn the_sixth_release_decodes_bundles_but_no_later_method_or_critical_extension()
     let bundle = Frame { kind: 6, ..plain.clone() };
     assert_eq!(required_by(&bundle), Release::Sixth);
     assert!(!is_probe(&bundle));
-    for (tag, release) in
-        [(99, Release::Sixth), (DELTA, Release::Sixth), (99 | CRITICAL, Release::Current)]
-    {
+    for (tag, release) in [
+        (99, Release::Sixth),
+        (DELTA, Release::Sixth),
+        (REVERSE, Release::Eleventh),
+        (LOOKUP, Release::Eleventh),
+        (99 | CRITICAL, Release::Current),
+    ] {
         let meta = [&plain.meta[..], &tag.to_le_bytes(), &[0; 4]].concat().into();
         assert_eq!(required_by(&Frame { meta, ..plain.clone() }), release, "{tag}");
     }
-    let mut call = Call::new(&GetBuild::default());
-    call.method = "node.later".to_owned();
-    assert_eq!(required_by(&frame(&PeerRequest::Call(call), &[])), Release::Current);
+    for (method, release) in
+        [("repair.orphans", Release::Eleventh), ("node.later", Release::Current)]
+    {
+        let mut call = Call::new(&GetBuild::default());
+        call.method = method.to_owned();
+        assert_eq!(required_by(&frame(&PeerRequest::Call(call), &[])), release);
+    }
 }
 
 #[test]
@@ -80,7 +88,7 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         (ClusterVersion::V3, Release::Eighth),
         (ClusterVersion::V4, Release::Ninth),
         (ClusterVersion::V5, Release::Tenth),
-        (ClusterVersion::V6, Release::Current),
+        (ClusterVersion::V6, Release::Eleventh),
     ] {
         let edit = SectionEdit::Finalize { version }.to_edit();
         assert_eq!((finalized_by(&edit), release.cluster_version()), (Some(version), version));
@@ -92,9 +100,11 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         (13, 3, Release::Eighth),
         (13, 4, Release::Ninth),
         (13, 5, Release::Tenth),
-        (13, 6, Release::Current),
+        (13, 6, Release::Eleventh),
+        (13, 7, Release::Current),
         (14, 2, Release::Eighth),
-        (17, 2, Release::Current),
+        (17, 2, Release::Eleventh),
+        (18, 2, Release::Current),
     ] {
         let field = [section, 0x80, 4, 0, 0, 0, version, 0, 0, 0];
         let document = [&[8; DOCUMENT_HEADER_BYTES][..], &field].concat();

@@ -21,7 +21,8 @@ impl Plan {
         // Keep a random range of releases. If all were kept, nearly every large cluster would have a node with the oldest one,
         // and be limited to its features. Few workloads permit the first release, so those that do prefer it.
         if releases.first() != Some(&Release::First) || prng.per_mille(500) {
-            releases.drain(..prng.index(releases.len()));
+            // No range starts at the last release. It has the cluster version of this build, so an upgrade from it changes little.
+            releases.drain(..prng.index(releases.len() - 1));
         }
         releases.truncate(1 + prng.index(3));
         let may_restart =
