@@ -25,7 +25,7 @@ mod pubsub;
 mod scripted;
 mod start;
 mod scripts;
-mod strikes;
+mod second_faults;
 mod nemesis;
 mod refills;
 mod salvages;
@@ -70,8 +70,8 @@ use machines::Machines;
 use member::{ClonedNode, Member, Stop};
 use observations::Observations;
 use pubsub::Channels;
+use second_faults::SecondFaults;
 use shape::client_identity;
-use strikes::Strikes;
 use tiers::Carrier;
 
 /// The number of client machines that are assigned to datacenters in advance. A plan has 8 clients, and each phase adds a few
@@ -139,7 +139,7 @@ pub struct World {
     observations: Observations,
     channels: Channels,
     clones: Vec<ClonedNode>,
-    strikes: Strikes,
+    second_faults: SecondFaults,
 }
 
 impl World {
@@ -192,7 +192,7 @@ impl World {
             observations: Observations::default(),
             channels: Channels::default(),
             clones: Vec::new(),
-            strikes: Strikes::default(),
+            second_faults: SecondFaults::default(),
         })
     }
 
@@ -440,7 +440,7 @@ impl World {
             Command::Begin(fault) => self.begin(fault),
             Command::End(fault) => self.end(fault),
             Command::Look => self.look(),
-            Command::CheckWork => self.strike_work(),
+            Command::CheckWork => self.inject_second_faults(),
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
             Command::Lose { node, how } => self.lose_now(node, how),

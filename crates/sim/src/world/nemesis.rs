@@ -13,7 +13,7 @@ use atoll_protocol::time::WallTime;
 impl World {
     /// Schedules every fault of the plan, relative to now.
     pub fn schedule_faults(&self) {
-        self.strikes.began.set(Some(self.exec.now()));
+        self.second_faults.began.set(Some(self.exec.now()));
         self.schedule_upgrades();
         for (number, fault) in self.plan.faults.iter().enumerate() {
             self.later(Duration::from_millis(fault.at_ms), Command::Begin(number));

@@ -22,11 +22,11 @@ use crate::plan::{Fault, FaultKind};
 /// serving it under the old topology.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The probability that a check strikes work in progress. Lasting work is then hit at a random stage.
-const STRIKE_PER_MILLE: u32 = 400;
+/// The probability that a check injects a second fault into work in progress. Lasting work is then hit at a random stage.
+const FAULT_PER_MILLE: u32 = 400;
 
-/// The minimum time between two strikes at one kind of work.
-const RESPITE: Duration = Duration::from_millis(1_500);
+/// The minimum time between two second faults during one kind of work.
+const FAULT_INTERVAL_MIN: Duration = Duration::from_millis(1_500);
 
 /// What a second fault is aimed at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,18 +38,18 @@ enum Work {
     VoterChange,
 }
 
-/// What has been observed and struck so far.
+/// What has been observed and injected so far.
 #[derive(Debug, Default)]
-pub(super) struct Strikes {
+pub(super) struct SecondFaults {
     /// When the plan's faults began.
     pub(super) began: Cell<Option<MonoTime>>,
     /// The last epoch in which partitions became joint.
     joint: Option<Epoch>,
-    /// The number of bulk transfers at the last strike during one.
+    /// The number of bulk transfers at the last second fault during one.
     transfers: u64,
     sweeps: u64,
     voters: Vec<NodeIndex>,
-    struck: BTreeMap<Work, Vec<MonoTime>>,
+    injected: BTreeMap<Work, Vec<MonoTime>>,
 }
 
 impl World {
@@ -59,7 +59,7 @@ impl World {
     }
 
     /// Repeats some of the plan's faults if work is in progress.
-    pub(super) fn strike_work(&mut self) {
+    pub(super) fn inject_second_faults(&mut self) {
         self.watch_work();
         self.note_salvages();
         let Some(newest) = self.newest_topology() else {
@@ -67,7 +67,7 @@ impl World {
         };
         // Applications must tolerate only one fault at a time.
         if !self.plan.knobs.applications {
-            self.strike_moves(&newest);
+            self.aim_at_moves(&newest);
         }
         if let Some(times) = self.plan.knobs.second_faults {
             for work in self.work_in_progress(&newest) {
@@ -76,17 +76,17 @@ impl World {
         }
     }
 
-    fn strike_moves(&mut self, newest: &Topology) {
+    fn aim_at_moves(&mut self, newest: &Topology) {
         let transfers =
             self.recorder.state().situations.get("bulk transfer sent").copied().unwrap_or(0);
-        if transfers >= (self.strikes.transfers * 8).max(1) && newest.moves().len() > 0 {
-            self.strikes.transfers = transfers;
-            self.strike(transfers, keeps_disks, "fault during a bulk transfer");
+        if transfers >= (self.second_faults.transfers * 8).max(1) && newest.moves().len() > 0 {
+            self.second_faults.transfers = transfers;
+            self.repeat_fault(transfers, keeps_disks, "fault during a bulk transfer");
         }
         let joint = newest.moves().filter_map(|(_, change)| change.joint()).max();
-        if let Some(Epoch(since)) = joint.filter(|_| joint > self.strikes.joint) {
-            self.strikes.joint = joint;
-            self.strike(since, keeps_disks, "fault while owners change");
+        if let Some(Epoch(since)) = joint.filter(|_| joint > self.second_faults.joint) {
+            self.second_faults.joint = joint;
+            self.repeat_fault(since, keeps_disks, "fault while owners change");
         }
     }
 
@@ -100,10 +100,10 @@ impl World {
             ),
             (Work::Salvage, !self.damaged_files().is_empty()),
             (Work::Move, newest.moves().len() > 0 || newest.factor_changes().next().is_some()),
-            (Work::Purge, std::mem::replace(&mut self.strikes.sweeps, sweeps) != sweeps),
+            (Work::Purge, std::mem::replace(&mut self.second_faults.sweeps, sweeps) != sweeps),
             (
                 Work::VoterChange,
-                std::mem::replace(&mut self.strikes.voters, voters.to_vec()) != voters,
+                std::mem::replace(&mut self.second_faults.voters, voters.to_vec()) != voters,
             ),
         ];
         all.into_iter().filter_map(|(work, is_running)| is_running.then_some(work)).collect()
@@ -111,13 +111,14 @@ impl World {
 
     fn aim_at(&mut self, work: Work, times_max: usize) {
         let now = self.exec.now();
-        let earlier = self.strikes.struck.entry(work).or_default();
+        let earlier = self.second_faults.injected.entry(work).or_default();
+        // The label selects the random stream, so saved plans depend on it.
         let mut prng = Prng::stream(self.plan.seed, &format!("strike/{work:?}/{}", now.as_nanos()));
-        let is_due = self.strikes.began.get().is_some()
+        let is_due = self.second_faults.began.get().is_some()
             && !self.is_healing
             && earlier.len() < times_max
-            && earlier.last().is_none_or(|last| now.since(*last) >= RESPITE);
-        if !is_due || !(work == Work::VoterChange || prng.per_mille(STRIKE_PER_MILLE)) {
+            && earlier.last().is_none_or(|last| now.since(*last) >= FAULT_INTERVAL_MIN);
+        if !is_due || !(work == Work::VoterChange || prng.per_mille(FAULT_PER_MILLE)) {
             return;
         }
         earlier.push(now);
@@ -131,17 +132,17 @@ impl World {
         // Plans have far more network faults than disk faults, so the class is chosen first.
         let has_disk_faults = self.plan.faults.iter().any(|fault| harms_a_disk(&fault.kind));
         let class = if has_disk_faults && prng.per_mille(500) { harms_a_disk } else { keeps_disks };
-        self.strike(prng.below(u32::MAX.into()), class, situation);
+        self.repeat_fault(prng.below(u32::MAX.into()), class, situation);
     }
 
-    fn strike(&mut self, salt: u64, class: fn(&FaultKind) -> bool, situation: &str) {
-        let elapsed = self.strikes.began.get().map(|began| self.exec.now().since(began));
+    fn repeat_fault(&mut self, salt: u64, class: fn(&FaultKind) -> bool, situation: &str) {
+        let elapsed = self.second_faults.began.get().map(|began| self.exec.now().since(began));
         let at_ms = u64::try_from(elapsed.unwrap_or_default().as_millis()).unwrap_or(0);
         // The checkers tell from the plan whether a peer must have noticed a restored disk, so that period stays as planned.
         let fits =
             |fault: &Fault| class(&fault.kind) && !self.plan.may_hide_rollback(at_ms, fault.for_ms);
         let fitting = self.plan.faults.iter().enumerate().filter(|(_, fault)| fits(fault));
-        let fitting: Vec<_> = fitting.map(|(number, _)| number).collect();
+        let fitting = Vec::from_iter(fitting.map(|(number, _)| number));
         let chance = usize::try_from(self.plan.seed.wrapping_add(salt)).unwrap_or(0);
         if let Some(&number) = chance.checked_rem(fitting.len()).and_then(|at| fitting.get(at)) {
             self.recorder.reach(situation);
