@@ -13,6 +13,7 @@ mod crossings;
 mod documents;
 mod held;
 mod kept;
+mod links;
 mod owners;
 mod purges;
 mod releases;

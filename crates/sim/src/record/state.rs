@@ -18,6 +18,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::documents::Documents;
+use super::links::AdmittedLinks;
 use super::seals::Seals;
 use super::traffic::Meter;
 use super::values::name_of;
@@ -69,6 +70,7 @@ pub struct State {
     pub(super) noted: Option<(u64, usize)>,
     pub(super) documents: Documents,
     pub(super) seals: Seals,
+    pub(super) links: AdmittedLinks,
     /// `None` unless traffic is measured.
     pub(super) meter: Option<Meter>,
     pub(super) held: Held,

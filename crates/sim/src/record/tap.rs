@@ -1,7 +1,7 @@
 //! Link and transport wrappers that pass every frame a node sends to the recorder. They also corrupt some bulk transfers.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use atoll_node::cluster::net::{
@@ -49,6 +49,7 @@ struct TapLink {
     /// For each topology request, by request ID, the checksum of the document that the requesting peer already has.
     known_topologies: Mutex<BTreeMap<u64, u64>>,
     commands: Mutex<Commands>,
+    admitted: Once,
 }
 
 impl TapTransport {
@@ -72,6 +73,7 @@ impl TapTransport {
             asked: Mutex::default(),
             known_topologies: Mutex::default(),
             commands: Mutex::default(),
+            admitted: Once::new(),
         })
     }
 }
@@ -365,6 +367,8 @@ impl Link for TapLink {
     }
 
     fn recv_datagram(&self) -> BoxFuture<'_, Option<Bytes>> {
+        // A node reads the datagrams of a link only after its handshake.
+        self.admitted.call_once(|| self.recorder.note_admitted(self.node, &self.inner));
         self.inner.recv_datagram()
     }
 

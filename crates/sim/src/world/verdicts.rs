@@ -193,16 +193,13 @@ impl World {
         }
     }
 
-    /// Whether a fault may keep two nodes from hearing each other. A little loss does so only while they connect, because the
-    /// message tier does not retransmit a lost handshake.
+    /// Whether a fault may keep two nodes from hearing each other. A little loss does so only while they connect to each
+    /// other, because the message tier does not retransmit a lost handshake.
     fn is_troubled(&self, one: &Member, other: &Member) -> bool {
-        let lacks_a_link = |member: &Member| {
-            self.admitted_links(member.process) + 1
-                < self.present().filter(|member| member.is_up()).count()
-        };
+        let has_link = |from: &Member, to: &Member| self.recorder.has_link(from.own.0, to.process);
         self.net.is_troubled(one.process, other.process)
             || (self.net.is_lossy(one.process, other.process)
-                && (lacks_a_link(one) || lacks_a_link(other)))
+                && !(has_link(one, other) && has_link(other, one)))
     }
 
     fn compare(
@@ -278,4 +275,35 @@ impl World {
 
 fn pair(a: NodeIndex, b: NodeIndex) -> (NodeIndex, NodeIndex) {
     (a.min(b), a.max(b))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::{Fault, FaultKind};
+    use crate::run::tests::{plan, run_for, started};
+
+    #[test]
+    fn a_little_loss_impairs_only_a_path_without_a_link() {
+        let loss = FaultKind::Degrade {
+            from: vec![0],
+            to: vec![1, 2],
+            loss_per_mille: 1,
+            duplicate_per_mille: 0,
+            jitter_ms: 0,
+            bytes_per_second: 0,
+        };
+        let cut = |from, to| FaultKind::Cut { from: vec![from], to: vec![to] };
+        let mut plan = plan(3, 3);
+        plan.faults = [loss, cut(0, 2), cut(2, 0)]
+            .map(|kind| Fault { at_ms: 0, for_ms: 60_000, kind })
+            .to_vec();
+        let mut world = started(&plan);
+        world.schedule_faults();
+        run_for(&mut world, atoll_quic::IDLE_TIMEOUT.as_secs() + 3);
+        // End the cut, but leave no time to reconnect.
+        world.end(1);
+        world.end(2);
+        let is_troubled = |other: usize| world.is_troubled(&world.nodes[0], &world.nodes[other]);
+        assert_eq!([1, 2].map(is_troubled), [false, true]);
+    }
 }
