@@ -257,7 +257,9 @@ async fn a_keyspace_without_another_replica_holds_up_no_other() {
     cluster.connected().await;
     check_values(&cluster.client().await, Level::All).await;
     cli.ok(&["scan", "--level", "ALL"]).await;
-    assert_ne!(cli.run(&["scan", "-k", "single"]).await.code, Some(0));
+    // A replica that cannot list a range counts as failed, and this keyspace has no other.
+    let refused = cli.run(&["scan", "-k", "single"]).await.expect_code(4);
+    refused.expect_words(&["not enough live replicas", "1 needed, 0 alive"]);
     accept_loss(&cli, "eu-2", "single").await;
     cli.ok(&["scan", "-k", "single"]).await;
     sound(cluster).await;
