@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use atoll_node::cluster::net::Link;
+use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
 
 use super::Recorder;
@@ -26,5 +27,13 @@ impl Recorder {
     pub(crate) fn has_link(&self, node: NodeIndex, peer: ProcessId) -> bool {
         let links = self.state().links.get(&(node, peer)).cloned().unwrap_or_default();
         links.iter().filter_map(Weak::upgrade).any(|link| !link.is_closed())
+    }
+
+    /// The number of processes with `identity` to which `node` has an open link. A clone is a second one.
+    pub(super) fn count_processes(&self, node: NodeIndex, identity: &Identity) -> usize {
+        let is_open = |link: Arc<dyn Link>| link.identity() == identity && !link.is_closed();
+        let state = self.state();
+        let peers = state.links.range((node, ProcessId(0))..=(node, ProcessId(usize::MAX)));
+        peers.filter(|(_, links)| links.iter().filter_map(Weak::upgrade).any(is_open)).count()
     }
 }

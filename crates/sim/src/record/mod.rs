@@ -8,6 +8,7 @@
 //! - A replica is recorded as holding a write before its acknowledgement is sent.
 
 mod tap;
+mod situations;
 mod audited;
 mod crossings;
 mod documents;
@@ -45,6 +46,7 @@ use crate::exec::{Exec, ProcessId};
 use crate::history::{Key, KeyId, Op, OpId, Outcome, ValueId, Violation};
 
 pub(crate) use releases::REVERSIBLE;
+pub(crate) use situations::{HINTS_POLLED, Sample};
 pub use state::State;
 pub use tap::TapTransport;
 pub(crate) use traffic::Volume;
@@ -149,6 +151,11 @@ impl Recorder {
     /// Records that the run covered `situation`.
     pub fn reach(&self, situation: &str) {
         *self.state.lock().situations.entry(situation.to_owned()).or_default() += 1;
+    }
+
+    /// How often the run has covered `situation` so far.
+    pub(crate) fn times_reached(&self, situation: &str) -> u64 {
+        self.state().situations.get(situation).copied().unwrap_or(0)
     }
 
     /// Records a violation detected during the run, rather than by a history checker.

@@ -16,6 +16,8 @@ struct Moved {
     came: Vec<NodeIndex>,
     /// Whether any owner was removed.
     has_left: bool,
+    /// The number of writes that an added owner once held, and that all their holders have lost.
+    lost_writes: usize,
 }
 
 impl Recorder {
@@ -47,7 +49,10 @@ impl Recorder {
             keys.filter_map(|key| Some((key, state.moves(key, topology, tables)?)))
                 .collect::<Vec<_>>()
         };
-        for (key, Moved { came, has_left }) in moved {
+        for (key, Moved { came, has_left, lost_writes }) in moved {
+            if lost_writes > 0 {
+                self.reach("owner returned after losing the only copy");
+            }
             came.into_iter().for_each(|node| self.check_purged_stays_gone(key, node));
             if has_left {
                 self.reach("key moved to other owners");
@@ -121,13 +126,16 @@ impl State {
         let losses = &self.history.forgettings;
         let has_lost = |node, held| losses.iter().any(|loss| loss.node == node && loss.takes(held));
         let held = self.history.holders.iter_mut().filter(|((keyspace, _), _)| *keyspace == id);
-        held.for_each(|(_, nodes)| {
-            nodes.retain(|node, held| !came.contains(node) || has_lost(*node, *held))
-        });
+        let mut lost_writes = 0;
+        for (_, nodes) in held {
+            let is_lost = nodes.iter().all(|(node, held)| has_lost(*node, *held));
+            lost_writes += usize::from(is_lost && nodes.keys().any(|node| came.contains(node)));
+            nodes.retain(|node, held| !came.contains(node) || has_lost(*node, *held));
+        }
         let has_left = !gone.is_empty();
         let known = &mut key.earlier_owners;
         known.extend(gone.into_iter().filter(|node| !known.contains(node)).collect::<Vec<_>>());
-        Some(Moved { came, has_left })
+        Some(Moved { came, has_left, lost_writes })
     }
 }
 

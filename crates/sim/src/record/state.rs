@@ -15,11 +15,13 @@ use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::documents::Documents;
 use super::links::AdmittedLinks;
 use super::seals::Seals;
+use super::situations::NodeWatch;
 use super::traffic::Meter;
 use super::values::name_of;
 use crate::check::pubsub::MessageLog;
@@ -71,6 +73,10 @@ pub struct State {
     pub(super) documents: Documents,
     pub(super) seals: Seals,
     pub(super) links: AdmittedLinks,
+    /// The latest process of each node.
+    pub(super) watches: BTreeMap<NodeIndex, Arc<Mutex<NodeWatch>>>,
+    /// Whether the links between datacenters are limited, and carry the background load.
+    pub(crate) has_wan_load: bool,
     /// `None` unless traffic is measured.
     pub(super) meter: Option<Meter>,
     pub(super) held: Held,

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 
 use super::Recorder;
 use super::audited::Commands;
+use super::situations::{LinkWatch, NodeWatch};
 use crate::check::releases::finalized_by;
 use crate::history::KeyId;
 use crate::plan::Release;
@@ -37,6 +38,7 @@ pub struct TapTransport {
     recorder: Recorder,
     node: NodeIndex,
     release: Release,
+    watch: Arc<Mutex<NodeWatch>>,
 }
 
 struct TapLink {
@@ -50,12 +52,13 @@ struct TapLink {
     known_topologies: Mutex<BTreeMap<u64, u64>>,
     commands: Mutex<Commands>,
     admitted: Once,
+    watch: Mutex<LinkWatch>,
 }
 
 impl TapTransport {
     /// Taps what `node` sends on `inner`.
     pub fn new(inner: Arc<dyn Transport>, recorder: Recorder, node: NodeIndex) -> Self {
-        Self { inner, recorder, node, release: Release::Current }
+        Self { watch: recorder.watch(node), inner, recorder, node, release: Release::Current }
     }
 
     /// Sets the release that the node emulates.
@@ -65,6 +68,7 @@ impl TapTransport {
 
     fn tap(&self, inner: Arc<dyn Link>) -> Arc<dyn Link> {
         let (recorder, node) = (self.recorder.clone(), self.node);
+        let watch = LinkWatch::new(recorder.clone(), node, self.watch.clone(), &*inner);
         Arc::new(TapLink {
             inner,
             recorder,
@@ -74,6 +78,7 @@ impl TapTransport {
             known_topologies: Mutex::default(),
             commands: Mutex::default(),
             admitted: Once::new(),
+            watch: Mutex::new(watch),
         })
     }
 }
@@ -102,12 +107,15 @@ impl TapLink {
                     self.recorder.key_named(put.keyspace.as_str(), &put.key)
                 }
                 Ok(request) => {
+                    self.watch.lock().on_client_request(&request, frame);
                     self.commands.lock().on_request(frame.request, request);
                     None
                 }
                 Err(_) => None,
             },
-            Some(Kind::PeerRequest) => match wire::from_frame(frame) {
+            Some(Kind::PeerRequest) => match wire::from_frame(frame)
+                .inspect(|request| self.watch.lock().on_request_received(request, frame))
+            {
                 Ok(
                     PeerRequest::Forward { request, .. }
                     | PeerRequest::TracedForward { request, .. },
@@ -127,15 +135,19 @@ impl TapLink {
                 Ok(_) | Err(_) => None,
             },
             Some(Kind::PeerNotice) => {
-                if let Ok(PeerNotice::Hold { operation, owner, keyspace, key, .. }) =
-                    wire::from_frame(frame)
-                {
+                let notice = wire::from_frame(frame)
+                    .inspect(|notice| self.watch.lock().on_notice_received(notice, frame));
+                if let Ok(PeerNotice::Hold { operation, owner, keyspace, key, .. }) = notice {
                     let (place, key) = ((self.node, operation), (keyspace, &key));
                     self.recorder.on_hold_asked(place, owner, key);
                 }
                 None
             }
-            Some(Kind::Reply | Kind::PeerReply) | None => None,
+            Some(Kind::PeerReply) => {
+                self.watch.lock().on_reply_received(frame);
+                None
+            }
+            Some(Kind::Reply) | None => None,
         };
         if let Some(key) = key {
             self.asked.lock().insert(frame.request, key);
@@ -186,7 +198,9 @@ impl TapLink {
                 // Sample the clock at each reply, because a node that is learning its peers' clocks may briefly adopt one.
                 self.recorder.note_clock(self.node);
                 self.commands.lock().on_reply(&self.recorder, self.node, frame);
-                if matches!(wire::from_frame(frame), Ok(Reply::Put(_))) {
+                let Ok(reply) = wire::from_frame(frame) else { return };
+                self.watch.lock().on_client_reply(&reply, frame);
+                if matches!(reply, Reply::Put(_)) {
                     self.on_put_answered(frame.request);
                 }
             }
@@ -215,7 +229,9 @@ impl TapLink {
     }
 
     fn on_request_sent(&self, frame: &Frame) {
-        match wire::from_frame(frame) {
+        match wire::from_frame(frame)
+            .inspect(|request| self.watch.lock().on_request_sent(request, frame))
+        {
             Ok(
                 PeerRequest::Repair { keyspace, key } | PeerRequest::Extend { keyspace, key, .. },
             ) => {
@@ -246,6 +262,7 @@ impl TapLink {
     }
 
     fn on_notice(&self, notice: PeerNotice, frame: &Frame) {
+        self.watch.lock().on_notice_sent(&notice, frame);
         match notice {
             PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to }
             | PeerNotice::TracedApply { operation, coordinator, keyspace, key, relay_to, .. } => {
@@ -350,7 +367,10 @@ impl Link for TapLink {
 
     fn recv(&self) -> BoxFuture<'_, Option<Frame>> {
         Box::pin(async move {
-            let mut frame = self.inner.recv().await?;
+            let Some(mut frame) = self.inner.recv().await else {
+                self.watch.lock().on_closed();
+                return None;
+            };
             if self.protocol() == Protocol::Peer {
                 self.recorder.receive_as(self.node, self.release, &mut frame);
             }

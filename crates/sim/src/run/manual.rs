@@ -75,8 +75,18 @@ impl Operator {
         {
             return false;
         }
+        let is_refilling = topology.voters().iter().any(|voter| self.recorder.is_refilling(*voter));
+        let is_declared =
+            |name| topology.node_by_name(name).is_some_and(|(node, _)| topology.is_lost(node));
+        let is_replacing = lost.iter().all(is_declared);
         if let Some((Reply::Topology, _)) = self.ask(&Request::ReplaceVoters { lost }).await {
             self.recorder.reach("voters replaced by force");
+            if is_refilling {
+                self.recorder.reach("voters replaced while one refills");
+            }
+            if is_replacing {
+                self.recorder.reach("voters replaced after the loss was declared");
+            }
         }
         true
     }

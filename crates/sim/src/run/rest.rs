@@ -102,6 +102,9 @@ const AUDIT_RETRY: Duration = Duration::from_secs(11);
 /// Waits for the retry of audit writes that failed before `healed`. A failed retry leaves a task that [`check_rest`] reports.
 pub(super) fn settle_audit(world: &mut World, healed: MonoTime) {
     let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("audit-flush") > Some(&0);
+    if world.tasks().iter().any(is_pending) {
+        world.recorder.reach("audit retry pending at rest");
+    }
     world.run_until(healed.after(AUDIT_RETRY), |world| !world.tasks().iter().any(is_pending));
 }
 
@@ -111,6 +114,9 @@ const INDEX_RETRY: Duration = Duration::from_secs(11);
 /// Waits for the key index to read the partitions that were repaired by `repaired`.
 pub(super) fn settle_key_index(world: &mut World, repaired: MonoTime) {
     let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("key-index") > Some(&0);
+    if world.tasks().iter().any(is_pending) {
+        world.recorder.reach("key index incomplete at rest");
+    }
     world.run_until(repaired.after(INDEX_RETRY), |world| !world.tasks().iter().any(is_pending));
 }
 

@@ -29,14 +29,22 @@ pub(super) fn damage_at_rest(world: &mut World) {
     for fault in world.plan().faults.clone() {
         if let FaultKind::TableDamage { node } = fault.kind {
             world.outside_history(|world| {
+                let purged = count_purges(world);
                 // A clean stop flushes the memtable.
                 world.stop(node.into());
                 world.run_until(world.exec.now().after(HEALING), World::is_connected);
                 world.damage_table(node.into());
                 check_salvages(world);
+                if count_purges(world) > purged {
+                    world.recorder.reach("key purged during a salvage at rest");
+                }
             });
         }
     }
+}
+
+fn count_purges(world: &World) -> usize {
+    world.recorder.state().history.purges.values().map(Vec::len).sum()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::visitor::{READ_DEADLINE, new_client};
 use crate::check::available::has_time;
 use crate::net::WAN_QUEUE;
 use crate::plan::{Plan, Release, WanLinks};
+use crate::record::HINTS_POLLED;
 use crate::world::World;
 
 /// The value size of the background load: large enough to fill a link with few writes, and below the record limit (10 KiB by
@@ -25,6 +26,9 @@ const DEADLINE: Duration = Duration::from_millis(150);
 /// The backlog counts as drained below this replication lag. It allows for a round trip, the link's queue and bursts of writes.
 const DRAINED_LAG: Duration = Duration::from_millis(1_500);
 
+/// From this lag, the nodes treat their hints as overdue, and purges poll them less often.
+const OVERDUE_LAG: Duration = Duration::from_secs(30);
+
 /// The largest client value size that cannot saturate the bandwidth left by the background load.
 const SMALL_VALUE_BYTES: u32 = 300;
 
@@ -38,6 +42,7 @@ pub(super) fn start_load(world: &World) -> Option<Load> {
     let slow = [(links.slow_ms.start, rate / 6), (links.slow_ms.end, rate)];
     world.net.share_wan(world.members().len());
     world.net.set_wan_rate(Some(rate));
+    world.recorder.state().has_wan_load = true;
     if let Some(from_ms) = congested_from(world.plan(), &links) {
         world.note_congested_links(from_ms..world.plan().safety_ms);
     }
@@ -105,8 +110,14 @@ pub(super) fn check_drains(world: &mut World, load: &Load) {
             world.recorder.find("I37/P7 a load below the capacity drains", detail);
             break;
         }
+        let polls = world.recorder.times_reached(HINTS_POLLED);
         world.run_until(world.exec.now().after(HEALING_STEP), |_| false);
+        if world.recorder.times_reached(HINTS_POLLED) > polls && world.reported_lag() >= OVERDUE_LAG
+        {
+            world.recorder.reach("purge polled an overdue backlog");
+        }
     }
     load.store(true, Ordering::Relaxed);
     world.net.set_wan_rate(None);
+    world.recorder.state().has_wan_load = false;
 }

@@ -32,6 +32,7 @@ mod salvages;
 mod speculation;
 mod upgrades;
 mod verdicts;
+mod situations;
 mod tiers;
 mod machines;
 mod member;

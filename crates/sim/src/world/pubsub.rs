@@ -5,20 +5,22 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::membership::Detection;
 use atoll_node::request::service::{RedisService, Subscriber, Topic};
 use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Feature;
+use atoll_protocol::wire::{Feature, SuspicionState};
 use parking_lot::Mutex;
 
 use super::World;
 use super::shape::client_identity;
 use crate::check::pubsub::{Published, Subscription, message_id};
-use crate::exec::{Exec, Owner};
+use crate::exec::{Exec, Owner, ProcessId};
 use crate::history::Affected;
+use crate::net::Net;
 use crate::plan::FaultKind;
 use crate::record::Recorder;
 
@@ -62,6 +64,8 @@ struct Client {
     dc: Name,
     env: Env,
     exec: Exec,
+    net: Net,
+    detection: Detection,
     service: RedisService,
     identity: Identity,
     recorder: Recorder,
@@ -227,6 +231,8 @@ impl World {
             dc: self.topology.dc(member.own.1)?.name.clone(),
             env: host.env().clone(),
             exec: self.exec.clone(),
+            net: self.net.clone(),
+            detection: node.detection().clone(),
             service: host.redis(),
             identity: client_identity(&self.topology)?,
             recorder: self.recorder.clone(),
@@ -255,6 +261,18 @@ impl Client {
         }
     }
 
+    /// Whether this node has marked a founder down on the word of others, although their own link works.
+    fn hears_a_node_marked_down(&self) -> bool {
+        self.detection.suspicions().suspicions.iter().any(|suspicion| {
+            let peer = ProcessId(suspicion.node.0.into());
+            suspicion.state == SuspicionState::Convicted
+                && self.recorder.has_link(self.node, peer)
+                && self.recorder.has_link(suspicion.node, self.owner.process)
+                && !self.exec.is_paused(peer)
+                && !self.net.is_troubled(self.owner.process, peer)
+        })
+    }
+
     /// Publishes `count` messages, close enough in time to be reordered, and far enough apart to form several batches.
     async fn publish_burst(&self, count: u32, channels: &[String], owed_to: &[usize]) {
         let mut prng = Prng::stream(self.env.random_u64(), "publisher");
@@ -273,6 +291,10 @@ impl Client {
                 .publish(&self.identity, &database, channel.clone().into(), payload.into())
                 .is_ok()
             {
+                if channel == SHARED_CHANNEL && self.hears_a_node_marked_down() {
+                    self.recorder
+                        .reach("message published for a connected node that is marked down");
+                }
                 let publisher = (self.node, self.owner.life);
                 self.recorder.state().pubsub.messages.push(Published {
                     publisher,

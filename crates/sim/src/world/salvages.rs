@@ -47,6 +47,12 @@ impl World {
             }
             if damaged < before && member.is_up() {
                 self.recorder.reach("damaged file salvaged");
+                let topology = member.life.as_ref().map(|(_, node)| node.topology());
+                if topology.is_some_and(|own| {
+                    own.node_indices().any(|other| own.has(other) && own.is_lost(other))
+                }) {
+                    self.recorder.reach("file salvaged beside a lost node");
+                }
                 self.recorder.check_salvage(node);
             }
         }

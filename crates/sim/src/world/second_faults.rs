@@ -77,8 +77,7 @@ impl World {
     }
 
     fn aim_at_moves(&mut self, newest: &Topology) {
-        let transfers =
-            self.recorder.state().situations.get("bulk transfer sent").copied().unwrap_or(0);
+        let transfers = self.recorder.times_reached("bulk transfer sent");
         if transfers >= (self.second_faults.transfers * 8).max(1) && newest.moves().len() > 0 {
             self.second_faults.transfers = transfers;
             self.repeat_fault(transfers, keeps_disks, "fault during a bulk transfer");

@@ -65,6 +65,7 @@ impl World {
         }
         self.observations = observed;
         self.note_topologies();
+        self.note_situations();
         self.sample_outages(LOOK);
         self.check_lag();
         self.check_finalization();
@@ -77,7 +78,10 @@ impl World {
             let Some((_, node)) = &member.life else { continue };
             let topology = node.topology();
             let before = self.observations.topologies.insert(member.own.0, topology.clone());
-            if before.is_none_or(|before| !Arc::ptr_eq(&before, &topology)) {
+            if before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &topology)) {
+                if let Some(before) = &before {
+                    self.note_clock_majority(before, &topology);
+                }
                 self.recorder.note_topology(&topology);
                 self.recorder.state().epochs_had.insert((topology.epoch(), member.own.0));
             }

@@ -1,4 +1,4 @@
-//! [`Scenario`] builds a plan from defaults, and [`Runs`] holds its results.
+//! [`Scenario`] builds a plan from defaults, [`SavedPlan`] loads one from a file, and [`Runs`] holds the results.
 //!
 //! Unless said otherwise: three nodes with three replicas of each key, disks that sync, good clocks, and four clients
 //! that read and write five keys at `QUORUM` for eight seconds.
@@ -26,6 +26,15 @@ pub(crate) struct Scenario {
     seeds: RangeInclusive<u64>,
 }
 
+/// A plan that once exposed a bug. Any change of the schedule can make it miss that bug, so it can only be run with
+/// [`reproduces`](Self::reproduces).
+#[must_use]
+pub(crate) struct SavedPlan {
+    saved: Plan,
+    /// The saved plan, or the variant of it that reaches the situation.
+    effective: Plan,
+}
+
 /// The same plan, run once for each seed.
 pub(crate) struct Runs {
     /// Each seed with its report, in the order of the seeds.
@@ -36,12 +45,6 @@ impl Scenario {
     /// One datacenter with `nodes` nodes, each of which replicates every key.
     pub(crate) fn nodes(nodes: u8) -> Self {
         Self::dcs(&[nodes])
-    }
-
-    /// Loads a plan that the simulator generated, and keeps its seed.
-    pub(crate) fn drawn(json: &str) -> Self {
-        let plan: Plan = serde_json::from_str(json).expect("the file is a plan");
-        Self { seeds: plan.seed..=plan.seed, plan }
     }
 
     /// Datacenters with the given node counts, at most three each. Every node replicates every key.
@@ -276,6 +279,35 @@ impl Scenario {
         let is_slow_tier = std::env::var_os("ATOLL_SLOW_TESTS").is_some_and(|value| value == "1");
         let seeds = self.seeds.clone().take(if is_slow_tier { usize::MAX } else { 1 });
         Runs { reports: seeds.map(one).collect() }
+    }
+}
+
+impl SavedPlan {
+    pub(crate) fn load(json: &str) -> Self {
+        let saved: Plan = serde_json::from_str(json).expect("the file is a plan");
+        Self { effective: saved.clone(), saved }
+    }
+
+    /// Expects the situation with `seed` instead of the plan's own, which still runs.
+    pub(crate) fn reseeded(self, seed: u64) -> Self {
+        self.adjusted(|plan| plan.seed = seed)
+    }
+
+    /// Expects the situation in a changed plan. The saved one still runs.
+    pub(crate) fn adjusted(mut self, change: impl FnOnce(&mut Plan)) -> Self {
+        change(&mut self.effective);
+        self
+    }
+
+    /// Runs the plan. Panics on any violation, or unless it had all `situations`, which must be specific to its bug.
+    #[track_caller]
+    pub(crate) fn reproduces<const N: usize>(self, situations: [&str; N]) {
+        const { assert!(N > 0, "a saved plan needs a situation") };
+        let run = |plan: Plan| Scenario { seeds: plan.seed..=plan.seed, plan }.run();
+        if self.saved != self.effective {
+            run(self.saved);
+        }
+        run(self.effective).all_had(&situations);
     }
 }
 

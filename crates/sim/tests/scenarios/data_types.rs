@@ -3,7 +3,7 @@
 use atoll_sim::plan::Release;
 use atoll_sim::run::Drill;
 
-use crate::builder::Scenario;
+use crate::builder::{SavedPlan, Scenario};
 use crate::trouble::{cut, kill, power_loss};
 
 /// The number of node restarts, unless `ATOLL_RESTARTS` is set. Each makes the node a new writer of the counter. This is enough
@@ -74,28 +74,34 @@ fn sums_survive_crashes_and_a_partition() {
 #[test]
 #[ignore = "slow"]
 fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
-    Scenario::drawn(include_str!("purged_sibling.json")).run();
+    SavedPlan::load(include_str!("purged_sibling.json"))
+        .reproduces(["key repaired during the purge of a sibling"]);
 }
 
 /// In this plan, a node starts from a restored disk during a partition, and receives `ZINCRBY`.
 #[test]
 #[ignore = "slow"]
 fn a_node_accepts_additions_before_it_knows_the_releases_of_its_peers() {
-    Scenario::drawn(include_str!("unmet_peers.json")).run();
+    SavedPlan::load(include_str!("unmet_peers.json")).reproduces([
+        "older copy restored",
+        "Redis write on a replaced disk before all peers were met",
+    ]);
 }
 
 /// In this plan, anti-entropy is paused, and a replica refuses a delayed copy because the topology has changed.
 #[test]
 #[ignore = "slow"]
 fn hints_deliver_an_addition_that_was_refused_during_a_move() {
-    Scenario::drawn(include_str!("refused_copy.json")).run();
+    SavedPlan::load(include_str!("refused_copy.json"))
+        .reproduces(["copy from an earlier epoch refused", "hint delivered"]);
 }
 
 /// A fast clock left timestamps in the future, which made new request IDs seem expired (I74).
 #[test]
 #[ignore = "slow"]
 fn new_request_ids_work_after_a_clock_correction() {
-    Scenario::drawn(include_str!("request_id_after_correction.json")).run();
+    SavedPlan::load(include_str!("request_id_after_correction.json"))
+        .reproduces(["new request ID behind a stored timestamp"]);
 }
 
 #[test]

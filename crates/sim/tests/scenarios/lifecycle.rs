@@ -3,7 +3,7 @@
 use atoll_sim::plan::Release;
 use atoll_sim::run::Drill;
 
-use crate::builder::Scenario;
+use crate::builder::{SavedPlan, Scenario};
 
 fn cluster(founders: u8) -> Scenario {
     Scenario::nodes(founders).seeds(1..=3)
@@ -48,7 +48,6 @@ fn votes_avoid_a_node_that_has_just_died() {
 #[test]
 #[ignore = "slow"]
 fn a_table_is_quarantined_while_a_replica_is_down() {
-    Scenario::drawn(include_str!("quarantine_across_a_power_loss.json"))
-        .run()
-        .all_had(&["damaged table quarantined", "damaged file salvaged"]);
+    SavedPlan::load(include_str!("quarantine_across_a_power_loss.json"))
+        .reproduces(["damaged table quarantined", "damaged file salvaged"]);
 }

@@ -3,7 +3,7 @@
 use atoll_sim::run::FailureKind::{self, DeadNode, FullDisk, NewDisk, RestoredDisk};
 use atoll_sim::run::{CompoundFailure, Layout, Report, Trace, run_recovery};
 
-use crate::builder::{Runs, Scenario};
+use crate::builder::{Runs, SavedPlan};
 
 fn recover(failure: &CompoundFailure) -> Report {
     let report = run_recovery(failure, Trace::Hash);
@@ -66,5 +66,6 @@ fn a_node_is_replaced_although_all_survivors_refill() {
 #[test]
 #[ignore = "slow"]
 fn a_lost_node_is_removed_while_a_voter_refills() {
-    Scenario::drawn(include_str!("refilling_voter_blocks_removal.json")).run();
+    SavedPlan::load(include_str!("refilling_voter_blocks_removal.json"))
+        .reproduces(["voters replaced while one refills"]);
 }

@@ -1,8 +1,8 @@
 //! Minimal scenarios for bugs that the simulator has found. Append new ones at the end.
 
-use atoll_sim::plan::FaultKind;
+use atoll_sim::plan::{Fault, FaultKind};
 
-use crate::builder::Scenario;
+use crate::builder::{SavedPlan, Scenario};
 use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss};
 
 /// redb synced its file, but the node did not sync the directory: a power loss soon after the first start lost all metadata.
@@ -136,11 +136,10 @@ fn a_write_that_failed_with_a_compaction_is_tried_again() {
 #[ignore = "slow"]
 fn the_hints_of_a_drained_node_delay_a_purge() {
     let plan = include_str!("drained_node.json");
-    Scenario::drawn(plan).run().all_had(&["owners agree on a purge frontier"]);
+    SavedPlan::load(plan).reproduces(["owners agree on a purge frontier"]);
     // The plan's own seed moves no key.
-    Scenario::drawn(&plan.replace("2739", "2740"))
-        .run()
-        .all_had(&["key moved to other owners", "owners agree on a purge frontier"]);
+    SavedPlan::load(&plan.replace("2739", "2740"))
+        .reproduces(["key moved to other owners", "owners agree on a purge frontier"]);
 }
 
 /// A replication factor was raised and reverted between two cleanup checks, so a node kept the records that it had received.
@@ -149,7 +148,7 @@ fn the_hints_of_a_drained_node_delay_a_purge() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_was_briefly_an_owner_drops_its_records() {
-    Scenario::drawn(include_str!("brief_owner.json")).run().all_had(&["power loss"]);
+    SavedPlan::load(include_str!("brief_owner.json")).reproduces(["power loss"]);
 }
 
 /// A voter that was completing an interrupted addition proposed it again after the node had been added and removed.
@@ -158,7 +157,7 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
 #[test]
 #[ignore = "slow"]
 fn an_interrupted_change_is_not_repeated_after_its_reversal() {
-    Scenario::drawn(include_str!("reverted_change.json")).run().all_had(&["topology changed"]);
+    SavedPlan::load(include_str!("reverted_change.json")).reproduces(["topology changed"]);
 }
 
 /// An audit write failed just before a full disk recovered, and the check for leftover tasks ran before its retry was due.
@@ -167,7 +166,8 @@ fn an_interrupted_change_is_not_repeated_after_its_reversal() {
 #[test]
 #[ignore = "slow"]
 fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
-    Scenario::drawn(include_str!("late_audit.json")).run().all_had(&["disk full"]);
+    SavedPlan::load(include_str!("late_audit.json"))
+        .reproduces(["disk full", "audit retry pending at rest"]);
 }
 
 /// A paused node accepted the links of a dead process and of its successor at once, and their handshakes finished in reverse order.
@@ -176,7 +176,7 @@ fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
 #[test]
 #[ignore = "slow"]
 fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
-    Scenario::drawn(include_str!("overtaking_handshake.json")).run().all_had(&["power loss"]);
+    SavedPlan::load(include_str!("overtaking_handshake.json")).reproduces(["power loss"]);
 }
 
 /// A node's report from the time of its isolation reaches another datacenter after its later gossip. If that replaces the newer
@@ -184,77 +184,95 @@ fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
 #[test]
 #[ignore = "slow"]
 fn overtaken_gossip_brings_back_no_suspicion() {
-    Scenario::drawn(include_str!("overtaken_gossip.json")).run();
+    SavedPlan::load(include_str!("overtaken_gossip.json"))
+        .reproduces(["silence report from another datacenter overtaken"]);
 }
 
 /// A new node skipped published messages for a peer that it still heard, because the other nodes had marked that peer down (I56).
 #[test]
 #[ignore = "slow"]
 fn messages_reach_a_node_that_only_their_publisher_hears() {
-    Scenario::drawn(include_str!("../../plans/mutants/pubsub-skips-heard-node.json")).run();
+    SavedPlan::load(include_str!("../../plans/mutants/pubsub-skips-heard-node.json"))
+        .reproduces(["message published for a connected node that is marked down"]);
 }
 
 /// The repair of a damaged table waited for a lost node, whose replacement waited for that repair (I18).
 #[test]
 #[ignore = "slow"]
 fn a_lost_machine_is_replaced_beside_a_damaged_table() {
-    Scenario::drawn(include_str!("damage_blocks_replacement.json")).run();
+    SavedPlan::load(include_str!("damage_blocks_replacement.json"))
+        .reproduces(["file salvaged beside a lost node", "lost machine replaced"]);
 }
 
 /// A forced change gave the only vote to a refilling node, which cannot vote (I33).
 #[test]
 #[ignore = "slow"]
 fn a_forced_change_gives_the_votes_to_serving_nodes() {
-    Scenario::drawn(include_str!("force_picks_a_refilling_voter.json")).run();
+    SavedPlan::load(include_str!("force_picks_a_refilling_voter.json"))
+        .reproduces(["voters replaced while one refills"]);
 }
 
 /// The repair of a damaged table started over whenever one of eight other replicas was busy (I37).
 #[test]
 #[ignore = "slow"]
 fn a_damaged_table_is_repaired_under_load() {
-    Scenario::drawn(include_str!("salvage_under_load.json")).run();
+    SavedPlan::load(include_str!("salvage_under_load.json"))
+        .reproduces(["salvage met a busy replica", "salvage over a loaded link"]);
 }
 
 /// The original answered a probe late, so its clone was admitted and acknowledged writes (I10).
 #[test]
 #[ignore = "slow"]
 fn a_clone_is_refused_behind_a_saturated_link() {
-    Scenario::drawn(include_str!("clone_acknowledges_writes.json")).run();
+    SavedPlan::load(include_str!("clone_acknowledges_writes.json"))
+        .reproduces(["original answered late beside its clone"]);
 }
 
 /// The backup operator relied on a keyspace that only one node had stored, and that node lost its disk (I13).
 #[test]
 #[ignore = "slow"]
 fn a_keyspace_that_one_node_knows_is_not_relied_on() {
-    Scenario::drawn(include_str!("new_keyspace_lost_with_its_node.json")).run();
+    SavedPlan::load(include_str!("new_keyspace_lost_with_its_node.json"))
+        .reproduces(["keyspace for backups created on one node only", "damaged disk replaced"]);
 }
 
 /// Forwarded writes waited for an epoch that a full disk could not store (I39).
 #[test]
 #[ignore = "slow"]
 fn a_full_disk_holds_no_forwarded_write() {
-    Scenario::drawn(include_str!("full_disk_holds_forwarded_writes.json")).run();
+    SavedPlan::load(include_str!("full_disk_holds_forwarded_writes.json"))
+        .reproduces(["write forwarded to a full node with an old topology"]);
 }
 
 /// Forwarded writes waited for an epoch that a resumed node was fetching over a dead link (I39).
 #[test]
 #[ignore = "slow"]
 fn a_resumed_node_holds_no_forwarded_write() {
-    Scenario::drawn(include_str!("resumed_node_holds_writes.json")).run();
+    SavedPlan::load(include_str!("resumed_node_holds_writes.json"))
+        .reseeded(1)
+        .adjusted(|plan| {
+            // Keep only the pause.
+            plan.faults.truncate(1);
+            plan.safety_ms = 10_000;
+        })
+        .reproduces(["write forwarded to a resumed node with an old topology"]);
 }
 
 /// A node that reached only a new node kept coordinating writes (I39).
 #[test]
 #[ignore = "slow"]
 fn a_new_node_does_not_hide_an_isolation() {
-    Scenario::drawn(include_str!("move_fails_serial_writes.json")).run();
+    SavedPlan::load(include_str!("move_fails_serial_writes.json"))
+        .reproduces(["founder reaches only new nodes"]);
 }
 
 /// A scan at `ALL` retried its Paxos read beside a full disk, while a write waited for the key (I39).
 #[test]
 #[ignore = "slow"]
 fn a_scan_at_all_blocks_no_serial_write() {
-    Scenario::drawn(include_str!("full_disk_beside_a_quota.json")).run();
+    SavedPlan::load(include_str!("full_disk_beside_a_quota.json"))
+        .reseeded(4)
+        .reproduces(["scan at ALL gave way beside a full disk"]);
 }
 
 /// A clone replaced an original that took more than a second to answer (I10).
@@ -273,77 +291,99 @@ fn a_clone_does_not_replace_a_slow_original() {
 #[test]
 #[ignore = "slow"]
 fn hints_that_expire_after_a_move_count_as_lag() {
-    Scenario::drawn(include_str!("lag_reported_too_low.json")).run();
+    SavedPlan::load(include_str!("lag_reported_too_low.json"))
+        .reproduces(["missed write followed up after a move"]);
 }
 
 /// A simulated node of the first release began epoch 2 as the only voter (I36).
 #[test]
 #[ignore = "slow"]
 fn the_first_release_decides_no_topology() {
-    Scenario::drawn(include_str!("topology_requested_from_first_release.json")).run();
+    SavedPlan::load(include_str!("topology_requested_from_first_release.json"))
+        .reproduces(["first release is the only voter"]);
 }
 
 /// A node that reached six new nodes, and none of the old ones, kept coordinating writes (I39).
 #[test]
 #[ignore = "slow"]
 fn many_new_nodes_do_not_hide_an_isolation() {
-    Scenario::drawn(include_str!("new_nodes_hide_isolation.json")).run();
+    SavedPlan::load(include_str!("new_nodes_hide_isolation.json"))
+        .reproduces(["founder reaches only a majority of new nodes"]);
 }
 
 /// A resumed node missed all epochs while it waited for a topology on a dead link, so its peers refused its proposals (I39).
 #[test]
 #[ignore = "slow"]
 fn a_resumed_node_follows_the_topology() {
-    Scenario::drawn(include_str!("fetch_over_dead_link.json")).run();
+    SavedPlan::load(include_str!("fetch_over_dead_link.json"))
+        .reproduces(["resumed node fetched the topology over a dead link"]);
 }
 
 /// The repair of a table copied all its records from the other datacenter too, and the backlog never drained (I37).
 #[test]
 #[ignore = "slow"]
 fn a_table_is_repaired_over_a_slow_link() {
-    Scenario::drawn(include_str!("salvage_over_slow_link.json")).run();
+    SavedPlan::load(include_str!("salvage_over_slow_link.json"))
+        .reproduces(["salvage over a loaded link"]);
 }
 
 /// A scale-in changed the majority of the clocks, and the nodes adopted the new time 500 ms apart (I51).
 #[test]
 #[ignore = "slow"]
 fn nodes_adopt_a_new_clock_majority_together() {
-    Scenario::drawn(include_str!("scale_in_changes_clock_majority.json")).run();
+    SavedPlan::load(include_str!("scale_in_changes_clock_majority.json"))
+        .reproduces(["removal changed the majority of the clocks"]);
 }
 
 /// A second voter loses its disk while the partitions of a lost machine move (I18, I75).
 #[test]
 #[ignore = "slow"]
 fn a_replacement_survives_the_loss_of_a_second_voter() {
-    Scenario::drawn(include_str!("voter_lost_during_replacement.json")).run();
+    SavedPlan::load(include_str!("voter_lost_during_replacement.json"))
+        .reproduces(["voters replaced after the loss was declared"]);
 }
 
 /// The only holder of a write loses its disk, stops owning the key, and owns it again (I1).
 #[test]
 #[ignore = "slow"]
 fn a_returning_owner_keeps_its_loss_on_record() {
-    Scenario::drawn(include_str!("sole_holder_returns.json")).run();
+    SavedPlan::load(include_str!("sole_holder_returns.json"))
+        .reseeded(1)
+        .adjusted(|plan| {
+            // Node 3 acknowledges writes that reach no other node, until it loses its store.
+            let workload = &mut plan.workload;
+            (workload.keys, workload.hot_per_mille, workload.ttl_per_mille) = (12, 0, 0);
+            (workload.think_ms, workload.levels) = (50, vec!["ONE".to_owned()]);
+            let kind = FaultKind::Cut { from: vec![3], to: vec![0, 1, 2] };
+            plan.faults.push(Fault { at_ms: 4_500, for_ms: 2_100, kind });
+            plan.faults.sort_by_key(|fault| fault.at_ms);
+        })
+        .reproduces(["owner returned after losing the only copy"]);
 }
 
 /// The key index reads a partition again after its damaged table is repaired (I13).
 #[test]
 #[ignore = "slow"]
 fn the_key_index_completes_after_a_repair() {
-    Scenario::drawn(include_str!("key_index_after_salvage.json")).run();
+    SavedPlan::load(include_str!("key_index_after_salvage.json"))
+        .reseeded(8)
+        .reproduces(["key index incomplete at rest", "damaged file salvaged"]);
 }
 
 /// A key is purged while a table that was damaged at rest is repaired (I1).
 #[test]
 #[ignore = "slow"]
 fn a_purge_during_the_last_repair_is_no_loss() {
-    Scenario::drawn(include_str!("purge_during_damage_at_rest.json")).run();
+    SavedPlan::load(include_str!("purge_during_damage_at_rest.json"))
+        .reproduces(["key purged during a salvage at rest"]);
 }
 
 /// The polls of purges and the copies of anti-entropy took the bandwidth that a backlog needed (I37).
 #[test]
 #[ignore = "slow"]
 fn a_backlog_drains_beside_purges_and_repairs() {
-    Scenario::drawn(include_str!("backlog_beside_purges.json")).run();
+    SavedPlan::load(include_str!("backlog_beside_purges.json"))
+        .reproduces(["purge polled an overdue backlog"]);
 }
 
 /// The repair of a table fetched all newer records in its range from another datacenter, and waited for a placement group that no
@@ -351,26 +391,34 @@ fn a_backlog_drains_beside_purges_and_repairs() {
 #[test]
 #[ignore = "slow"]
 fn a_table_is_repaired_over_a_busy_link() {
-    Scenario::drawn(include_str!("salvage_over_a_busy_link.json")).run();
+    SavedPlan::load(include_str!("salvage_over_a_busy_link.json"))
+        .reproduces(["salvage over a loaded link", "factors change during a salvage"]);
 }
 
-/// A Redis write that was minted after its deadline stayed on one replica (I3).
+/// A Redis write that failed in an overload stayed on one replica while anti-entropy was paused (I3). A record that is minted after
+/// its deadline is too rare for a plan, and has a unit test in the node's coordinator.
 #[test]
 #[ignore = "slow"]
 fn hints_heal_the_writes_of_an_overload() {
-    Scenario::drawn(include_str!("overload_with_hints_alone.json")).run();
+    SavedPlan::load(include_str!("overload_with_hints_alone.json")).reproduces([
+        "flood shed",
+        "Redis request failed",
+        "hint delivered",
+    ]);
 }
 
 /// A replica whose vote did not fit on its link got no hint, so the lag grew until anti-entropy ran (I37).
 #[test]
 #[ignore = "slow"]
 fn the_lag_ends_after_abstentions_on_a_flooded_link() {
-    Scenario::drawn(include_str!("abstentions_on_a_flooded_link.json")).run();
+    SavedPlan::load(include_str!("abstentions_on_a_flooded_link.json"))
+        .reproduces(["serving replica abstained"]);
 }
 
 /// A get waited until its deadline for a topology that the coordinator's full disk could not store (I39).
 #[test]
 #[ignore = "slow"]
 fn a_full_node_serves_serial_gets_after_their_replicas_have_moved() {
-    Scenario::drawn(include_str!("full_disk_beside_a_move.json")).run();
+    SavedPlan::load(include_str!("full_disk_beside_a_move.json"))
+        .reproduces(["read of a full node refused for its old topology"]);
 }

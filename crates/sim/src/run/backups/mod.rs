@@ -175,7 +175,11 @@ impl Operator {
         loop {
             let is_safe = match self.machine.ask(&request, Bytes::new()).await {
                 Some((Reply::KeyspaceCreated { known_by }, _)) => {
-                    usize::from(known_by) >= self.machine.safe_copies()
+                    let is_safe = usize::from(known_by) >= self.machine.safe_copies();
+                    if !is_safe {
+                        self.recorder.reach("keyspace for backups created on one node only");
+                    }
+                    is_safe
                 }
                 _ => self.machine.has_spread(name).await,
             };

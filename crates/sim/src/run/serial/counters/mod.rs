@@ -17,6 +17,7 @@ use atoll_prng::Prng;
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
+use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::Reply;
 use parking_lot::Mutex;
 
@@ -47,6 +48,8 @@ pub(in crate::run) struct Counters {
     founders: Vec<(NodeIndex, DcIndex)>,
     all: [Mutex<Counter>; 4],
     running: AtomicU32,
+    /// The latest timestamp in the counters' records, once the replicas agree.
+    newest: Mutex<Timestamp>,
 }
 
 impl Counters {
@@ -66,6 +69,7 @@ impl Counters {
             founders: world.members(),
             all: usages.map(|usage| Mutex::new(Counter::new(usage, resets))),
             running: AtomicU32::new(clients),
+            newest: Mutex::default(),
         });
         for _ in 0..clients {
             SerialClient::spawn(world, |client| counters.clone().drive(client));
@@ -85,6 +89,8 @@ impl Counters {
             let usage: Usage = counter.lock().usage;
             if is_gone { None } else { self.converged_record(world, usage) }
         });
+        let cells = records.iter().flatten().flat_map(Record::cells);
+        *self.newest.lock() = cells.map(|(_, cell)| cell.timestamp).max().unwrap_or_default();
         if !is_gone {
             run_to_end(world, "a counter cannot be read", |client| self.clone().read_all(client));
         }

@@ -25,6 +25,9 @@ impl Counters {
         world.align_clocks(SKEW_MAX);
         let Some(&(coordinator, _)) = self.founders.first() else { return };
         let now = world.recorder.wall(coordinator);
+        if self.newest.lock().0 > now.after(SKEW_MAX).as_micros() {
+            world.recorder.reach("new request ID behind a stored timestamp");
+        }
         for usage in self.all.iter().take(count).map(|counter| counter.lock().usage) {
             let id = RequestId::from_parts(now, u64::MAX.into());
             let (request, payload) =
