@@ -9,7 +9,7 @@ use crate::interface::Interface;
 
 pub(crate) const FILE: &str = "tests/compat/accepted.toml";
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Accepted(BTreeSet<(Interface, String)>);
 
 #[derive(serde::Deserialize)]

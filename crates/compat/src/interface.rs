@@ -7,6 +7,8 @@
 pub(crate) enum Interface {
     Rust,
     Python,
+    Typescript,
+    Go,
     Flags,
     Metrics,
     Probes,

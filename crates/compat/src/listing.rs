@@ -38,6 +38,10 @@ impl Listing {
         self.0.get(subject)
     }
 
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = (&String, &Facts)> {
+        self.0.iter()
+    }
+
     /// The number of subjects and facts.
     pub(crate) fn size(&self) -> usize {
         self.0.values().map(|facts| 1 + facts.len()).sum()
@@ -112,14 +116,17 @@ fn additions(old: &str, new: &str) -> Option<Vec<String>> {
     (old.is_subset(&new) && old != new).then(|| added.collect())
 }
 
-/// The kind and the names of the members, if `fact` lists all variants or all named fields.
+/// The kind and the names of the members, if `fact` lists all variants, named fields, methods or required members.
 fn members(fact: &str) -> Option<(&str, BTreeSet<&str>)> {
-    let (kind, list) = match fact.split_once(": ")? {
-        ("all variants", list) => ("variant", list),
-        ("all fields", list) => ("field", list.strip_prefix('{')?.strip_suffix('}')?),
+    let (name, list) = fact.split_once(": ")?;
+    let kind = match name {
+        "all variants" => return Some(("variant", list.split(", ").collect())),
+        "all fields" => "field",
+        "all methods" => "method",
+        "required members" => "required member",
         _ => return None,
     };
-    Some((kind, list.split(", ").collect()))
+    Some((kind, list.strip_prefix('{')?.strip_suffix('}')?.split_terminator(", ").collect()))
 }
 
 fn name(fact: &str) -> &str {

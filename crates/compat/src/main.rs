@@ -10,7 +10,7 @@ mod check;
 mod api;
 mod flags;
 mod probes;
-mod python;
+mod languages;
 mod release;
 mod baseline;
 mod accepted;

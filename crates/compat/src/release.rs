@@ -34,6 +34,7 @@ pub(crate) async fn check_programs(programs: &Programs, commit: &str) -> Result<
 /// The directory with the programs of `release`, by default the last one. The first call builds them from the git history.
 pub(crate) fn build(release: Option<&str>) -> Result<PathBuf> {
     let releases = Baselines::of_repository().releases()?;
+    let releases: Vec<_> = releases.into_iter().map(|release| release.commit).collect();
     let prefix = release.unwrap_or_default();
     let Some(commit) = releases.iter().rfind(|commit| commit.starts_with(prefix)) else {
         return Err(format!("`{prefix}` is not a recorded release; use one of {releases:?}").into());
