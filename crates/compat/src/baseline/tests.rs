@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use clap::ValueEnum;
 use tempfile::TempDir;
 
 use super::{Baselines, Interface, Listing, RELEASES, cumulative};
@@ -130,4 +131,14 @@ fn a_release_cannot_be_removed_from_the_list() {
     fs::write(&path, text.split_once("2 r2").unwrap().0).unwrap();
     let error = baselines.released(Interface::Flags).err().unwrap().to_string();
     assert!(error.contains("releases.txt was edited"), "{error}");
+}
+
+#[test]
+fn the_committed_baselines_match_their_checksums() {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/released");
+    let baselines = Baselines { directory: directory.into() };
+    let last = baselines.releases().unwrap().pop().unwrap().commit;
+    for &interface in Interface::value_variants() {
+        assert_eq!(baselines.released(interface).unwrap().last().unwrap().commit, last);
+    }
 }

@@ -27,6 +27,20 @@ pub(super) const SUITES: &[Suite] = &[
             row(Redis(2), Members, "ZADD scores {n} v{n}", "ZRANGE scores 0 -1"),
         ],
     },
+    Suite {
+        since: ClusterVersion::V6,
+        setup: &["keyspace create grouped --group-by /"],
+        workloads: &[
+            // Both builds must read each other's renewals.
+            row(
+                Cli(Old),
+                Counter,
+                "add sliding 1 -k types --renew-ttl 1d",
+                "get sliding -k types -o raw",
+            ),
+            row(Cli(Old), Members, "set old/{n} v{n} -k grouped", "scan old/ -k grouped --reverse"),
+        ],
+    },
 ];
 
 const SETUP: &[&str] = &[

@@ -119,7 +119,8 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
     ]);
     if scope == Scope::All {
         // Only an upgrade from an older cluster version includes a finalization.
-        let upgrades = format!("{checker} upgrade-test && {checker} upgrade-test --from 40105c18");
+        let upgrades = ["", " --from d5bae545", " --from 40105c18"];
+        let upgrades = upgrades.map(|from| format!("{checker} upgrade-test{from}")).join(" && ");
         steps.push(Step::new("upgrade-test", upgrades).needs("programs"));
         let benches =
             "--bin=wire --bin=costs --bin=healing --bin=failover --bin=fairness --bin=feeds";
