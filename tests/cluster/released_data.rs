@@ -10,8 +10,8 @@ use crate::gateway::Gateway;
 use crate::harness::{Folder, Process, ROOT, Seats, Start, spawn_node, started, until};
 use crate::redis::connection::Connection;
 
-const GATEWAYS: &str =
-    "[gateway]\nhttp = '127.0.0.1:0'\nredis = '127.0.0.1:0'\nredis_client = 'client'";
+const GATEWAYS: &str = "[gateway]\nhttp = '127.0.0.1:0'\nconsole_hosts = ['atoll']\n\
+    redis = '127.0.0.1:0'\nredis_client = 'client'";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_of_e788ebc1_opens() {
@@ -25,12 +25,64 @@ async fn a_data_directory_of_40105c18_opens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_of_d5bae545_opens() {
-    check_release("d5bae545", 1_798_823_681_820_951, async |folder, http, redis| {
-        check_since_0_1_1(folder, http, redis).await;
-        check_data_types(redis).await;
-        check_quota(http).await;
+    check_release("d5bae545", 1_798_823_681_820_951, check_since_0_1_2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_4ed2fce9_opens() {
+    check_release("4ed2fce9", 1_799_033_569_256_220, async |folder, http, redis| {
+        check_since_0_1_2(folder, http, redis).await;
+        check_renewals(redis).await;
+        check_reverse_cursor(folder, http).await;
     })
     .await;
+}
+
+/// The keys in a quarantined block must stay errors, instead of becoming absent.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantine_and_a_lost_majority_of_4ed2fce9_are_still_reported() {
+    const QUARANTINED: [u32; 24] = [
+        6, 12, 13, 15, 33, 34, 35, 41, 44, 45, 51, 54, 56, 59, 61, 63, 67, 69, 75, 79, 80, 83, 87,
+        98,
+    ];
+    let _seat = Seats::one().await;
+    let folder = unpack("data-4ed2fce9/failures.tar.gz");
+    for _ in 0..2 {
+        let (mut node, http) = start(&folder).await;
+        until("both conditions are reported", async || {
+            let overview = http.send("GET /v1/admin/overview", "").await.json();
+            let problems = overview["problems"].as_array().into_iter().flatten();
+            let is_reported = [("files-damaged", "`damaged`"), ("majority-lost", "eu-1, eu-2")]
+                .iter()
+                .all(|(code, words)| {
+                    problems.clone().any(|problem| {
+                        problem["code"] == *code && problem["detail"].to_string().contains(words)
+                    })
+                });
+            is_reported.then_some(()).ok_or_else(|| overview.to_string())
+        })
+        .await;
+        serves(&http, "damaged/keys/key-0").await;
+        for number in 0..100 {
+            let get = format!("GET /v1/keyspaces/damaged/keys/key-{number}");
+            let response = http.send(&get, "").await;
+            if QUARANTINED.contains(&number) {
+                response.is(503);
+            } else {
+                assert_eq!(
+                    response.is(200).body,
+                    format!("value of {number} ").repeat(8).as_bytes()
+                );
+            }
+        }
+        assert!(node.terminate().await.success());
+    }
+}
+
+async fn check_since_0_1_2(folder: &Folder, http: &Gateway, redis: &mut Connection) {
+    check_since_0_1_1(folder, http, redis).await;
+    check_data_types(redis).await;
+    check_quota(http).await;
 }
 
 async fn check_since_0_1_1(folder: &Folder, http: &Gateway, redis: &mut Connection) {
@@ -62,20 +114,11 @@ async fn check_release(
     check_more: impl AsyncFn(&Folder, &Gateway, &mut Connection),
 ) {
     let _seat = Seats::one().await;
-    let folder = Folder::create(&[("eu", 1)]);
-    let archive = File::open(format!("{ROOT}/tests/fixtures/data-{commit}/data.tar.gz")).unwrap();
-    tar::Archive::new(GzDecoder::new(archive)).unpack(folder.path("")).unwrap();
-    let password = read_line(&folder, "password.txt");
-    let config = fs::read_to_string(folder.config("eu-0")).unwrap();
-    let config = folder.write("eu-0.toml", format!("{config}\n{GATEWAYS}"));
+    let folder = unpack(&format!("data-{commit}/data.tar.gz"));
     // The second start reads what the first one has recovered and written.
     for sum in ["43\n", "44\n"] {
         folder.cli().ok(&["storage", "verify", "eu-0"]).await;
-        let mut node = spawn_node(&config, &folder.log("eu-0"), &[]);
-        let start = started(&mut node).await;
-        assert!(matches!(start, Start::Serving), "{start:?}");
-        let http =
-            Gateway { address: address(&node, "http").await, password: Some(password.clone()) };
+        let (mut node, http) = start(&folder).await;
         if sum == "44\n" {
             converted(&folder).await;
         }
@@ -87,6 +130,25 @@ async fn check_release(
         assert_eq!(added.body, sum.as_bytes());
         assert!(node.terminate().await.success());
     }
+}
+
+/// A folder with the contents of the archive `fixture`, and a node that has gateways.
+fn unpack(fixture: &str) -> Folder {
+    let folder = Folder::create(&[("eu", 1)]);
+    let archive = File::open(format!("{ROOT}/tests/fixtures/{fixture}")).unwrap();
+    tar::Archive::new(GzDecoder::new(archive)).unpack(folder.path("")).unwrap();
+    let config = fs::read_to_string(folder.config("eu-0")).unwrap();
+    folder.write("eu-0.toml", format!("{config}\n{GATEWAYS}"));
+    folder
+}
+
+async fn start(folder: &Folder) -> (Process, Gateway) {
+    let mut node = spawn_node(&folder.config("eu-0"), &folder.log("eu-0"), &[]);
+    let start = started(&mut node).await;
+    assert!(matches!(start, Start::Serving), "{start:?}");
+    let password = Some(read_line(folder, "password.txt"));
+    let http = Gateway { address: address(&node, "http").await, password };
+    (node, http)
 }
 
 /// Waits until the values have left the log: only the active segment remains.
@@ -110,13 +172,17 @@ async fn address(node: &Process, scheme: &str) -> String {
     line.split_once("://").unwrap().1.to_owned()
 }
 
-async fn check_keyspaces(http: &Gateway, lock_version: u64) {
-    let get = async |path: &str| http.send(&format!("GET /v1/keyspaces/{path}"), "").await;
-    until("the node serves reads", async || match get("default/keys/plain").await {
-        response if response.status == 503 => Err(format!("{response:?}")),
-        _ => Ok(()),
+async fn serves(http: &Gateway, path: &str) {
+    until("the node serves reads", async || {
+        let response = http.send(&format!("GET /v1/keyspaces/{path}"), "").await;
+        if response.status == 503 { Err(format!("{response:?}")) } else { Ok(()) }
     })
     .await;
+}
+
+async fn check_keyspaces(http: &Gateway, lock_version: u64) {
+    let get = async |path: &str| http.send(&format!("GET /v1/keyspaces/{path}"), "").await;
+    serves(http, "default/keys/plain").await;
     for (path, value) in [
         ("default/keys/plain", "new"),
         ("default/keys/large", &"x".repeat(5000)),
@@ -184,6 +250,31 @@ async fn check_data_types(redis: &mut Connection) {
     ] {
         redis.becomes(command, reply).await;
     }
+}
+
+/// `sliding` and `recent` keep the additions from before their renewal. `window` has none from before it expired.
+async fn check_renewals(redis: &mut Connection) {
+    for (command, reply) in [
+        ("SELECT 2", "+OK"),
+        ("INCR sliding", ":6"),
+        ("DECR sliding", ":5"),
+        ("EXPIRETIME sliding", ":4952633582"),
+        ("HGET recent ada", "$3"),
+        ("EXPIRETIME recent", ":4952633582"),
+        ("GET window", "$1"),
+        ("TTL window", ":-1"),
+    ] {
+        redis.becomes(command, reply).await;
+    }
+}
+
+/// The first page had `ada/4` and `ada/3`.
+async fn check_reverse_cursor(folder: &Folder, http: &Gateway) {
+    let cursor = read_line(folder, "reverse-cursor.txt");
+    let scan = format!("GET /v1/keyspaces/events/scan?prefix=ada/&reverse=true&cursor={cursor}");
+    let page = http.send(&scan, "").await.is(200).json();
+    let keys: Vec<_> = page["items"].as_array().unwrap().iter().map(|item| &item["key"]).collect();
+    assert_eq!(keys, ["ada/2", "ada/1"]);
 }
 
 /// Sizes are not stored, so the node must find out again that the keyspace is full.

@@ -106,8 +106,27 @@ async fn every_reader_has_the_sums_of_both_sides_of_a_partition() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_d5bae545_restores() {
-    let root = Path::new(ROOT).join("tests/fixtures/backup-d5bae545");
+    restore_release(&Cluster::single().await, "d5bae545").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_4ed2fce9_restores() {
     let cluster = Cluster::single().await;
+    let cli = restore_release(&cluster, "4ed2fce9").await;
+    for (line, expected) in
+        [("add sliding 1", "6"), ("edit recent --add ada=1", "4"), ("add window 1", "2")]
+    {
+        let sum = run(&cli, &format!("{line} -k types")).await.expect_code(0);
+        assert_eq!(sum.text().trim(), expected, "{line}");
+    }
+    let renewed = run(&cli, "get sliding -k types -o json").await.expect_code(0).json();
+    let expiry = renewed["values"][0]["expires_at"].as_str();
+    assert!(expiry.is_some_and(|time| time.starts_with("2126-12-11T03:33:0")), "{renewed}");
+}
+
+/// Restores the backup of `commit`, and checks the contents that these fixtures share.
+async fn restore_release(cluster: &Cluster, commit: &str) -> Cli {
+    let root = Path::new(ROOT).join(format!("tests/fixtures/backup-{commit}"));
     let cli = Vault { root, _temporary: None }.with(cluster.cli());
     run_all(&cli, &["backup verify", "backup restore"]).await;
     for (line, expected) in [
@@ -123,4 +142,5 @@ async fn a_backup_of_d5bae545_restores() {
     assert!(tags.text().contains("new"), "{}", tags.text());
     let shown = run(&cli, "keyspace show types -o json").await.expect_code(0).json();
     assert_eq!(shown["quota_bytes"], 1 << 30, "{shown}");
+    cli
 }
