@@ -35,7 +35,8 @@ impl Accepted {
     /// The differences that are not accepted, and the stale entries. `found` has the differences from all releases.
     pub(crate) fn problems(&self, interface: Interface, found: &BTreeSet<String>) -> Vec<String> {
         let rejected = found.iter().filter(|line| !self.contains(interface, line)).cloned();
-        let stale = self.0.iter().filter(|(of, line)| *of == interface && !found.contains(line));
+        let stale =
+            self.0.iter().filter(|(section, line)| *section == interface && !found.contains(line));
         rejected
             .chain(stale.map(|(_, line)| format!("stale, remove from {FILE}: {line}")))
             .collect()

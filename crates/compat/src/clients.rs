@@ -29,7 +29,7 @@ pub(crate) async fn redis(address: &str, database: u16, command: &str) -> Result
     let reply = reply.filter(|reply| !reply.starts_with('-'));
     let reply = reply.ok_or_else(|| format!("`{command}` failed: {replies:?}"))?;
     let values = reply.lines().filter(|line| !line.starts_with(['*', '$']));
-    Ok(Vec::from_iter(values.map(|line| line.trim_start_matches([':', '+']))).join("\n"))
+    Ok(values.map(|line| line.trim_start_matches([':', '+'])).collect::<Vec<_>>().join("\n"))
 }
 
 /// Sends `request`, and reads until the server closes the connection.

@@ -74,7 +74,7 @@ fn requirements(usage: &str) -> String {
             _ => {}
         }
     }
-    format!("requires: {}", Vec::from_iter(outline.split_whitespace()).join(" "))
+    format!("requires: {}", outline.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 /// Adds the facts of `-k, --keyspace <NAME>`, and returns the long name.
@@ -95,9 +95,11 @@ fn add_flag(syntax: &str, facts: &mut Facts) -> String {
 fn notes(lines: &[&str]) -> Vec<String> {
     let values = lines.iter().skip_while(|line| **line != "Possible values:");
     let values = values.filter_map(|line| line.strip_prefix("- ")?.split(':').next());
-    let mut notes = Vec::from_iter(values.map(|value| format!("accepts {value}")));
+    let mut notes: Vec<_> = values.map(|value| format!("accepts {value}")).collect();
     let text = lines.join(" ");
-    for (label, items) in text.split('[').filter_map(|it| it.split_once(']')?.0.split_once(": ")) {
+    for (label, items) in
+        text.split('[').filter_map(|part| part.split_once(']')?.0.split_once(": "))
+    {
         let each = items.split(", ");
         match label {
             "possible values" => notes.extend(each.map(|value| format!("accepts {value}"))),

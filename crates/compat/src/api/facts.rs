@@ -154,7 +154,7 @@ fn has_attribute(item: &Value, name: &str) -> bool {
 }
 
 fn sorted_names(items: &[&Value]) -> String {
-    let mut names = Vec::from_iter(items.iter().map(|item| text(&item["name"])));
+    let mut names: Vec<_> = items.iter().map(|item| text(&item["name"])).collect();
     names.sort_unstable();
     names.join(", ")
 }

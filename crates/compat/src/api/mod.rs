@@ -43,7 +43,7 @@ pub(crate) fn document(root: &Path) -> Result<Docs> {
     let published = array(&metadata["packages"]).filter(|package| package["publish"].is_null());
     let targets = published.flat_map(|package| array(&package["targets"]));
     let libraries = targets.filter(|target| target["kind"][0] == "lib");
-    let names = Vec::from_iter(libraries.map(|target| text(&target["name"])));
+    let names: Vec<_> = libraries.map(|target| text(&target["name"])).collect();
     if let Some(directory) = std::env::var_os(JSON_VARIABLE) {
         return Docs::read(Path::new(&directory), &names);
     }
@@ -73,7 +73,7 @@ pub(crate) fn describe(docs: &Docs, released: &Listing) -> Listing {
             listing.add(&path, [format!("same as: {name}")]);
         }
     }
-    let mut pending = Vec::from_iter(names.keys().copied());
+    let mut pending: Vec<_> = names.keys().copied().collect();
     let mut listed = BTreeSet::new();
     while let Some(item) = pending.pop() {
         if listed.insert(item) {

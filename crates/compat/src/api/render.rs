@@ -26,9 +26,12 @@ pub(super) fn name(docs: &Docs, names: &Names, item: Item) -> String {
 
 impl Renderer<'_> {
     pub(super) fn function(&mut self, function: &Value) -> String {
-        let qualifier = |word| match function["header"][format!("is_{word}")] == true {
-            true => format!("{word} "),
-            false => String::new(),
+        let qualifier = |word| {
+            if function["header"][format!("is_{word}")] == true {
+                format!("{word} ")
+            } else {
+                String::new()
+            }
         };
         let inputs = self.join(&function["sig"]["inputs"], ", ", |this, input| {
             let receiver = if input[0] == "self" { "self: " } else { "" };
@@ -54,7 +57,7 @@ impl Renderer<'_> {
     }
 
     pub(super) fn bounds(&mut self, bounds: &Value) -> String {
-        let mut bounds = Vec::from_iter(array(bounds).map(|bound| self.term(bound)));
+        let mut bounds: Vec<_> = array(bounds).map(|bound| self.term(bound)).collect();
         bounds.sort();
         bounds.join(" + ")
     }
@@ -79,7 +82,8 @@ impl Renderer<'_> {
             "function_pointer" => self.function(inner),
             "impl_trait" | "constraint" => format!("impl {}", self.bounds(inner)),
             "dyn_trait" => {
-                let traits = self.join(&inner["traits"], " + ", |this, it| this.path(&it["trait"]));
+                let traits =
+                    self.join(&inner["traits"], " + ", |this, bound| this.path(&bound["trait"]));
                 format!("dyn {traits}{}", wrap(" + ", lifetime, ""))
             }
             "qualified_path" => {
@@ -91,7 +95,8 @@ impl Renderer<'_> {
             "trait_bound" => self.path(&inner["trait"]),
             "bound_predicate" => format!("{}: {}", self.term(of), self.bounds(&inner["bounds"])),
             "angle_bracketed" => {
-                let mut all = Vec::from_iter(array(&inner["args"]).map(|it| self.term(it)));
+                let mut all: Vec<_> =
+                    array(&inner["args"]).map(|argument| self.term(argument)).collect();
                 for it in array(&inner["constraints"]) {
                     all.push(format!("{} = {}", text(&it["name"]), self.term(&it["binding"])));
                 }
@@ -128,7 +133,7 @@ impl Renderer<'_> {
 
     fn join(&mut self, list: &Value, by: &str, render: fn(&mut Self, &Value) -> String) -> String {
         let parts = array(list).map(|value| render(self, value));
-        Vec::from_iter(parts.filter(|part| !part.is_empty())).join(by)
+        parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(by)
     }
 }
 

@@ -146,7 +146,7 @@ impl<'a> Session<'a> {
             let output = self.send(probe.request).await?;
             let facts = shape::facts(&output);
             let is_ready =
-                [&output.body, &output.stderr].iter().any(|it| it.contains(probe.awaited));
+                [&output.body, &output.stderr].iter().any(|text| text.contains(probe.awaited));
             let is_compatible = is_compatible(&facts);
             let patience = if is_ready { self.patience } else { PATIENCE };
             if !(is_ready && is_compatible) && probe.is_repeatable && started.elapsed() < patience {
@@ -172,7 +172,9 @@ impl<'a> Session<'a> {
         for (name, value) in &self.variables {
             request = request.replace(name, value);
         }
-        if let Some((address, line)) = request.strip_prefix('@').and_then(|it| it.split_once(' ')) {
+        if let Some((address, line)) =
+            request.strip_prefix('@').and_then(|rest| rest.split_once(' '))
+        {
             clients::http(address, "", line).await
         } else if request.starts_with(char::is_uppercase) {
             clients::http(&self.gateway, &self.token, &request).await

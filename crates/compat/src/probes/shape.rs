@@ -67,7 +67,8 @@ fn routes(document: &Value, facts: &mut Facts) {
             // All routes share the error responses, which the probes of errors cover.
             let responses =
                 entries(&operation["responses"]).filter(|(status, _)| status.starts_with('2'));
-            for (name, body) in responses.chain(operation.get("requestBody").map(|it| ("body", it)))
+            for (name, body) in
+                responses.chain(operation.get("requestBody").map(|body| ("body", body)))
             {
                 let prefix = format!("{route} {name}");
                 let body = resolve(document, body);

@@ -56,7 +56,7 @@ impl Cluster {
             fs::write(cluster.home.join(format!("n{node}.toml")), config)?;
         }
         fs::write(cluster.home.join("topology.toml"), topology)?;
-        let seeds = Vec::from_iter((0..FOUNDERS).map(|node| cluster.address(node)));
+        let seeds: Vec<_> = (0..FOUNDERS).map(|node| cluster.address(node)).collect();
         let profile = format!(
             "cluster = 'upgrade'\nseeds = {seeds:?}\ndeadline = '10s'\nca = '../certs/ca.crt'\n\
              certificate = '../certs/client.crt'\nkey = '../certs/client.key'\n\

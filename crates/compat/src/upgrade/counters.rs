@@ -47,8 +47,8 @@ pub(super) async fn create(cluster: &Cluster) -> Result<()> {
 
 pub(super) async fn verify(cluster: &Cluster) -> Result<()> {
     for (key, expected) in VALUES.iter().filter(|_| has_counters(cluster)) {
-        let get: String = format!("get {key} --types -o json");
-        let found: String = until("a counter is read", async || {
+        let get = format!("get {key} --types -o json");
+        let found = until("a counter is read", async || {
             run(cluster, &get).await.map_err(|error| error.to_string())
         })
         .await;
@@ -67,7 +67,7 @@ pub(super) async fn finish(cluster: &Cluster) -> Result<()> {
         return Ok(());
     }
     for (addition, expected) in LATER {
-        let sum: String = run(cluster, addition).await?;
+        let sum = run(cluster, addition).await?;
         if sum.trim() != *expected {
             return Err(format!("expected {expected} from `{addition}`, not `{sum}`").into());
         }

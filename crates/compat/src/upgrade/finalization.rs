@@ -88,7 +88,7 @@ async fn check_data_types(cluster: &Cluster) -> Result<()> {
     for build in [Build::New, Build::Old] {
         cluster.atoll(build, "add views 2 -k merged").await?;
     }
-    let sum: String = cluster.atoll(Build::Old, "get views -k merged -o raw").await?;
+    let sum = cluster.atoll(Build::Old, "get views -k merged -o raw").await?;
     if sum.trim() != "4" {
         return Err(format!("expected the sum 4, not `{sum}`").into());
     }

@@ -43,7 +43,7 @@ impl Loadgen {
         let report: Value = serde_json::from_str(&show.await?)?;
         let series = report.get("series").and_then(Value::as_array);
         let sum = |name: &str| -> Option<u64> {
-            series?.iter().map(|it| it.get("facts")?.get(name)?.as_u64()).sum()
+            series?.iter().map(|sample| sample.get("facts")?.get(name)?.as_u64()).sum()
         };
         if sum("stale") != Some(0) || sum("corrupt") != Some(0) || sum("bytes_read") < Some(1) {
             return Err(format!("loadgen read stale or corrupt values, or none:\n{output}").into());

@@ -69,7 +69,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     let loadgen = Loadgen::start(&cluster)?;
     let workloads = suites.flat_map(|suite| suite.workloads);
-    let writers = Vec::from_iter(workloads.map(|it| Writer::new(&cluster, it)));
+    let writers: Vec<_> = workloads.map(|workload| Writer::new(&cluster, workload)).collect();
     let mut upgrade = Upgrade { cluster: &cluster, writers: &writers, loadgen, nodes };
     tokio::select! {
         result = upgrade.run() => result?,

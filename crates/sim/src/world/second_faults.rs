@@ -141,7 +141,7 @@ impl World {
         let fits =
             |fault: &Fault| class(&fault.kind) && !self.plan.may_hide_rollback(at_ms, fault.for_ms);
         let fitting = self.plan.faults.iter().enumerate().filter(|(_, fault)| fits(fault));
-        let fitting = Vec::from_iter(fitting.map(|(number, _)| number));
+        let fitting: Vec<_> = fitting.map(|(number, _)| number).collect();
         let chance = usize::try_from(self.plan.seed.wrapping_add(salt)).unwrap_or(0);
         if let Some(&number) = chance.checked_rem(fitting.len()).and_then(|at| fitting.get(at)) {
             self.recorder.reach(situation);
