@@ -5,6 +5,7 @@
 use std::fs::{self, File};
 
 use flate2::read::GzDecoder;
+use futures_util::future::join_all;
 
 use crate::gateway::Gateway;
 use crate::harness::{Folder, Process, ROOT, Seats, Start, spawn_node, started, until};
@@ -212,9 +213,11 @@ async fn check_settings(folder: &Folder, http: &Gateway) {
     // A closed keyspace is hidden from clients without a grant.
     http.send("GET /v1/keyspaces/closed/keys/any", "").await.refused(404, "keyspace-not-found");
     let limited = http.with_password(Some(&read_line(folder, "limited-password.txt")));
+    // The gateway delays a request that is only slightly early, so consecutive ones are rarely refused.
     until("the client exceeds its rate limit", async || {
-        let response = limited.send("GET /v1/keyspaces/default/keys/plain", "").await;
-        if response.status == 200 { Err(format!("{response:?}")) } else { Ok(response) }
+        let burst = (0..8).map(|_| limited.send("GET /v1/keyspaces/default/keys/plain", ""));
+        let refused = join_all(burst).await.into_iter().find(|response| response.status != 200);
+        refused.ok_or_else(|| "all requests succeeded".to_owned())
     })
     .await
     .refused(429, "rate-limited");
