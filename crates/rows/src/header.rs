@@ -182,8 +182,7 @@ fn show(record: &Record) -> String {
 
 fn no_header(first: &Record, options: &LoadOptions) -> Stop {
     let value = options.value_name().map(|name| format!(" and `{name}`")).unwrap_or_default();
-    let wanted =
-        format!("`{}`{value}", options.key_names().into_iter().collect::<Vec<_>>().join("`, `"));
+    let wanted = format!("`{}`{value}", options.key_names().collect::<Vec<_>>().join("`, `"));
     if let Some(names) = &options.columns {
         let fix = format!(
             "--columns lists {} column(s); list all of them, including {wanted}",

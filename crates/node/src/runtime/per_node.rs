@@ -135,7 +135,7 @@ mod tests {
     fn retired_nodes_get_no_value() {
         let table = PerNode::new(65_000, |node| node.0);
         let accessed = [2, 64_999].map(|node| (NodeIndex(node), &table[NodeIndex(node)]));
-        assert_eq!(table.used().into_iter().collect::<Vec<_>>(), accessed);
+        assert_eq!(table.used().collect::<Vec<_>>(), accessed);
         assert_eq!(filled(&table.pages).count(), 2);
     }
 

@@ -285,10 +285,10 @@ impl LinkWatch {
     fn on_repair_request(&mut self, request: &RepairRequest) -> Option<Sent> {
         match request {
             RepairRequest::Leaves { partition, .. } => _ = self.compared.insert(*partition),
-            RepairRequest::Fetch { keys } | RepairRequest::Store { keys, .. } => {
-                if keys.iter().any(|key| self.is_losing_a_sibling(key)) {
-                    self.recorder.reach("key repaired during the purge of a sibling");
-                }
+            RepairRequest::Fetch { keys } | RepairRequest::Store { keys, .. }
+                if keys.iter().any(|key| self.is_losing_a_sibling(key)) =>
+            {
+                self.recorder.reach("key repaired during the purge of a sibling");
             }
             RepairRequest::Done { partition } => _ = self.compared.remove(partition),
             RepairRequest::Holdings { partition, .. }

@@ -149,7 +149,7 @@ impl Driver for Redis {
         _: Level,
     ) -> Reply<'a, Option<Stored>> {
         Box::pin(async move {
-            let deleted = self.send(command("DEL", key), Write).await?;
+            let deleted = self.send::<u64>(command("DEL", key), Write).await?;
             Ok((deleted > 0).then(Stored::default))
         })
     }
@@ -157,7 +157,7 @@ impl Driver for Redis {
     fn add<'a>(&'a self, key: &'a str, _: Level) -> Reply<'a, ()> {
         Box::pin(async move {
             let mut lease = self.connections.lease(self.timeout).await?;
-            let sum = parse(lease.send(&command("INCR", key), Write).await?)?;
+            let sum = parse::<i64>(lease.send(&command("INCR", key), Write).await?)?;
             if let Some(millis) = self.ttl_millis.filter(|_| sum == 1) {
                 let expiry = lease.send(command("PEXPIRE", key).arg(millis), Write).await;
                 expiry.map_err(|failure| Failure { may_have_applied: true, ..failure })?;
