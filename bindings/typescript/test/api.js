@@ -90,7 +90,8 @@ function describeType(symbol) {
 function describeValue(symbol) {
   const type = checker.getTypeOfSymbol(symbol);
   if (symbol.flags & SymbolFlags.Class) {
-    describeCalls("new", type.getConstructSignatures());
+    const isAbstract = hasModifier(symbol.valueDeclaration?.resolve(), ModifierFlags.Abstract);
+    if (!isAbstract) describeCalls("new", type.getConstructSignatures());
     describeMembers(type, "static .");
   } else if (symbol.flags & SymbolFlags.Function) describeCalls("call", type.getCallSignatures());
   else fact(`value: ${render(type, "value")}`);
@@ -125,9 +126,14 @@ function describeCalls(name, overloads) {
   }
 }
 
-/** @param {object | undefined} declaration */
+/** @param {object | undefined} declaration @param {number} modifiers */
+function hasModifier(declaration, modifiers) {
+  return declaration && "modifierFlags" in declaration && Number(declaration.modifierFlags) & modifiers;
+}
+
+/** Whether applications cannot use it. @param {object | undefined} declaration */
 function isPrivate(declaration) {
-  return declaration && "modifierFlags" in declaration && Number(declaration.modifierFlags) & ModifierFlags.Private;
+  return hasModifier(declaration, ModifierFlags.Private | ModifierFlags.Protected);
 }
 
 /** The public members that the package declares, with inherited ones. @param {Type} type */

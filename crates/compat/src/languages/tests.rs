@@ -31,6 +31,8 @@ export class Client {
 }
 class Session {}
 export { Session };
+export class Cache {}
+export class Pool { size(): void {} }
 export class Failure extends Error {}
 export function open(retries = 1): void {}
 export const LIMIT = 10;
@@ -145,6 +147,8 @@ fn only_breaking_changes_of_typescript_are_rejected() {
         ("key: string", "key: number", "Client: `.get(1) accepts string` is missing"),
         ("from?: string", "from?: string; to: string", "Client: `.scan(1) accepts {}` is missing"),
         ("close()", "private close()", "Client: `.close: (0 required) => void` is missing"),
+        ("size()", "protected size()", "Pool: `.size: (0 required) => void` is missing"),
+        ("class Cache", "abstract class Cache", "Cache: `new: (0 required) => Cache`"),
         ("export { Session", "export type { Session", "Session: `new: (0 required) => Session`"),
         ("Failure extends Error", "Failure extends RangeError", "Failure: `extends Error`"),
         ("retries = 1", "retries: number", "became `call: (1 required) => void`"),
