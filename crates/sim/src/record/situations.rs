@@ -57,7 +57,7 @@ pub(crate) struct Sample {
 #[derive(Default)]
 pub(super) struct NodeWatch {
     sample: Sample,
-    /// The last time at which it was seen paused.
+    /// When it was most recently seen paused.
     paused_at: Option<MonoTime>,
     /// The peers that it has had gossip from.
     met: BTreeSet<ProcessId>,
