@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-pub use priority::{has_yielded, lower_thread_priority, yield_if_low_priority};
+pub use priority::{cpu_wait, has_yielded, lower_thread_priority, yield_if_low_priority};
 
 /// Whether this build uses the features of Linux.
 pub const USES_LINUX: bool = cfg!(target_os = "linux") && option_env!("ATOLL_PORTABLE").is_none();
@@ -54,6 +54,14 @@ pub fn prefetch(file: &File, offset: u64, bytes: NonZeroU64) {
     #[cfg(target_os = "linux")]
     if USES_LINUX {
         _ = rustix::fs::fadvise(file, offset, Some(bytes), rustix::fs::Advice::WillNeed);
+    }
+}
+
+/// Drops the clean pages in a range of `file` from the page cache.
+pub fn evict(file: &File, offset: u64, bytes: NonZeroU64) {
+    #[cfg(target_os = "linux")]
+    if USES_LINUX {
+        _ = rustix::fs::fadvise(file, offset, Some(bytes), rustix::fs::Advice::DontNeed);
     }
 }
 

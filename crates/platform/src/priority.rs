@@ -42,6 +42,15 @@ pub fn yield_if_low_priority() {
     }
 }
 
+/// How long this thread has waited for a CPU since it started, if the kernel counts that.
+pub fn cpu_wait() -> Option<Duration> {
+    let text = USES_LINUX.then(|| std::fs::read_to_string("/proc/thread-self/schedstat"))?.ok()?;
+    let mut fields = text.split_whitespace().skip(1).map(str::parse::<u64>);
+    let (nanos, time_slices) = (fields.next()?.ok()?, fields.next()?.ok()?);
+    // A kernel that does not count reports zeroes.
+    (time_slices > 0).then(|| Duration::from_nanos(nanos))
+}
+
 /// Whether this thread has ever yielded. For tests.
 pub fn has_yielded() -> bool {
     TURN_END.get().is_some_and(|end| !end.is_zero())

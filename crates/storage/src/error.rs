@@ -103,10 +103,21 @@ pub enum Error {
     },
 }
 
+/// The I/O error of a read that includes a confirmed bad sector.
+#[derive(Debug, thiserror::Error)]
+#[error("the sector is unreadable")]
+pub(crate) struct BadSector;
+
 impl Error {
     /// Whether a *write* that failed with this error may nevertheless be found after the store is opened again.
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Error::Poisoned { .. })
+    }
+
+    /// Whether a read has failed with `EIO`. It may succeed later, or become [`Error::Corrupt`]
+    /// ([`Engine::recheck_reads`](crate::Engine::recheck_reads)).
+    pub fn is_failed_read(&self) -> bool {
+        matches!(self, Error::Disk { action: "read", source, .. } if is_io_failure(source))
     }
 
     pub(crate) fn corrupt(file: &str, offset: u64, what: &'static str) -> Error {
@@ -163,6 +174,11 @@ pub fn exhausted(error: &io::Error) -> Option<Limit> {
         io::ErrorKind::QuotaExceeded => Some(Limit::DiskFreeBytes),
         _ => is_open_files.then_some(Limit::OpenFiles),
     }
+}
+
+/// Whether `error` is `EIO`.
+pub(crate) fn is_io_failure(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(Errno::IO.raw_os_error())
 }
 
 fn overload(what: Limit, limit: u64) -> String {

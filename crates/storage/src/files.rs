@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::{Disk, DiskFile, OpenHow, SyncError};
-use crate::error::Error;
+use crate::error::{BadSector, Error};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The directory of the store: the disk's root.
@@ -183,6 +183,9 @@ impl StoreFile {
                 Ok(0) => return Err(self.corrupt(offset, "the file ends inside a structure")),
                 Ok(got) => filled += got,
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                Err(error) if error.get_ref().is_some_and(|cause| cause.is::<BadSector>()) => {
+                    return Err(self.corrupt(offset, "a sector is unreadable"));
+                }
                 Err(error) => return Err(Error::disk("read", &self.name, error)),
             }
         }

@@ -70,6 +70,7 @@ mod harness;
 
 mod options;
 
+mod sectors;
 mod files;
 
 mod codec;
@@ -102,4 +103,5 @@ pub use inspect::{Checked, FileFormat, InspectError, StoreReport, dump_file, ver
 pub use merge::{MergeError, MergeOperator};
 pub use options::{Compression, Durability, Options};
 pub use quarantine::{KeyTags, Quarantine};
+pub use sectors::RECHECK_INTERVAL;
 pub use value_log::{Packer, Unpacked, Unpacker};

@@ -227,4 +227,19 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a restart while the unreadable ranges of a rewritten table wait for their repair.
     QuarantineForgotten = "quarantine-forgotten", "Atoll 2027-01", "P8", Tests("atoll_sim", "enumerate::quarantine::"),
         "after a restart, lost keys read as absent and deleted keys return";
+
+    /// Every read that fails with `EIO` is reported as corruption at once (`storage/sectors`).
+    /// Circumstance: a disk fails for a moment while the node starts.
+    ReadErrorIsDamage = "read-error-is-damage", "Atoll 2027-01", "P1", Tests("atoll_node", "an_unreadable_store_keeps_its_hints"),
+        "the hints are erased, and a repair gives up intact blocks";
+
+    /// A range that fails again is a bad sector, even if no other read succeeds (`storage/sectors`).
+    /// Circumstance: a disk controller resets.
+    OutageIsDamage = "outage-is-damage", "Atoll 2027-01", "P1", Tests("atoll_storage", "sectors::"),
+        "a repair discards the last copy of intact data";
+
+    /// A read from the page cache counts as proof that the disk works (`storage/sectors`).
+    /// Circumstance: a disk controller resets while part of a file is cached.
+    ControlReadFromCache = "control-read-from-cache", "Atoll 2027-01", "P1", Tests("atoll_storage", "sectors::"),
+        "a repair discards the last copy of intact data";
 }

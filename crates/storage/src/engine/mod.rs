@@ -94,6 +94,7 @@ use crate::finding::KeyRange;
 use crate::merge::MergeOperator;
 use crate::options::Options;
 use crate::quarantine::{KeyTags, Quarantine};
+use crate::sectors::{Sectors, WatchedDisk};
 use crate::version::LEVELS;
 
 pub use changes::{ChangePage, Revision};
@@ -136,6 +137,7 @@ pub struct Engine {
     warmer: Warmer,
     demand: DemandMeter,
     reclaimer: Reclaimer,
+    sectors: Arc<Sectors>,
     /// The lock on the store's directory. It is the last field, so that it is released after all others are dropped.
     _lock: Box<dyn Lock>,
 }
@@ -171,6 +173,8 @@ impl Engine {
         merge: Arc<dyn MergeOperator>,
         readers: usize,
     ) -> Result<Engine, Error> {
+        let sectors = Arc::new(Sectors::new(disk));
+        let disk: Arc<dyn Disk> = Arc::new(WatchedDisk(Arc::clone(&sectors)));
         let opened =
             recovery::open(Arc::clone(&disk), options.clone(), Arc::clone(&merge), readers);
         let opened = match opened {
@@ -179,12 +183,12 @@ impl Engine {
             }
             opened => opened,
         };
-        let engine = Engine::assemble(opened?);
+        let engine = Engine::assemble(opened?, sectors);
         engine.store.reserve.ensure(&*engine.store.disk, &engine.store.options);
         Ok(engine)
     }
 
-    fn assemble(opened: Opened) -> Engine {
+    fn assemble(opened: Opened, sectors: Arc<Sectors>) -> Engine {
         let Opened { store, log, lock } = opened;
         let store = Arc::new(store);
         let log_sync = Arc::new(LogSync::new(Arc::clone(log.durable()), Arc::clone(&store)));
@@ -211,6 +215,7 @@ impl Engine {
             store,
             warmer: Warmer::default(),
             demand: DemandMeter::default(),
+            sectors,
             _lock: lock,
         }
     }
@@ -347,6 +352,20 @@ impl Engine {
         on_read: &mut dyn FnMut(u64),
     ) -> Result<ScrubStep, Error> {
         scrub::scrub(&self.store, from, on_read)
+    }
+
+    /// The tables and value files whose reads have failed with `EIO`, and that wait for [`recheck_reads`](Engine::recheck_reads).
+    pub fn failing_files(&self) -> Vec<String> {
+        self.sectors.suspects()
+    }
+
+    /// Reads the [failing files](Engine::failing_files) again. Call it every [`RECHECK_INTERVAL`](crate::RECHECK_INTERVAL). A range that keeps
+    /// failing while other reads succeed is a bad sector, and reads of it then return [`Error::Corrupt`]. Returns the files
+    /// in which this call has found one.
+    ///
+    /// Cost: reads each of these files once, and then only its unreadable pages.
+    pub fn recheck_reads(&self) -> Vec<String> {
+        self.sectors.recheck()
     }
 
     /// The position of a scrub that has read `bytes`, over any number of cycles, and the approximate bytes of one cycle. Reads
