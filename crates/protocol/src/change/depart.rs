@@ -7,7 +7,7 @@
 
 use super::factors::{fit_all, most_in, name_of, target};
 use super::{Action, NewNode, Plan, Reason, Rejection, Removal, edited};
-use crate::collections::VecMap;
+use crate::collections::{VecMap, VecSet};
 use crate::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
 use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
@@ -317,13 +317,16 @@ fn record_loss(
     plan: &mut Plan,
 ) -> Result<(), Rejection> {
     let placement = Placement::compute(topology, keyspaces.pairs(topology));
-    let affected =
-        |is_affected| count_partitions(&plan.lost, topology, keyspaces, &placement, is_affected);
+    let affected = |is_affected| {
+        count_partitions((&plan.lost, None), topology, keyspaces, &placement, is_affected)
+    };
     let mut without_replica = affected(|lost, all| lost == all);
     // A keyspace can lose data once a majority of its replicas is lost, because the survivors may lack a write.
     let (serial, mut plain): (Vec<_>, Vec<_>) =
         affected(|lost, all| lost > all / 2).into_iter().partition(|(id, _)| id.is_serial());
     plain.retain(|count| !without_replica.contains(count));
+    let local =
+        local_warning(&affected(|lost, all| lost > all / 2), topology, keyspaces, &placement, plan);
     let nodes: Vec<_> =
         plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone())).collect();
     assert!(!nodes.is_empty(), "a loss names its nodes");
@@ -365,12 +368,46 @@ fn record_loss(
         let detail = format!("warning: {}", warnings.join(". Also, "));
         plan.actions.push(Action::new("majority-lost", detail));
     }
+    plan.actions.extend(local);
     without_replica.retain(|(id, _)| !id.is_serial());
     loss.keyspaces.extend(without_replica);
     if !loss.keyspaces.is_empty() {
         plan.edits.push(Edit::Internal(InternalEdit::RecordLoss(loss)));
     }
     Ok(())
+}
+
+/// The warning for keys that lose the majority of their replicas in one datacenter, except in the keyspaces of `reported` that have
+/// no more such keys. It is not recorded in the topology, because the writes that it concerns normally reach the other datacenters.
+fn local_warning(
+    reported: &[(KeyspaceId, u32)],
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+    placement: &Placement,
+    plan: &Plan,
+) -> Option<Action> {
+    let describe = |dc: DcIndex| {
+        let is_majority = |lost, all| lost > all / 2;
+        let mut counts =
+            count_partitions((&plan.lost, Some(dc)), topology, keyspaces, placement, is_majority);
+        counts.retain(|(id, partitions)| {
+            !id.is_serial()
+                && reported.iter().all(|(other, count)| other != id || count < partitions)
+        });
+        let mut nodes = all_lost(topology, plan);
+        nodes.retain(|name| topology.node_by_name(name).is_some_and(|(_, node)| node.dc == dc));
+        let what = format!("in `{}`, {MAJORITY}", topology.dc(dc)?.name);
+        (!counts.is_empty()).then(|| describe_replicas(&what, &counts, &nodes, topology, keyspaces))
+    };
+    let lost_dcs: VecSet<_> =
+        plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.dc)).collect();
+    let described: Vec<String> = lost_dcs.into_iter().filter_map(describe).collect();
+    let detail = format!(
+        "warning: {}. Writes at LOCAL_QUORUM that had not reached another datacenter may be lost: check recent writes, and restore \
+         them from a backup if needed",
+        described.join("; ")
+    );
+    (!described.is_empty()).then(|| Action::new("local-majority-lost", detail))
 }
 
 /// The nodes that are lost once `plan` is decided.
@@ -381,9 +418,9 @@ fn all_lost(topology: &Topology, plan: &Plan) -> Vec<Name> {
 }
 
 /// Counts by keyspace the partitions that have a replica on a `lost` node, and for which `is_affected(lost replicas, all replicas)`.
-/// Replicas that were lost earlier count until they are replaced.
+/// Replicas that were lost earlier count until they are replaced. With `within`, only those of that datacenter count.
 fn count_partitions(
-    lost: &[NodeIndex],
+    (lost, within): (&[NodeIndex], Option<DcIndex>),
     topology: &Topology,
     keyspaces: &KeyspaceMap,
     placement: &Placement,
@@ -393,6 +430,7 @@ fn count_partitions(
         let is_counted = |partition: &_| {
             let rows = pairs
                 .iter()
+                .filter(|(dc, _)| within.is_none_or(|only| only == *dc))
                 .filter_map(|(dc, factor)| placement.replicas(*partition, *dc, *factor));
             let replicas = rows.flatten();
             let now = replicas.clone().filter(|node| lost.contains(node)).count();

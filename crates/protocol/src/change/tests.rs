@@ -172,6 +172,25 @@ fn giving_up_a_majority_of_any_keyspace_warns() {
 }
 
 #[test]
+fn giving_up_a_local_majority_only_warns() {
+    let mut cluster = Cluster::of(&[("eu", 3, 3), ("us", 2, 2)]);
+    cluster.decide(&[SectionEdit::Finalize { version: ClusterVersion::V6 }.to_edit()]);
+    let mut warnings = |node| {
+        let change = remove(node, Removal::Lost);
+        let mut plan = plan(&change, &cluster.topology, &cluster.keyspaces).unwrap();
+        cluster.decide(&plan.edits);
+        plan.actions.retain(|action| action.code.contains("majority"));
+        (plan.actions, cluster.topology.lost_majorities().len() + cluster.topology.losses().len())
+    };
+    assert_eq!(warnings("eu-1"), (vec![], 0));
+    let (actions, recorded) = warnings("eu-2");
+    let [Action { code, detail }] = &actions[..] else { panic!("{actions:?}") };
+    assert_eq!((code.as_str(), recorded), ("local-majority-lost", 0));
+    let named = "in `eu`, a majority of the replicas of keys in `default` (8 of 8 partitions) were on eu-1, eu-2.";
+    assert!(detail.contains(named), "{detail}");
+}
+
+#[test]
 fn after_finalization_a_lost_majority_stays_on_record() {
     let mut cluster = Cluster::of(&[("eu", 3, 3)]);
     for (version, node) in [(ClusterVersion::V5, "eu-2"), (ClusterVersion::V6, "eu-3")] {
