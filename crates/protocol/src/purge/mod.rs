@@ -13,7 +13,8 @@
 //!    with its last cell ([`PurgeFrontier::trim`]).
 //!
 //! Invariants
-//! - A replica with a frontier has seen every write of the partition up to it. If it loses records, it deletes its frontier.
+//! - A replica with a frontier has seen every write of the partition up to it. If it loses records, it deletes its frontier,
+//!   or keeps it only for the other keys ([`PartialFrontier`]).
 //! - New writes have timestamps above the frontier's, and an `lww` keyspace purges only cells up to it. A new write therefore
 //!   beats a tombstone that some replica has not purged yet.
 //! - The cells of a typed record are purged together, and its dead cells are accepted beside any other cell.
@@ -23,6 +24,7 @@
 //! Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014, for causally
 //! stable dots; why a timer does not do: scylladb#3560, CASSANDRA-6117.
 
+mod partial;
 mod serial;
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, Record};
 use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};
+
+pub use partial::PartialFrontier;
 
 /// The writes that every owner of a partition has seen, as a counter per incarnation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +68,18 @@ impl PurgeFrontier {
         other.counters.iter().for_each(|(incarnation, counter)| self.raise(*incarnation, *counter));
         self.timestamp = self.timestamp.max(other.timestamp);
         debug_assert!(self.includes(other), "a join forgets nothing");
+    }
+
+    /// The writes that both this frontier and `other` cover.
+    #[must_use]
+    pub fn common(&self, other: &Self) -> Self {
+        let mut common = Self { timestamp: self.timestamp.min(other.timestamp), ..self.clone() };
+        common.counters.retain(|incarnation, counter| {
+            *counter = other.counter(*incarnation).min(*counter);
+            other.counters.contains_key(incarnation)
+        });
+        debug_assert!(self.includes(&common) && other.includes(&common));
+        common
     }
 
     /// Whether this frontier covers whatever `other` covers.

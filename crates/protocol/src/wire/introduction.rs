@@ -86,6 +86,8 @@ pub enum Feature {
     GroupedAcks = 40,
     /// Cluster version 6, and the calls and extensions that came with it.
     Version6 = 41,
+    /// Cluster version 7, and the calls and extensions that came with it.
+    Version7 = 42,
 }
 
 /// A set of [features](Feature).
@@ -142,7 +144,9 @@ impl Feature {
             }
             SectionEdit::Finalize { version: ClusterVersion::V4 } => Self::Quotas,
             SectionEdit::Finalize { version: ClusterVersion::V5 } => Self::DataTypes,
-            SectionEdit::Finalize { .. } | SectionEdit::LostMajority(_) => Self::Version6,
+            SectionEdit::Finalize { version: ClusterVersion::V6 }
+            | SectionEdit::LostMajority(_) => Self::Version6,
+            SectionEdit::Finalize { .. } => Self::Version7,
         }
     }
 }
@@ -156,7 +160,8 @@ impl ClusterVersion {
             3 => 0x3dff_ffff,
             4 => 0x26_3dff_ffff,
             5 => 0xe6_3dff_ffff,
-            6.. => 0x3e6_3dff_ffff,
+            6 => 0x3e6_3dff_ffff,
+            7.. => 0x7e6_3dff_ffff,
         })
     }
 }
@@ -205,6 +210,7 @@ impl Features {
         .with(Feature::Quotas)
         .with(Feature::DataTypes)
         .with(Feature::Version6)
+        .with(Feature::Version7)
         .with(Feature::LargeClusters);
 
     /// Returns the set with `feature` added.
@@ -237,7 +243,9 @@ impl Features {
 
     /// The newest cluster version that a node with these features supports.
     pub const fn cluster_version(self) -> ClusterVersion {
-        if self.has(Feature::Version6) {
+        if self.has(Feature::Version7) {
+            ClusterVersion::V7
+        } else if self.has(Feature::Version6) {
             ClusterVersion::V6
         } else if self.has(Feature::DataTypes) {
             ClusterVersion::V5
