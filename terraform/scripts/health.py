@@ -18,6 +18,8 @@ DISABLED_BY = {
     "disk-full": {WRITE},
     "cannot-vote": {VOTE},
     "files-damaged": {READ},
+    "reads-fail": {READ},
+    "writes-fail": {WRITE},
     "disk-stalled": {READ, WRITE, VOTE},
     "removed": {READ, WRITE, VOTE},
 }

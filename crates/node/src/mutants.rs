@@ -871,4 +871,64 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: more keys with a TTL than the index holds.
     EvictedExpiryForgotten = "evicted-expiry-forgotten", "Atoll 2027-01", "P6", Tests("atoll_node", "early_expiries_displace"),
         "expired keys are not purged until the next start";
+
+    /// Hints are dropped as soon as one read of them fails (`healing/handoff/deliver`).
+    /// Circumstance: a disk fails for a moment.
+    ReadErrorDropsHints = "read-error-drops-hints", "Atoll 2027-01", "P1", Tests("atoll_node", "a_read_error_drops_no_hint"),
+        "the only copies of sloppy writes are lost";
+
+    /// A step of a repair is charged all of its elapsed time (`healing/repair/pace`).
+    /// Circumstance: steady writes, while every step waits for a busy CPU or disk.
+    WaitsCountAsWork = "waits-count-as-work", "Atoll 2027-01", "P7", Tests("scenarios", "steady::a_refill"),
+        "a refill spends most of its time in pauses";
+
+    /// A refilling node answers no comparison while it runs its own (`healing/repair/serve`).
+    /// Circumstance: two replicas are refilled at the same time.
+    RefillRefusesPeers = "refill-refuses-peers", "Atoll 2027-01", "P7", Tests("atoll_node", "a_refill_keeps_answering"),
+        "two refills block each other";
+
+    /// Purge rounds and requested syncs send nothing to a full replica, and count that as a repair (`healing/repair/exchange`).
+    /// Circumstance: a replica has missed writes because its disk is full.
+    PurgeSkipsFullReplica = "purge-skips-full-replica", "Atoll 2027-01", "P6", Tests("atoll_node", "only_a_catch_up_succeeds"),
+        "a full replica gets a frontier for writes that it lacks";
+
+    /// A node passes its purge frontiers to a peer that it has sent no records (`healing/repair/catch_up`).
+    /// Circumstance: a refill beside a full replica.
+    FullPeerGetsFrontier = "full-peer-gets-frontier", "Atoll 2027-01", "P1", Tests("atoll_node", "a_catch_up_gives_a_full_peer_nothing"),
+        "the full replica permanently refuses the writes that it has missed";
+
+    /// After fetching from a full peer, a node settles purges in both directions (`healing/repair/pull`).
+    /// Circumstance: a refill beside a full replica that has missed a purge.
+    FullPeerToldToForget = "full-peer-told-to-forget", "Atoll 2027-01", "P1", Tests("atoll_node", "a_catch_up_gives_a_full_peer_nothing"),
+        "the full replica gets a frontier, and removes cells by it";
+
+    /// A node whose disk was full when it compared roots fetches only deletions, and counts as caught up (`healing/repair/catch_up`).
+    /// Circumstance: a refilling node is full for a moment.
+    FullNodeCatchesUp = "full-node-catches-up", "Atoll 2027-01", "P1", Tests("atoll_node", "a_node_that_was_full"),
+        "a node serves reads without the writes that it should have fetched";
+
+    /// A node that only fetches does not look for its own cells that the peer has purged (`healing/repair/pull`).
+    /// Circumstance: a restored snapshot beside a full replica.
+    PullKeepsPurged = "pull-keeps-purged", "Atoll 2027-01", "P6", Tests("atoll_node", "a_snapshot_is_cleaned_by_a_full_peer"),
+        "deleted keys return";
+
+    /// A partial frontier is kept only in memory (`store/frontiers`).
+    /// Circumstance: a restart after a table repair, beside a restored snapshot.
+    PartialFrontierNotStored = "partial-frontier-not-stored", "Atoll 2027-01", "P6", Tests("atoll_node", "a_partial_frontier_survives"),
+        "deleted keys return";
+
+    /// A refilling node does not adopt partial frontiers, so it has none to discard by (`healing/repair/scope`).
+    /// Circumstance: a table repair beside a restored snapshot, with two replicas.
+    PartialFrontierNotPassed = "partial-frontier-not-passed", "Atoll 2027-01", "P6", Tests("atoll_node", "a_snapshot_is_cleaned_outside"),
+        "deleted keys return";
+
+    /// A table repair keeps the frontier for the keys that it may have lost (`healing/repair/frontiers`).
+    /// Circumstance: a lost key survives only in a snapshot that is restored later.
+    FrontierCoversLostKeys = "frontier-covers-lost-keys", "Atoll 2027-01", "P1", Tests("atoll_node", "a_snapshot_is_cleaned_outside"),
+        "a live value is discarded as purged";
+
+    /// Gets are planned only with a topology that this node has stored (`request/coordinator/replan`).
+    /// Circumstance: partitions move while the disk of a gateway is full.
+    UnstoredTopologyUnused = "unstored-topology-unused", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_full_gateway"),
+        "gets fail although all replicas are healthy";
 }

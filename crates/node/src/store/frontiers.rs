@@ -13,8 +13,9 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
-use crate::store::meta::{Meta, StoredFrontier};
+use crate::store::meta::{Meta, MetaError, ReducedFrontier, StoredFrontier, StoredPartial};
 use crate::store::replica::Replica;
 
 /// A node's purge frontiers, in memory and on disk. Cheap to clone.
@@ -57,6 +58,12 @@ impl FrontierStore {
     /// Creates a store that persists the frontiers of `replica` in `meta`.
     pub fn new(env: Env, replica: Replica, meta: Arc<Meta>) -> Self {
         Self { env, replica, meta, drops: Arc::default(), adopting: Arc::default() }
+    }
+
+    /// Puts the stored partial frontiers into effect. Blocks on disk.
+    pub(crate) fn load_partial(&self) -> Result<(), MetaError> {
+        self.replica.frontiers().adopt_partial(self.meta.partial_frontiers()?, self.env.mono());
+        Ok(())
     }
 
     /// The number of times that records were dropped. It serves as a logical clock for `is_intact_since`.
@@ -117,14 +124,76 @@ impl FrontierStore {
         is_true()?;
         self.env.blocking(store).await?;
         stored.adopt_at(joined, self.env.mono());
-        // Check again, because records may have been lost while the frontiers were being stored.
-        match is_true() {
-            Ok(()) => Ok(()),
-            Err(reason) => {
-                self.forget(of).await?;
-                Err(reason)
+        self.forget_unless(is_true, of).await
+    }
+
+    /// Like [`adopt`](Self::adopt), for partial frontiers.
+    pub(crate) async fn adopt_partial(
+        &self,
+        frontiers: Vec<StoredPartial>,
+        is_true: impl Fn() -> Result<(), String>,
+    ) -> Result<(), String> {
+        let _alone = self.adopting.lock().await;
+        let (stored, mut changed) = (self.replica.frontiers(), Vec::new());
+        for (place, theirs) in frontiers {
+            let (whole, own) = (stored.get(place.0, place.1), stored.partial(place));
+            let joined = own.as_ref().map_or_else(|| theirs.clone(), |own| own.joined(&theirs));
+            let is_included = whole.as_ref().is_some_and(|whole| whole.includes(joined.frontier()));
+            if !is_included && own.as_deref() != Some(&joined) {
+                let whole = whole.map(Arc::unwrap_or_clone);
+                changed.push(ReducedFrontier { place, whole, partial: Some(joined) });
             }
         }
+        if changed.is_empty() {
+            return Ok(());
+        }
+        is_true()?;
+        self.store(changed.clone()).await?;
+        let places = changed.iter().map(|entry| entry.place).collect();
+        let adopted = changed.into_iter().filter_map(|entry| Some((entry.place, entry.partial?)));
+        stored.adopt_partial(adopted.collect(), self.env.mono());
+        self.forget_unless(is_true, places).await
+    }
+
+    /// After a loss of records, replaces frontiers with what `remaining` computes from the current ones, and removes all cuts.
+    ///
+    /// # Errors
+    /// As [`Self::forget`].
+    pub(crate) async fn reduce(
+        &self,
+        remaining: impl FnOnce() -> Vec<ReducedFrontier>,
+    ) -> Result<(), String> {
+        let _alone = self.adopting.lock().await;
+        let mut reduced = remaining();
+        self.replica.frontiers().reduce(&reduced, self.env.mono());
+        if reduced.is_empty() {
+            return Ok(());
+        }
+        if seeded_bug(Mutant::PartialFrontierNotStored) {
+            reduced.iter_mut().for_each(|entry| entry.partial = None);
+        }
+        self.store(reduced).await
+    }
+
+    /// Persists `frontiers`, after the writes that they cover.
+    async fn store(&self, frontiers: Vec<ReducedFrontier>) -> Result<(), String> {
+        let (replica, meta) = (self.replica.clone(), self.meta.clone());
+        let store = move || {
+            replica.sync().map_err(|error| error.to_string())?;
+            meta.replace_frontiers(&frontiers).map_err(|error| error.to_string())
+        };
+        self.env.blocking(store).await
+    }
+
+    /// Checks the frontiers of `places` again, because records may have been lost while they were being stored.
+    async fn forget_unless(
+        &self,
+        is_true: impl Fn() -> Result<(), String>,
+        places: Vec<(KeyspaceId, Partition)>,
+    ) -> Result<(), String> {
+        let Err(reason) = is_true() else { return Ok(()) };
+        self.forget(places).await?;
+        Err(reason)
     }
 
     /// After a loss of records, removes the given frontiers and all cuts (the counter snapshots on which new frontiers are

@@ -81,6 +81,16 @@ pub enum ConditionKind {
     QuotaFull,
     /// The deleted and expired records of some keyspace take more space than its storage quota.
     DeadRecordsExceedQuota,
+    /// Reads of tables or value files keep failing with I/O errors.
+    ReadsFail,
+    /// Writes keep failing, although the disk is not full.
+    WritesFail,
+    /// The node receives partitions for a move or a change of factors.
+    Copying,
+    /// A refill, a move or a change of factors has stopped advancing.
+    CopyStalled,
+    /// The hints for a connected node are not being delivered.
+    HintsStalled,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -135,6 +145,11 @@ impl ConditionKind {
             Self::CertificateEnded => "certificate-ended",
             Self::CertificateRevoked => "certificate-revoked",
             Self::CertificatesRefused => "certificates-refused",
+            Self::ReadsFail => "reads-fail",
+            Self::WritesFail => "writes-fail",
+            Self::Copying => "copying",
+            Self::CopyStalled => "copy-stalled",
+            Self::HintsStalled => "hints-stalled",
         }
     }
 
@@ -148,6 +163,8 @@ impl ConditionKind {
             | Self::DeadRecordsExceedQuota
             | Self::ScalingAtMaximum
             | Self::CertificateEnds
+            | Self::Copying
+            | Self::HintsStalled
             | Self::CertificatesRefused => Severity::Notice,
             Self::DiskFull
             | Self::DiskStalled
@@ -171,6 +188,9 @@ impl ConditionKind {
             | Self::ClaimedTwice
             | Self::CertificateEnded
             | Self::CertificateRevoked
+            | Self::ReadsFail
+            | Self::WritesFail
+            | Self::CopyStalled
             | Self::ClockWrong => Severity::Degraded,
         }
     }

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
@@ -59,6 +59,8 @@ pub struct Cluster {
     epoch_changed: Notify,
     /// Whether the last such attempt has failed, as on a full disk.
     has_failed_to_store: AtomicBool,
+    /// A later view than `view`, whose topology came from a peer and could not be stored. Only gets are planned with it.
+    unstored: ArcSwapOption<View>,
     /// Held while a part of the view is being changed; readers never take it.
     change: Mutex<()>,
     /// Whether the stored keyspaces may differ from the published ones. Written under `change`.
@@ -101,6 +103,7 @@ impl Cluster {
             epoch,
             epoch_changed,
             has_failed_to_store: AtomicBool::default(),
+            unstored: ArcSwapOption::empty(),
             change,
             in_doubt,
             features,
@@ -140,8 +143,36 @@ impl Cluster {
 
     /// Like [`Self::later_epoch`], but returns false as soon as this node fails to store topologies.
     pub(crate) async fn can_store_later_epoch(&self, known: Epoch) -> bool {
-        let has_failed = || self.has_failed_to_store.load(Ordering::Acquire);
+        let has_failed = || self.has_failed_to_store();
         self.watch_epoch(|epoch| (epoch > known || has_failed()).then_some(epoch > known)).await
+    }
+
+    /// Whether the last attempt to store a topology has failed.
+    pub(crate) fn has_failed_to_store(&self) -> bool {
+        self.has_failed_to_store.load(Ordering::Acquire)
+    }
+
+    /// Waits for a view with a later epoch than `known`, even one that is not stored. The replicas check the epoch of a get, so
+    /// its coordinator need not remember it.
+    pub(crate) async fn later_view_for_gets(&self, known: Epoch) -> Arc<View> {
+        self.watch_epoch(|_| {
+            let views = [Some(self.view()), self.unstored.load_full()].into_iter().flatten();
+            views
+                .max_by_key(|view| view.topology.epoch())
+                .filter(|view| view.topology.epoch() > known)
+        })
+        .await
+    }
+
+    /// Lets gets use a peer's `topology`, which this node could not store.
+    pub(crate) fn use_for_gets(&self, topology: Topology) {
+        let _alone = self.change.lock();
+        let (stored, unstored) = (self.view.load_full(), self.unstored.load_full());
+        if topology.epoch() > unstored.as_ref().unwrap_or(&stored).topology.epoch() {
+            let view = stored.followed_by(Arc::new(topology), stored.keyspaces.clone());
+            self.unstored.store(Some(Arc::new(view)));
+            self.epoch_changed.notify_waiters();
+        }
     }
 
     /// Calls `check` now and after each attempt to store a topology, until it has a result.
@@ -174,6 +205,7 @@ impl Cluster {
         let view = Arc::new(before.followed_by(Arc::new(topology), before.keyspaces.clone()));
         self.documents.remember(&view);
         self.replace_view(&view);
+        self.unstored.store(None);
         self.epoch.store(view.topology.epoch().0, Ordering::Release);
         self.epoch_changed.notify_waiters();
         Ok(view)

@@ -33,8 +33,10 @@ impl ReplicaAccess {
                 && !seeded_bug(Mutant::RunningCountsAsWorking)
         };
         // The condition does not say which keys are damaged, so any read may fail.
-        let fails_reads = has(ConditionKind::Filling) || has(ConditionKind::FilesDamaged);
-        match (fails_reads, has(ConditionKind::DiskFull)) {
+        let fails_reads = has(ConditionKind::Filling)
+            || has(ConditionKind::FilesDamaged)
+            || has(ConditionKind::ReadsFail);
+        match (fails_reads, has(ConditionKind::DiskFull) || has(ConditionKind::WritesFail)) {
             _ if has(ConditionKind::Removed) || has(ConditionKind::DiskStalled) => Self::None,
             (true, true) => Self::None,
             (true, false) => Self::Write,

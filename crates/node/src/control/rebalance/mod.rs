@@ -24,6 +24,7 @@
 mod erase;
 mod factors;
 mod pending_cleanup;
+mod progress;
 mod mover;
 mod readiness;
 mod stand_in;
@@ -47,10 +48,11 @@ use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
-use crate::healing::repair::{MerkleTreeId, Repair, Transfer, Urgency};
+use crate::healing::repair::{CatchUp, MerkleTreeId, Repair, Transfer, Urgency};
 use crate::telemetry::counters::Counter;
 
 use factors::KeyspaceCopies;
+use progress::Receiving;
 use take_over::TakenOver;
 use transfers::Transfers;
 
@@ -69,6 +71,7 @@ struct Inner {
     epochs: Epochs,
     taken_over: TakenOver,
     keyspace_copies: KeyspaceCopies,
+    receiving: Receiving,
     transfers: tokio::sync::Mutex<Option<Arc<Transfers>>>,
     /// Serializes dropping data with finishing a takeover, so that the later of the two wins.
     exclusive: tokio::sync::Mutex<()>,
@@ -82,6 +85,7 @@ impl Moves {
             epochs,
             taken_over: TakenOver::default(),
             keyspace_copies: KeyspaceCopies::default(),
+            receiving: Receiving::default(),
             transfers: tokio::sync::Mutex::default(),
             exclusive: tokio::sync::Mutex::default(),
         };
@@ -128,10 +132,9 @@ impl Moves {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        self.inner
-            .repair
-            .catch_up_by(Transfer::fastest(&self.inner.deps.peers, from), from, trees, urgency)
-            .await
+        let Inner { deps, repair, receiving, .. } = &*self.inner;
+        let (transfer, progress) = (Transfer::fastest(&deps.peers, from), &receiving.progress);
+        repair.catch_up_by(CatchUp { peer: from, transfer, urgency, progress }, trees).await
     }
 
     /// Awaits a copy and records its bytes and duration, from which topology plans estimate how long a change will take.

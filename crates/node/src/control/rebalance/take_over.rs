@@ -42,6 +42,9 @@ const SPREAD_ROUND_TRIPS: u32 = 4;
 /// The timeout of the call that closes partitions to older requests. The old owner syncs its log before it replies.
 pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 
+/// Why a source does not seal its data.
+pub(super) const UNSEALED: &str = "it is being refilled, or lacks the latest topology";
+
 /// This node's progress on incoming partitions.
 #[derive(Default)]
 pub(super) struct TakenOver {
@@ -118,7 +121,10 @@ impl Worker for Copier {
         let at_once = self.size.partitions;
         let (pending, next) = self
             .moves
-            .with_transfers(move |moves, transfers| moves.plan_copies(transfers, at_once))
+            .with_transfers(move |moves, transfers| {
+                moves.report_progress(transfers);
+                moves.plan_copies(transfers, at_once)
+            })
             .await;
         report.pending(pending);
         if inner.deps.cluster.view().topology.is_paused() {
@@ -128,7 +134,7 @@ impl Worker for Copier {
             .into_iter()
             .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
         let (mut has_copied, began) = (false, inner.deps.env.mono());
-        for (from, trees) in self.moves.measured(join_all(copies)).await {
+        for (from, trees) in self.moves.reporting(self.moves.measured(join_all(copies))).await {
             has_copied |= !trees.is_empty();
             inner.taken_over.copied.lock().extend(trees.into_iter().map(|tree| (tree, from)));
         }
@@ -270,13 +276,20 @@ impl Moves {
         from: NodeIndex,
         partitions: Vec<(Partition, Epoch)>,
     ) -> BTreeSet<Partition> {
+        let (wanted, progress) = (partitions.len(), &self.inner.receiving.progress);
         let request = MoveRequest::Seal(partitions);
         let until = self.inner.deps.env.mono().after(SEAL_MAX);
         let sealed =
             self.ask(from, &request, until, variant!(MoveReply::Sealed(partitions) => partitions));
         match sealed.await {
-            Ok(partitions) => partitions.into_iter().collect(),
+            Ok(partitions) => {
+                if partitions.len() < wanted {
+                    progress.note_failure(from, UNSEALED.to_owned());
+                }
+                partitions.into_iter().collect()
+            }
             Err(error) => {
+                progress.note_failure(from, error.clone());
                 tracing::debug!(%from, error, "partitions are not sealed yet");
                 BTreeSet::new()
             }

@@ -9,19 +9,21 @@
 //! 4. Once every partition has been compared with enough owners (`protocol::directory::CaughtUp`), the node serves reads under
 //!    the next generation of the directory, and notifies all nodes.
 //!
-//! Hinted handoff continues meanwhile. Regular anti-entropy (`healing/repair`) resumes after the bulk copy.
+//! Hinted handoff continues meanwhile. Regular anti-entropy (`healing/repair`) starts no comparison during the bulk copy or a pass.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::directory::{CaughtUp, Opinion, ServingState, Source, Verdict};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::Directory;
-use crate::healing::repair::{MerkleTreeId, OwnedTree, Transfer, Urgency};
+use crate::cluster::state::View;
+use crate::deps::Deps;
+use crate::healing::repair::{
+    CatchUp, CopyProgress, MerkleTreeId, OwnedTree, REPORT_INTERVAL, Transfer, Urgency,
+};
+use crate::runtime::join::join_all;
 use crate::store::meta::{Meta, MetaError};
 use crate::telemetry::conditions::ConditionKind;
 
@@ -34,21 +36,33 @@ const CONNECT_WAIT: Duration = Duration::from_secs(2);
 /// How many times a refill must compare a partition with an owner before it counts as caught up with that owner.
 const PASSES: u8 = 2;
 
+/// The subject of a refill in the condition `copy-stalled`.
+const REFILL: &str = "refill";
+
 /// The delay before retrying an incomplete step.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// The interval between checks whether another process still runs as this node.
 const RIVAL_ASKED_EVERY: Duration = Duration::from_secs(5);
 
-/// How often each partition was compared with each other owner.
-type Passes = BTreeMap<(NodeIndex, MerkleTreeId), u8>;
-
 impl Directory {
     /// Refills the directory, and returns once the node serves reads.
     pub(super) async fn fill(&self) {
+        let (env, progress) = (&self.inner.deps.env, CopyProgress::default());
         self.begin_filling().await;
-        self.copy_in_bulk().await;
-        let mut passes = Passes::new();
+        let mut filling = Box::pin(self.catch_up(&progress));
+        let reached = loop {
+            match env.until(env.mono().after(REPORT_INTERVAL), &mut filling).await {
+                Some(reached) => break reached,
+                None => self.report_progress(&progress),
+            }
+        };
+        self.end_filling(reached).await;
+    }
+
+    /// Copies and compares until the node has caught up with enough owners.
+    async fn catch_up(&self, progress: &CopyProgress) -> CaughtUp {
+        self.copy_in_bulk(progress).await;
         let env = &self.inner.deps.env;
         let mut introduced_at = env.mono();
         loop {
@@ -60,10 +74,10 @@ impl Directory {
                 introduced_at = env.mono();
             }
             if self.is_known_everywhere() {
-                self.compare(&mut passes).await;
-                let caught_up = self.caught_up(&passes);
-                if caught_up.reached != CaughtUp::No && !self.has_rival() {
-                    return self.end_filling(caught_up).await;
+                self.inner.repair.during_refill_pass(self.compare(progress)).await;
+                let reached = self.caught_up(progress);
+                if reached != CaughtUp::No && !self.has_rival() {
+                    return reached;
                 }
             }
             self.await_change(env.jitter(RETRY_DELAY)).await;
@@ -91,7 +105,7 @@ impl Directory {
         }
     }
 
-    async fn copy_in_bulk(&self) {
+    async fn copy_in_bulk(&self, progress: &CopyProgress) {
         let deps = &self.inner.deps;
         while !self.is_known_everywhere()
             && deps.env.mono().since(self.inner.started) < CONNECT_WAIT
@@ -104,7 +118,7 @@ impl Directory {
             }
             _ => Transfer::Records,
         };
-        self.inner.repair.refill(transfer).await;
+        self.inner.repair.refill(transfer, progress).await;
     }
 
     async fn begin_filling(&self) {
@@ -125,7 +139,7 @@ impl Directory {
 
     /// Raises the refill condition with zero progress.
     pub(super) fn report_filling(&self) {
-        self.report_progress(&self.caught_up(&Passes::new()));
+        self.report_progress(&CopyProgress::default());
     }
 
     /// Whether it is certain that no put in flight still counts an acknowledgement from the previous directory.
@@ -143,11 +157,11 @@ impl Directory {
     }
 
     /// Compares the trees that need another pass, with all other owners concurrently.
-    async fn compare(&self, passes: &mut Passes) {
+    async fn compare(&self, progress: &CopyProgress) {
         let mut left = VecMap::<NodeIndex, Vec<MerkleTreeId>>::new();
         for owned in self.inner.repair.owned_trees() {
             for (node, _) in owned.others {
-                if passes.get(&(node, owned.tree)).copied().unwrap_or(0) < PASSES {
+                if progress.comparisons(node, owned.tree) < PASSES {
                     left.entry(node).or_default().push(owned.tree);
                 }
             }
@@ -157,36 +171,31 @@ impl Directory {
             // Start each peer at a different partition, so that they do not all send the same records.
             let first = trees.len() * position / nodes;
             trees.rotate_left(first);
-            let (repair, transfer) =
-                (self.inner.repair.clone(), Transfer::fastest(&self.inner.deps.peers, node));
-            async move { (node, repair.catch_up_by(transfer, node, trees, Urgency::Paced).await) }
+            let transfer = Transfer::fastest(&self.inner.deps.peers, node);
+            let job = CatchUp { peer: node, transfer, urgency: Urgency::Paced, progress };
+            self.inner.repair.catch_up_by(job, trees)
         });
-        let mut comparisons: FuturesUnordered<_> = comparisons.collect();
-        while let Some((node, trees)) = comparisons.next().await {
-            for tree in trees {
-                *passes.entry((node, tree)).or_default() += 1;
-            }
-            self.report_progress(&self.caught_up(passes));
-        }
+        join_all(comparisons).await;
     }
 
-    /// The progress of the refill, determined by the partition that is furthest behind.
-    fn caught_up(&self, passes: &Passes) -> FillProgress {
+    /// Whether the refill must not wait for `node`.
+    fn is_lost(&self, view: &View, node: NodeIndex) -> bool {
+        view.topology.is_lost(node) || self.inner.own.lock().abandoned.contains(&node)
+    }
+
+    /// How far the partition that is furthest behind has caught up.
+    fn caught_up(&self, progress: &CopyProgress) -> CaughtUp {
         let deps = &self.inner.deps;
         let (own_dc, view) = (deps.cluster.own_dc(), deps.cluster.view());
-        let abandoned = self.inner.own.lock().abandoned.clone();
-        let is_lost = |node| view.topology.is_lost(node) || abandoned.contains(&node);
         let reached = |OwnedTree { tree, others }: OwnedTree| {
             let source = |(node, dc)| {
-                if is_lost(node) {
+                if self.is_lost(&view, node) {
                     Source::lost(dc)
                 } else {
                     Source {
                         dc,
                         standing: self.inner.others.standing(node),
-                        is_repaired: passes
-                            .get(&(node, tree))
-                            .is_some_and(|count| *count >= PASSES),
+                        is_repaired: progress.comparisons(node, tree) >= PASSES,
                     }
                 }
             };
@@ -199,15 +208,10 @@ impl Directory {
                 reached => reached,
             }
         };
-        let all: Vec<CaughtUp> = self.inner.repair.owned_trees().into_iter().map(reached).collect();
-        FillProgress {
-            reached: all.iter().copied().min().unwrap_or(CaughtUp::Fully),
-            partitions: all.len(),
-            done: all.iter().filter(|reached| **reached != CaughtUp::No).count(),
-        }
+        self.inner.repair.owned_trees().into_iter().map(reached).min().unwrap_or(CaughtUp::Fully)
     }
 
-    async fn end_filling(&self, progress: FillProgress) {
+    async fn end_filling(&self, reached: CaughtUp) {
         let deps = &self.inner.deps;
         let generations =
             self.inner.others.opinions().into_iter().filter_map(|(_, opinion)| match opinion {
@@ -220,7 +224,8 @@ impl Directory {
         deps.replica.set_standing(ServingState::Serving);
         self.inner.own.lock().abandoned.clear();
         deps.conditions.clear(ConditionKind::Filling, "");
-        if progress.reached == CaughtUp::AsFarAsPossible {
+        deps.conditions.clear(ConditionKind::CopyStalled, REFILL);
+        if reached == CaughtUp::AsFarAsPossible {
             let detail = "the data directory was filled again where too few other replicas were complete. Writes that only \
                           lost or replaced directories had acknowledged may be missing: restore them from elsewhere if they \
                           matter. This line goes with the next restart";
@@ -228,13 +233,44 @@ impl Directory {
         }
     }
 
-    fn report_progress(&self, progress: &FillProgress) {
+    /// Updates the condition `filling`, and raises or clears `copy-stalled`.
+    fn report_progress(&self, progress: &CopyProgress) {
+        let Deps { env, cluster, conditions, .. } = &self.inner.deps;
+        let (view, trees) = (cluster.view(), self.inner.repair.owned_trees());
+        let (mut needed, mut done) = (0, 0);
+        for OwnedTree { tree, others } in &trees {
+            for (node, _) in others.iter().filter(|(node, _)| !self.is_lost(&view, *node)) {
+                needed += u64::from(PASSES);
+                done += u64::from(progress.comparisons(*node, *tree).min(PASSES));
+            }
+        }
+        let copied = trees.iter().filter(|owned| progress.is_copied(owned.tree)).count();
         let detail = format!(
-            "the data directory is new, or older than what the other nodes remember. It takes writes, and answers reads once \
-             it has caught up with the other replicas: {} of {} partitions have",
-            progress.done, progress.partitions
+            "the data directory is new, or older than what the other nodes remember. It takes writes, and answers reads once it \
+             has caught up: {copied} of {} partitions copied ({} keys), {done} of {needed} comparisons done",
+            trees.len(),
+            progress.keys()
         );
-        self.inner.deps.conditions.raise(ConditionKind::Filling, "", detail);
+        conditions.raise(ConditionKind::Filling, "", detail);
+        if progress.is_stalled(env.mono()) {
+            let detail = format!("the refill does not advance: {}", self.obstacle(&view, progress));
+            conditions.raise(ConditionKind::CopyStalled, REFILL, detail);
+        } else {
+            conditions.clear(ConditionKind::CopyStalled, REFILL);
+        }
+    }
+
+    /// What a stalled refill waits for.
+    fn obstacle(&self, view: &View, progress: &CopyProgress) -> String {
+        if self.has_rival() {
+            "another process runs as this node; stop it".to_owned()
+        } else if !self.is_known_everywhere() {
+            "a node is not connected; the refill continues without it a minute after the start"
+                .to_owned()
+        } else {
+            let waiting = || "it waits for a peer that is starting or slow to answer".to_owned();
+            progress.describe_failures(view).unwrap_or_else(waiting)
+        }
     }
 
     async fn store(&self, standing: ServingState, generation: u64) {
@@ -270,12 +306,4 @@ impl Directory {
             Err(error) => env.exit(&format!("cannot store how the data directory stands: {error}")),
         }
     }
-}
-
-/// The progress of a refill.
-struct FillProgress {
-    /// How far the least complete partition has caught up.
-    reached: CaughtUp,
-    partitions: usize,
-    done: usize,
 }

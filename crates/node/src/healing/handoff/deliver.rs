@@ -18,10 +18,12 @@ use tokio::sync::Semaphore;
 
 use super::backlog::Backlog;
 use super::page::{Delivery, Page};
+use super::stall::StallWatch;
 use super::store::Hint;
 use super::writer::{HintEnd, Sharing};
 use super::{Handoff, POLL_INTERVAL};
 use crate::cluster::net::OutageBacklog;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// The delay before a new hint is delivered, because the original write may still be on its way to the target.
@@ -75,6 +77,7 @@ pub(super) struct Deliverer {
     connected_since: Option<WallTime>,
     /// Whether the last step found the target connected and without hints.
     is_idle: bool,
+    stall: StallWatch,
 }
 
 impl Deliverer {
@@ -86,6 +89,7 @@ impl Deliverer {
             failures: 0,
             connected_since: None,
             is_idle: false,
+            stall: StallWatch::default(),
         }
     }
 
@@ -121,6 +125,9 @@ impl Deliverer {
                 if is_fast { depth + 4 } else { depth - 1 }.clamp(PAGES_MIN, PAGES_PER_TARGET);
             window.add_permits(next_depth + 1 - std::mem::replace(&mut depth, next_depth));
             worst = worst.max(Some(delivery));
+            if delivery == Delivery::Ended {
+                self.stall.reset(handoff, *target);
+            }
             has_failed.store(worst == Some(Delivery::Failed), Ordering::Relaxed);
             report.pending(handoff.waiting_for(*target));
             if delivery != Delivery::Failed && self.connected_since.is_some() {
@@ -151,12 +158,11 @@ impl Deliverer {
                 after = Some(handoff.is_reachable(*target).then_some(last)?);
                 continue;
             }
-            let began = inner.env.mono();
             let reader = handoff.clone();
             let Self { target, failures, .. } = *self;
-            let mut page =
-                inner.env.blocking(move || reader.read_page(target, claims, failures)).await;
-            inner.env.sleep(handoff.rest_after(began)).await;
+            let read = move || reader.read_page(target, claims, failures);
+            let (mut page, worked) = inner.env.blocking(inner.env.timed(read)).await;
+            inner.env.sleep(handoff.rest_after(worked)).await;
             if !page.surplus.is_empty() {
                 handoff.settle(std::mem::take(&mut page.surplus)).await;
             }
@@ -196,6 +202,7 @@ impl Worker for Deliverer {
         let target = self.target;
         if !inner.cluster.view().topology.has(target) {
             inner.peers.wan.announcements.set_backlog(target, None);
+            self.stall.reset(&handoff, target);
             return Next::End;
         }
         handoff.expire(target, inner.backlogs.of(target)).await;
@@ -207,6 +214,11 @@ impl Worker for Deliverer {
             .then(|| self.connected_since.unwrap_or_else(|| handoff.stamp()));
         let pause = std::mem::replace(&mut self.pause, BACKOFF.first());
         self.is_idle = waiting == 0 && self.connected_since.is_some();
+        if waiting == 0 || self.connected_since.is_none() {
+            self.stall.reset(&handoff, target);
+        } else {
+            self.stall.check(&handoff, target);
+        }
         if waiting == 0 || !is_reachable {
             self.failures = 0;
             self.announce(OutageBacklog::Waiting);
@@ -268,7 +280,7 @@ impl Handoff {
         }
     }
 
-    /// A page of the hints for `target`, from the oldest or from `after`. Unreadable hints are dropped, and replaced by a comparison.
+    /// A page of the hints for `target`, from the oldest or from `after`. Damaged hints are dropped, and replaced by a comparison.
     pub(super) async fn hints_after(
         &self,
         target: NodeIndex,
@@ -283,6 +295,10 @@ impl Handoff {
             .await
         {
             Ok(hints) => Some(hints),
+            // The disk may recover. If it has a bad sector, a later read reports damage.
+            Err(error) if error.is_failed_read() && !seeded_bug(Mutant::ReadErrorDropsHints) => {
+                None
+            }
             Err(error) => {
                 tracing::error!(target = %self.inner.cluster.view().label(target), %error, "hints cannot be read and are dropped");
                 self.drop_all(target).await;

@@ -37,7 +37,7 @@ impl Handoff {
     /// The key and timestamp of an `lww` record that is not later than its purge frontier.
     fn before_frontier(&self, key: &Bytes, record: &Bytes) -> Option<(StoredKey, Timestamp)> {
         let (replica, key) = (&self.inner.replica, StoredKey::parse(key.clone())?);
-        let frontier = replica.frontiers().of(&key, replica.partitions())?;
+        let frontier = replica.frontiers().covering(&key, replica.partitions())?;
         let record: Record = Record::decode(record.clone()).ok()?;
         let written: Timestamp = record.timestamp_max();
         let is_lww = record.conflict() == Conflict::Lww && !record.is_serial();

@@ -31,6 +31,7 @@
 mod barrier;
 mod checkpoint;
 mod deliver;
+mod stall;
 mod leaver;
 mod pass_on;
 mod orphans;
@@ -52,9 +53,10 @@ mod tests;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{HintsCommand, HintsStatus, HintsWaiting};
 use bytes::Bytes;
@@ -69,6 +71,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, StoredKey};
+use crate::telemetry::conditions::Conditions;
 use crate::telemetry::counters::{Counter, Counters};
 
 use backlog::Backlogs;
@@ -117,6 +120,7 @@ struct Inner {
     changes: mpsc::Sender<Change>,
     backlogs: Backlogs,
     counters: Counters,
+    conditions: Conditions,
     takers: Semaphore,
     awaited: Awaited,
     detours: Detours,
@@ -154,6 +158,7 @@ impl Handoff {
             changes,
             backlogs,
             counters,
+            conditions: deps.conditions.clone(),
             takers: Semaphore::new(TAKEN_AT_ONCE),
             awaited: Awaited::default(),
             detours: Detours::default(),
@@ -351,9 +356,13 @@ impl Handoff {
         self.inner.repair.uncompared_since(target)
     }
 
-    /// How long delivery pauses for requests, after working since `began`.
-    fn rest_after(&self, began: MonoTime) -> Duration {
-        self.inner.replica.pause(WorkClass::Handoff, began)
+    /// How long delivery pauses for requests, after it has `worked` for this long. A refill waits for the hints of its outage, so
+    /// they get its share of the time.
+    fn rest_after(&self, worked: Duration) -> Duration {
+        let Inner { replica, env, .. } = &*self.inner;
+        let is_filling = replica.standing() == ServingState::Filling;
+        let class = if is_filling { WorkClass::Transfer } else { WorkClass::Handoff };
+        replica.pacer().pause(class, env.mono(), worked)
     }
 
     fn status(&self) -> HintsStatus {

@@ -214,6 +214,18 @@ impl HintStore {
         self.engine.drop_range(&head(target, ORDER)..&head(target, HINT + 1))
     }
 
+    /// See [`Engine::failing_files`].
+    pub(crate) fn failing_files(&self) -> Vec<String> {
+        self.engine.failing_files()
+    }
+
+    /// See [`Engine::recheck_reads`]. Blocks on disk.
+    pub(crate) fn recheck_reads(&self) {
+        for file in self.engine.recheck_reads() {
+            tracing::error!(file, "a file of the hints has a bad sector");
+        }
+    }
+
     /// Does one unit of flush or compaction, if there is one. Blocks on disk.
     pub(super) fn maintain(&self) -> Result<(), Error> {
         self.engine.maintain(atoll_storage::Budget::default()).map(drop)

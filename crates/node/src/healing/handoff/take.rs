@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use super::Handoff;
 use super::ship::{ANY_DIGEST, Keyed};
 use crate::healing::repair::split;
+use crate::runtime::pacer::Work;
 use crate::store::replica::{ReadSource, StoredKey};
 
 /// The maximum number of deliveries merged concurrently. More would crowd out requests.
@@ -109,8 +110,13 @@ impl Handoff {
                     let detail = "an offer has at most 256 keys, and a digest for each".to_owned();
                     return Err(Invalid::Message { detail }.into());
                 }
-                let handoff = self.clone();
-                self.inner.env.blocking(move || handoff.choose(from, &keys, &digests)).await
+                let (handoff, env) = (self.clone(), &self.inner.env);
+                let choose = move || handoff.choose(from, &keys, &digests);
+                let (mut chosen, worked) = env.blocking(env.timed(choose)).await;
+                if let Ok((HandoffReply::Wanted { rest, .. }, _)) = &mut chosen {
+                    *rest = self.rest_after(worked);
+                }
+                chosen
             }
             HandoffRequest::Deliver { keys, mut lengths } => {
                 let holds_data = self.inner.cluster.view().topology.holds_data(from);
@@ -177,7 +183,7 @@ impl Handoff {
                 Holder::None => return Ok((HandoffReply::Busy, Vec::new())),
             }
         }
-        Ok((HandoffReply::Wanted { lacks, coming, rest: self.rest_after(began) }, present))
+        Ok((HandoffReply::Wanted { lacks, coming, rest: Duration::ZERO }, present))
     }
 
     /// Joins the delivered records into the replica.
@@ -195,6 +201,7 @@ impl Handoff {
             return Ok(HandoffReply::Busy);
         };
         let began = inner.env.mono();
+        let work = Work { writes: keys.len(), bytes: payload.len(), ..Work::default() };
         let taken = inner.repair.take_in(keys, lengths, payload).await;
         // Release the reservations even on failure, so that another node with hints can deliver the records.
         let keys: Vec<_> = keys.iter().filter_map(|key| StoredKey::parse(key.clone())).collect();
@@ -203,7 +210,9 @@ impl Handoff {
         if keys.iter().any(|key| self.has_handed_over(key)) {
             return Ok(HandoffReply::Busy);
         }
-        Ok(HandoffReply::Held { rest: self.rest_after(began) })
+        Ok(HandoffReply::Held {
+            rest: self.rest_after(work.share_of(inner.env.mono().since(began))),
+        })
     }
 }
 

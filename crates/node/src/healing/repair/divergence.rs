@@ -154,10 +154,12 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
+        repaired: &mut Repaired,
     ) -> Result<Convergence, RepairError> {
-        let Repaired { mut ours, mut theirs, .. } = self.repair_tree(peer, tree).await?;
+        self.repair_tree(peer, tree, repaired).await?;
+        let Repaired { ours, theirs, .. } = repaired;
         if self.divergences.is_to_restore(peer, tree) {
-            self.restore(peer, &ours, &theirs).await?;
+            self.restore(peer, ours, theirs).await?;
             self.divergences.clear(peer, [tree]);
             return Ok(Convergence::Reached);
         }

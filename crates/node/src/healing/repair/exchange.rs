@@ -32,11 +32,20 @@ use super::space::{Accepts, Intake, Roots};
 use super::state::Initiator;
 use super::traffic::scope_of_request;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
+use crate::store::replica::{Frontiers, ReadSource, ReplicaError, StoredKey};
 use crate::telemetry::counters::Counter;
 
 /// The timeout of a call that makes no progress: enough to read a page from a busy disk in a distant datacenter.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Where the records of a repair go.
+#[derive(Clone, Copy)]
+pub(super) enum Flow<'a> {
+    /// To each side that lacks and accepts them.
+    Both(Intake),
+    /// Only to this node. What the peer lacks is checked against these frontiers of the peer (`pull.rs`).
+    Pull(&'a Frontiers),
+}
 
 /// The result of comparing Merkle roots.
 pub(super) struct Compared {
@@ -47,6 +56,15 @@ pub(super) struct Compared {
     /// The roots of the `differing` partitions.
     pub(super) roots: Vec<(Partition, Roots)>,
     pub(super) intake: Intake,
+}
+
+impl Flow<'_> {
+    fn intake(self) -> Intake {
+        match self {
+            Self::Both(intake) => intake,
+            Self::Pull(_) => Intake::EVERYTHING,
+        }
+    }
 }
 
 impl Initiator {
@@ -79,13 +97,15 @@ impl Initiator {
         Ok(Compared { differing, equal, frontiers_differ, roots, intake })
     }
 
-    /// Compares one partition with `peer` and repairs what differs. The result lists what either side still refused as purged.
+    /// Compares one partition with `peer` and repairs what differs, on both sides. `repaired` then lists what either side still
+    /// refused as purged.
     pub(super) async fn repair_tree(
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<Repaired, RepairError> {
-        self.claimed(peer, tree.partition, self.repair_claimed(peer, tree)).await
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
+        self.claimed(peer, tree.partition, self.repair_claimed(peer, tree, repaired)).await
     }
 
     /// Runs `work` with `partition` reserved for a repair with `peer`, then releases it on both sides.
@@ -112,43 +132,61 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<Repaired, RepairError> {
-        let repaired = self.repair_difference(peer, tree, Intake::EVERYTHING).await?;
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
+        let mut intake = Intake::EVERYTHING;
+        if seeded_bug(Mutant::PurgeSkipsFullReplica) {
+            intake.theirs = self.differing(peer, tree.sets, Vec::new()).await?.intake.theirs;
+        }
+        self.repair_difference(peer, tree, intake, repaired).await?;
         if !repaired.has_purged() {
-            return Ok(repaired);
+            return Ok(());
         }
         let scope = self.open_scope(peer, tree.sets, vec![tree.partition]).await?;
-        let repaired = self.repair_difference(peer, tree, Intake::EVERYTHING).await?;
-        self.settle_purged(peer, scope, tree.partition, &repaired).await?;
-        Ok(repaired)
+        self.repair_difference(peer, tree, intake, repaired).await?;
+        self.settle_purged(peer, scope, tree.partition, repaired).await
     }
 
-    /// Transfers the records that either side lacks and accepts.
+    /// Transfers the records that either side lacks and accepts. `repaired` lists only the refusals of this call.
     pub(super) async fn repair_difference(
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
         intake: Intake,
-    ) -> Result<Repaired, RepairError> {
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
+        repaired.clear_purged();
+        self.transfer_difference(peer, tree, Flow::Both(intake), repaired).await
+    }
+
+    /// Compares the leaves of `tree`, and transfers the records in which they differ.
+    pub(super) async fn transfer_difference(
+        &self,
+        peer: NodeIndex,
+        tree: MerkleTreeId,
+        flow: Flow<'_>,
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
         let MerkleTreeId { sets: group, partition } = tree;
         let request = RepairRequest::Leaves { sets: group, partition };
+        repaired.step.calls += 1;
         let reply = self.ask(peer, request, Bytes::new()).await?.0;
         let RepairReply::Leaves { leaves: theirs, .. } = reply else {
             return Err(unexpected());
         };
-        let mut repaired = Repaired::default();
         let theirs = Tree::from_leaves(&theirs).ok_or_else(unexpected)?;
         let ours = self.local.tree(group, partition).await?;
         let is_empty = |leaf: &Leaf| ours.leaves().get(usize::from(leaf.0)) == Some(&0);
         let (lacking, differing) = ours.differing(&theirs).partition::<Vec<_>, _>(is_empty);
-        if intake.ours == Accepts::Everything {
-            self.fetch_everything((peer, tree), lacking, None, &mut repaired).await?;
+        let fetched_before = repaired.fetched;
+        if flow.intake().ours == Accepts::Everything {
+            self.fetch_everything((peer, tree), lacking, None, repaired).await?;
         }
-        self.repair_leaves((peer, tree), differing, intake, &mut repaired).await?;
-        if repaired.fetched > 0 {
+        self.repair_leaves((peer, tree), differing, flow, repaired).await?;
+        if repaired.fetched > fetched_before {
             self.schedule.pass_on(peer, tree);
         }
-        Ok(repaired)
+        Ok(())
     }
 
     /// Fetches all of the peer's records in `leaves` without comparing keys, as for leaves that are empty locally. If `wanted` is
@@ -162,7 +200,9 @@ impl Initiator {
     ) -> Result<(), RepairError> {
         let mut after: Option<Bytes> = None;
         while !leaves.is_empty() {
-            let step = self.step(peer);
+            // The first page of a few leaves usually holds only writes in flight.
+            let expected = if after.is_some() { RECORDS_MAX } else { leaves.len() };
+            let permit = self.page_permit(&repaired.step, expected).await;
             let now = self.env.mono();
             self.claims.claim(partition, (peer, Side::Initiator), now);
             let (asked, from) = (leaves.clone(), after.clone());
@@ -187,22 +227,22 @@ impl Initiator {
                 break;
             }
             after = keys.last().cloned();
-            self.rest_after(step).await;
+            drop(permit);
+            self.rest(peer, &mut repaired.step).await;
         }
         Ok(())
     }
 
-    /// Compares `leaves` key by key and repairs what differs, both ways.
+    /// Compares `leaves` key by key and repairs what differs.
     async fn repair_leaves(
         &self,
         (peer, tree): (NodeIndex, MerkleTreeId),
         leaves: Vec<Leaf>,
-        intake: Intake,
+        flow: Flow<'_>,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
-        let mut after: Option<Bytes> = None;
+        let (mut after, intake) = (None, flow.intake());
         while !leaves.is_empty() {
-            let step = self.step(peer);
             let (mut theirs, more_theirs) =
                 self.holdings_of((peer, tree), &leaves, after.clone()).await?;
             let (wanted, from) = (leaves.clone(), after.clone());
@@ -213,14 +253,22 @@ impl Initiator {
             let (mut ours, more_ours) = page;
             after = cut((&mut ours, more_ours), (&mut theirs, more_theirs));
             let TransferPlan { fetch, send } = transfer(&ours, &theirs)?.limited_to(intake);
+            let step = &mut repaired.step;
+            step.calls += 1;
+            step.work.keys += ours.len() + theirs.len();
+            step.work.reads += leaves.len().min(ours.len().max(theirs.len()));
+            let permit = self.page_permit(step, fetch.len().max(send.len())).await;
             self.fetch_accepted(peer, fetch, intake.ours, repaired).await?;
-            if !seeded_bug(Mutant::RepairNeverSends) {
-                self.send(peer, send, intake.theirs, repaired).await?;
+            match flow {
+                Flow::Both(_) if seeded_bug(Mutant::RepairNeverSends) => {}
+                Flow::Both(_) => self.send(peer, send, intake.theirs, repaired).await?,
+                Flow::Pull(frontiers) => self.find_purged(peer, send, frontiers, repaired).await?,
             }
+            drop(permit);
             if after.is_none() {
                 break;
             }
-            self.rest_after(step).await;
+            self.rest(peer, &mut repaired.step).await;
         }
         Ok(())
     }
@@ -248,6 +296,10 @@ impl Initiator {
         joined: Joined,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
+        let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
+        repaired.step.work.writes += joined.records;
+        repaired.step.work.bytes += bytes;
+        repaired.progress.note_page(joined.records, bytes);
         self.fetch_rest(peer, sizes).await?;
         let kept = joined.records - joined.purged.len();
         self.counters.add(Counter::RecordsFetched, kept as u64);
@@ -284,6 +336,8 @@ impl Initiator {
                     return Err(unexpected());
                 }
                 let records = split(these, &lengths, payload).ok_or_else(malformed)?;
+                repaired.step.calls += 1;
+                repaired.step.work.reads += these.len();
                 repaired.received.note(&records);
                 let joined = self.local.join_records(records).await?;
                 let sizes =
@@ -304,6 +358,7 @@ impl Initiator {
         accepts: Accepts,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
+        repaired.step.work.reads += keys.iter().filter(|(_, theirs)| theirs.is_none()).count();
         let mut keys = keys.into_iter().peekable();
         while keys.peek().is_some() {
             let replica = self.local.replica.clone();
@@ -335,6 +390,7 @@ impl Initiator {
                 .await?;
             keys = rest;
             if let Some((key, record)) = long {
+                repaired.step.work.bytes += record.len();
                 self.send_pieces(peer, &key, record).await?;
                 self.counters.increment(Counter::RecordsSent);
             }
@@ -343,6 +399,9 @@ impl Initiator {
             }
             self.counters.add(Counter::RecordsSent, batch.keys.len() as u64);
             let RecordBatch { keys: stored, lengths, payload } = batch;
+            repaired.step.calls += 1;
+            repaired.step.work.writes += stored.len();
+            repaired.step.work.bytes += payload.len();
             let request = RepairRequest::Store { keys: stored, lengths };
             let (reply, _) = self.ask(peer, request, Bytes::from(payload)).await?;
             let RepairReply::Stored { purged } = reply else { return Err(unexpected()) };
@@ -365,9 +424,7 @@ impl Initiator {
         let traffic = Traffic::new(Class::Bulk, scope_of_request(&request));
         let (request, deadline) = (PeerRequest::Tree(request), began.after(CALL_DEADLINE));
         let call = self.peers.invoke(peer, &request, deadline).payload(payload);
-        let answered = call.traffic(traffic).in_full().await;
-        self.note_answer(peer, &request, began);
-        let answered = answered?;
+        let answered = call.traffic(traffic).in_full().await?;
         self.counters.add(Counter::RepairBytes, answered.wire_bytes as u64);
         if self.is_remote(peer) {
             self.counters.add(Counter::RepairBytesFar, answered.wire_bytes as u64);

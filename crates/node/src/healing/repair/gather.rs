@@ -25,7 +25,9 @@ use bytes::Bytes;
 
 use super::bisect::Bisection;
 use super::error::RepairError;
+use super::frontiers::Recovered;
 use super::owned::MerkleTreeId;
+use super::pace::Purpose;
 use super::purged::Repaired;
 use super::ranges::{partitions_of, tokens_of_keys};
 use super::refetch::Leaves;
@@ -66,6 +68,8 @@ pub(crate) struct Recovery {
     pub(crate) obstacle: Option<Gathered>,
     /// The keyspaces that were not recovered because they have no other replica.
     pub(crate) alone: BTreeSet<KeyspaceId>,
+    /// The frontiers that hold within `ranges`.
+    pub(super) frontiers: Recovered,
     /// The distinct sets of other owners of the ranges.
     owners: VecSet<Owners>,
 }
@@ -141,7 +145,9 @@ impl Initiator {
         recovery: &mut Recovery,
     ) -> Result<(), RepairError> {
         let plan = Plan::of(view, self.cluster.own(), &recovery.ranges, selection);
-        let mut repaired = Repaired::default();
+        let earlier =
+            self.read_earlier_frontiers(view, &recovery.ranges, &selection.keyspaces).await?;
+        let mut repaired = self.begin_repair(Purpose::Transfer);
         let mut unfetched: BTreeSet<Bytes> = BTreeSet::new();
         for (peer, mut keys) in plan.keys {
             keys.retain(|key| !unfetched.contains(key));
@@ -156,6 +162,7 @@ impl Initiator {
         }
         self.fetch_leaves(plan.leaves, &recovery.ranges, &mut repaired).await?;
         recovery.ranges.retain(|range| !unfetched.contains(&range.first));
+        recovery.frontiers = self.confirm_frontiers(earlier).await?;
         recovery.records = repaired.fetched;
         recovery.owners = plan.owners;
         Ok(())

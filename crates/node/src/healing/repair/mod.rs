@@ -19,8 +19,8 @@
 //!
 //! Invariants
 //! - Repairing only ever joins records; it neither mints nor drops.
-//! - At most [`EXCHANGES_MAX`] partitions are repaired at once on this node's initiative, and one exchange at a time
-//!   repairs a partition (`claims.rs`).
+//! - Apart from catch-ups, at most [`EXCHANGES_MAX`] partitions are repaired at once on this node's initiative. One exchange at a
+//!   time repairs a partition (`claims.rs`).
 //! - A replica that cannot read a leaf is not compared: damage is never "absent".
 //!
 //! Source: Dynamo, SOSP 2007, §4.7; dirty leaves follow Riak's hash trees.
@@ -28,8 +28,10 @@
 mod sync;
 mod state;
 mod catch_up;
+mod pull;
 mod bulk;
 mod exchange;
+mod frontiers;
 mod uncovered;
 mod gather;
 mod refetch;
@@ -55,6 +57,7 @@ mod claims;
 mod records;
 mod traffic;
 mod error;
+mod copy_progress;
 mod pace;
 mod owned;
 #[cfg(test)]
@@ -77,7 +80,7 @@ use tokio::sync::Semaphore;
 
 use crate::deps::Deps;
 use crate::runtime::join::join_all;
-use crate::runtime::throttle::WorkTimes;
+
 use crate::telemetry::counters::Counter;
 
 use claims::Claims;
@@ -86,11 +89,13 @@ use owned::OwnedIndex;
 use pending::PendingComparisons;
 use progress::RepairProgress;
 use rounds::PeerRepair;
-use state::{Initiator, LocalReplica, Responder, Schedule};
+use state::{Initiator, LocalReplica, RefillPhase, Responder, Schedule};
 use trees::Trees;
 
 pub(crate) use bulk::Transfer;
+pub(crate) use catch_up::CatchUp;
 pub use catch_up::OwnedTree;
+pub(crate) use copy_progress::{CopyProgress, REPORT_INTERVAL, STALLED_AFTER};
 pub use gather::Gathered;
 pub(crate) use gather::{Recovery, Selection, Witnesses};
 pub use owned::MerkleTreeId;
@@ -104,7 +109,7 @@ pub(crate) use sync::{Lead, Probe, Syncs};
 pub(crate) use traffic::{scope_of_keys, scope_of_reply, scope_of_request};
 pub(crate) use uncovered::Uncovering;
 
-/// The maximum number of concurrent partition repairs that one node initiates.
+/// The maximum number of concurrent partition repairs that one node initiates, apart from those of catch-ups.
 const EXCHANGES_MAX: usize = 2;
 
 /// The number of bulk transfers that an idle node runs concurrently from one peer.
@@ -137,7 +142,7 @@ impl Repair {
         let trees = Trees::new(view.topology.partitions().count());
         let local = Arc::new(LocalReplica {
             started_empty: OnceLock::new(),
-            is_refilled: false.into(),
+            refill_phase: Mutex::default(),
             env: env.clone(),
             cluster: cluster.clone(),
             replica,
@@ -174,7 +179,8 @@ impl Repair {
             claims,
             exchanges: Semaphore::new(EXCHANGES_MAX),
             transfers: Semaphore::new(bulk::TRANSFERS_MAX),
-            times: WorkTimes::new(nodes),
+            catch_ups: Semaphore::new(catch_up::CATCH_UPS_MAX),
+            pages: Semaphore::new(pace::PAGES_MAX),
         };
         let initiator = Arc::new(initiator);
         let syncs = Arc::new(Syncs::new(deps, initiator.clone()));
@@ -247,31 +253,34 @@ impl Repair {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        self.catch_up_by(Transfer::Records, peer, trees, urgency).await
+        let (transfer, progress) = (Transfer::Records, &CopyProgress::default());
+        self.catch_up_by(CatchUp { peer, transfer, urgency, progress }, trees).await
     }
 
-    /// Like `catch_up`, with a transfer method that the peer must support.
+    /// Like `catch_up`, with a transfer method and an account of the progress.
     pub(crate) async fn catch_up_by(
         &self,
-        transfer: Transfer,
-        peer: NodeIndex,
+        job: CatchUp<'_>,
         trees: Vec<MerkleTreeId>,
-        urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
         // An idle node uses several streams, so that the network stays busy while one of them hashes or syncs.
-        let is_idle = transfer != Transfer::Records
-            && urgency == Urgency::Paced
+        let is_idle = job.transfer != Transfer::Records
+            && job.urgency == Urgency::Paced
             && !self.initiator.local.replica.pacer().is_busy(self.initiator.env.mono());
         let shares =
             trees.chunks(trees.len().div_ceil(if is_idle { STREAMS_PER_PEER } else { 1 }).max(1));
-        let caught_up = join_all(
-            shares.map(|share| self.initiator.catch_up(transfer, peer, share.to_vec(), urgency)),
-        )
-        .await
-        .concat();
-        self.initiator.local.received.lock().extend(partitions);
-        caught_up
+        let caught_up = join_all(shares.map(|share| self.initiator.catch_up(job, share))).await;
+        self.initiator.local.received.lock().extend(trees.iter().map(|tree| tree.partition));
+        caught_up.concat()
+    }
+
+    /// Runs one `pass` of a refill. Anti-entropy starts no comparison meanwhile.
+    pub(crate) async fn during_refill_pass<T>(&self, pass: impl Future<Output = T>) -> T {
+        let phase = &self.initiator.local.refill_phase;
+        *phase.lock() = RefillPhase::Comparing;
+        let result = pass.await;
+        *phase.lock() = RefillPhase::Waiting;
+        result
     }
 
     /// Records that the data directory is new. Anti-entropy then waits until the node knows whether it must refill.
@@ -280,8 +289,12 @@ impl Repair {
     }
 
     /// Bulk-copies the ranges in which this node lacks most keys, from owners that support bulk `transfer`.
-    pub(crate) async fn refill(&self, transfer: impl Fn(NodeIndex) -> Transfer) {
-        self.initiator.refill(transfer).await;
+    pub(crate) async fn refill(
+        &self,
+        transfer: impl Fn(NodeIndex) -> Transfer,
+        progress: &CopyProgress,
+    ) {
+        self.initiator.refill(transfer, progress).await;
     }
 
     /// Fetches the records in `ranges` from all other replicas that are not declared lost, and joins them locally.
@@ -301,13 +314,15 @@ impl Repair {
         self.initiator.assess(&self.initiator.cluster.view(), ranges, selection)
     }
 
-    /// Removes the purge frontiers of the recovered `ranges`. Until then, they keep a stale peer's records out of readable keys.
-    pub(crate) async fn forget_frontiers(
+    /// Reduces the purge frontiers to what still holds after `recoveries` of `ranges`. Until then, the whole frontiers keep a stale
+    /// peer's records out of readable keys.
+    pub(crate) async fn reduce_frontiers(
         &self,
         ranges: &[KeyRange],
+        recoveries: &[Recovery],
         state: &mut Uncovering,
     ) -> Result<(), String> {
-        self.initiator.forget_frontiers(ranges, state).await
+        self.initiator.reduce_frontiers(ranges, recoveries, state).await
     }
 
     /// Overwrites the keys that a salvage of the recovered `ranges` would uncover, without their purged cells. They become

@@ -63,8 +63,23 @@ impl Initiator {
         Ok(())
     }
 
+    /// Decodes a fetched record of `peer`, of which `bytes` may be only the first piece. They are empty if it has none.
+    pub(super) async fn complete_record(
+        &self,
+        peer: NodeIndex,
+        key: &StoredKey,
+        bytes: Bytes,
+    ) -> Result<Option<Record>, RepairError> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let is_whole = bytes.len() < PIECE_BYTES_MIN;
+        let first = Some(Record::decode(bytes).map_err(|_| malformed())?);
+        if is_whole { Ok(first) } else { self.read_rest(peer, key, first).await }
+    }
+
     /// Joins the `received` pieces of a peer's record with the remaining ones, in memory.
-    pub(super) async fn read_rest(
+    async fn read_rest(
         &self,
         peer: NodeIndex,
         key: &StoredKey,

@@ -17,15 +17,17 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Purged, RECORDS_MAX, RepairRequest};
 use bytes::Bytes;
 
+use super::copy_progress::CopyProgress;
 use super::error::RepairError;
+use super::pace::{Purpose, Step};
 use super::refetch::Received;
 use super::scope::Scope;
 use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
-use crate::store::replica::StoredKey;
+use crate::store::replica::{ReplicaError, StoredKey};
 
-/// The result of repairing a partition.
+/// What the repair of a partition has done.
 #[derive(Debug, Default)]
 pub(super) struct Repaired {
     /// Records fetched.
@@ -35,6 +37,10 @@ pub(super) struct Repaired {
     /// Sent cells that the peer had already purged.
     pub(super) theirs: Vec<Purged>,
     pub(super) received: Received,
+    /// The work since the last pause.
+    pub(super) step: Step,
+    /// The job that the fetched records count towards.
+    pub(super) progress: CopyProgress,
 }
 
 impl Repaired {
@@ -42,9 +48,20 @@ impl Repaired {
     pub(super) fn has_purged(&self) -> bool {
         !self.ours.is_empty() || !self.theirs.is_empty()
     }
+
+    /// Forgets the refusals of an earlier attempt.
+    pub(super) fn clear_purged(&mut self) {
+        self.ours.clear();
+        self.theirs.clear();
+    }
 }
 
 impl Initiator {
+    /// Starts the account of a repair.
+    pub(super) fn begin_repair(&self, purpose: Purpose) -> Repaired {
+        Repaired { step: self.step(purpose), ..Repaired::default() }
+    }
+
     /// Applies each side's purges to the other. The two have just repaired `partition` within `scope`.
     pub(super) async fn settle_purged(
         &self,
@@ -60,7 +77,9 @@ impl Initiator {
             let request = RepairRequest::Forget { purged: purged.to_vec() };
             self.ask(peer, request, Bytes::new()).await?;
         }
-        self.local.forget_purged(repaired.theirs.clone()).await;
+        for purged in repaired.theirs.chunks(RECORDS_MAX) {
+            self.local.forget_purged(purged.to_vec()).await?;
+        }
         Ok(())
     }
 }
@@ -68,25 +87,29 @@ impl Initiator {
 impl LocalReplica {
     /// Removes the dead cells that a peer has rejected as purged. A refilling or incomplete replica removes live ones too,
     /// because its copy may predate a deletion that has since been purged.
-    pub(super) async fn forget_purged(&self, purged: Vec<Purged>) {
+    ///
+    /// # Errors
+    /// Such a replica could not remove a cell, and must not count as caught up.
+    pub(super) async fn forget_purged(&self, purged: Vec<Purged>) -> Result<(), ReplicaError> {
         let (replica, cluster) = (&self.replica, &self.cluster);
         let view = cluster.view();
         let forgettings = purged.into_iter().filter_map(|Purged { key, dots }| {
             let key = StoredKey::parse(key)?;
-            let frontier = replica.frontiers().of(&key, replica.partitions())?;
+            let frontier = replica.frontiers().covering(&key, replica.partitions())?;
             let keyspace = view.keyspaces.by_id(StoredKey::keyspace_in(key.as_bytes())?)?;
             let replicas = view.replicas(keyspace, key.partition(replica.partitions()));
             let is_complete = replicas.is_complete(cluster.own());
             Some(async move {
                 let is_copy = !is_complete || replica.standing() == ServingState::Filling;
                 if is_copy && !seeded_bug(Mutant::PurgedCopyKept) {
-                    return replica.discard(key, &frontier, dots).await;
+                    return replica.discard(key, &frontier, dots).await.map(drop);
                 }
-                replica.purge(key, &frontier, Some(dots)).await
+                if let Err(error) = replica.purge(key, &frontier, Some(dots)).await {
+                    tracing::debug!(%error, "a deletion is not purged yet");
+                }
+                Ok(())
             })
         });
-        for failed in join_all(forgettings).await.into_iter().filter_map(Result::err) {
-            tracing::debug!(error = %failed, "a deletion is not purged yet");
-        }
+        join_all(forgettings).await.into_iter().collect()
     }
 }

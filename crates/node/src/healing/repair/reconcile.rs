@@ -12,7 +12,7 @@ use atoll_protocol::token::Partition;
 
 use super::error::RepairError;
 use super::owned::MerkleTreeId;
-use super::pace::Urgency;
+use super::pace::Purpose;
 use super::purged::Repaired;
 use super::state::Initiator;
 use crate::telemetry::counters::Counter;
@@ -41,45 +41,46 @@ impl Initiator {
         let mut failed = BTreeMap::new();
         for partition in differing {
             self.counters.increment(Counter::PartitionsDiffered);
-            let step = self.step(peer);
-            if let Err(trouble) = self
-                .repair_soon(peer, MerkleTreeId { sets: group, partition }, Urgency::Paced)
-                .await
-            {
+            let mut repaired = self.begin_repair(Purpose::Routine);
+            let tree = MerkleTreeId { sets: group, partition };
+            if let Err(trouble) = self.repair_soon(peer, tree, &mut repaired).await {
                 failed.insert(partition, describe(trouble));
             }
-            self.rest_after(step).await;
+            self.rest(peer, &mut repaired.step).await;
         }
         failed
     }
 
-    /// Repairs a partition, with a few retries if it is busy.
+    /// Repairs a partition on both sides, with a few retries if it is busy.
     pub(super) async fn repair_soon(
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-        urgency: Urgency,
-    ) -> Result<Repaired, RepairError> {
-        for _ in 1..ATTEMPTS {
-            match self.repair_in_turn(peer, tree, urgency).await {
-                Err(RepairError::Busy) => self.env.sleep(self.env.jitter(PAUSE)).await,
-                done => return done,
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
+        let mut attempt = 0;
+        loop {
+            let permit = self.exchanges.acquire().await.map_err(|_| RepairError::Gone)?;
+            let result = self.repair_tree(peer, tree, repaired).await;
+            drop(permit);
+            if !self.should_retry(&result, &mut attempt).await {
+                return result;
             }
         }
-        self.repair_in_turn(peer, tree, urgency).await
     }
 
-    async fn repair_in_turn(
+    /// Whether to repeat an `attempt` because its partition was busy. If so, waits first.
+    pub(super) async fn should_retry<T>(
         &self,
-        peer: NodeIndex,
-        tree: MerkleTreeId,
-        urgency: Urgency,
-    ) -> Result<Repaired, RepairError> {
-        let _turn = match urgency {
-            Urgency::Paced => Some(self.exchanges.acquire().await.map_err(|_| RepairError::Gone)?),
-            Urgency::Urgent => None,
-        };
-        self.repair_tree(peer, tree).await
+        result: &Result<T, RepairError>,
+        attempt: &mut u32,
+    ) -> bool {
+        *attempt += 1;
+        let is_retried = matches!(result, Err(RepairError::Busy)) && *attempt < ATTEMPTS;
+        if is_retried {
+            self.env.sleep(self.env.jitter(PAUSE)).await;
+        }
+        is_retried
     }
 }
 

@@ -134,6 +134,8 @@ impl Initiator {
             let intact;
             (intact, left, missing) = self.env.background(read).await;
             repaired.received.note(&intact);
+            repaired.step.work.reads += intact.len();
+            repaired.step.work.writes += intact.len();
             self.local.join_records(intact).await?;
         }
         Ok(missing)
@@ -168,9 +170,10 @@ impl Initiator {
         }
         let mut after = None;
         loop {
-            let step = self.step(peer);
             let (mut holdings, more) = self.holdings_of((peer, tree), leaves, after).await?;
             after = holdings.last().filter(|_| more).map(|last| last.key.clone());
+            repaired.step.calls += 1;
+            repaired.step.work.keys += holdings.len();
             holdings.retain(|holding| {
                 is_within(wanted, &holding.key) && !repaired.received.has(holding)
             });
@@ -179,7 +182,7 @@ impl Initiator {
             if after.is_none() {
                 return Ok(());
             }
-            self.rest_after(step).await;
+            self.rest(peer, &mut repaired.step).await;
         }
     }
 }

@@ -15,6 +15,7 @@ use super::divergence::Convergence;
 use super::due::Due;
 use super::error::RepairError;
 use super::owned::MerkleTreeId;
+use super::pace::Purpose;
 use super::space::{Accepts, Intake, PartialRepairs, Roots};
 use super::state::Initiator;
 use super::{POLL_INTERVAL, plan};
@@ -152,7 +153,8 @@ impl Initiator {
         due.now.extend(self.schedule.pending.take(peer));
         due.wake(env.mono());
         progress.note_pending(peer, due.len());
-        if progress.is_paused() || self.schedule.is_deferred(peer) || self.local.awaits_refill() {
+        let is_refilling = self.local.awaits_refill() || self.local.is_comparing_for_refill();
+        if progress.is_paused() || self.schedule.is_deferred(peer) || is_refilling {
             return Next::Rest(POLL_INTERVAL);
         }
         if !due.now.is_empty() {
@@ -289,20 +291,21 @@ impl Initiator {
                 due.now.push(tree);
                 continue;
             }
-            let Ok(_turn) = self.exchanges.acquire().await else { return repaired };
+            let Ok(permit) = self.exchanges.acquire().await else { return repaired };
             if self.still_shared(peer, &[tree]).is_empty() {
                 continue;
             }
             self.counters.increment(Counter::PartitionsDiffered);
-            let step = self.step(peer);
-            match self.repair_and_watch(peer, tree).await {
+            let mut account = self.begin_repair(Purpose::Routine);
+            match self.repair_and_watch(peer, tree, &mut account).await {
                 Ok(Convergence::Reached) => repaired.push(partition),
                 Ok(Convergence::Refused) => {
                     due.postpone(&[tree], self.env.mono().after(FAILURE_DELAY))
                 }
                 Err(trouble) => self.retry_later(peer, &[tree], &trouble, due),
             }
-            self.rest_after(step).await;
+            drop(permit);
+            self.rest(peer, &mut account.step).await;
         }
         repaired
     }
@@ -325,21 +328,23 @@ impl Initiator {
             {
                 continue;
             }
-            let Ok(_turn) = self.exchanges.acquire().await else { return };
+            let Ok(permit) = self.exchanges.acquire().await else { return };
             if self.still_shared(peer, &[tree]).is_empty() {
                 continue;
             }
             self.counters.increment(Counter::PartitionsDiffered);
-            let step = self.step(peer);
-            match self.claimed(peer, partition, self.repair_difference(peer, tree, intake)).await {
-                Ok(_) => due.partial.note(tree, Some((intake, roots)), self.env.mono()),
+            let mut account = self.begin_repair(Purpose::Routine);
+            let repair = self.repair_difference(peer, tree, intake, &mut account);
+            match self.claimed(peer, partition, repair).await {
+                Ok(()) => due.partial.note(tree, Some((intake, roots)), self.env.mono()),
                 Err(RepairError::Busy | RepairError::Gone) => due.now.extend(waiting.pop()),
                 Err(trouble) => {
                     due.partial.note(tree, None, self.env.mono());
                     due.errors.push(trouble.to_string());
                 }
             }
-            self.rest_after(step).await;
+            drop(permit);
+            self.rest(peer, &mut account.step).await;
         }
         if !waiting.is_empty() {
             let full = if intake.ours == Accepts::Deletions { self.cluster.own() } else { peer };

@@ -17,9 +17,11 @@
 
 use std::collections::BTreeSet;
 
+use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{Incarnation, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Feature, KnownFrontier, RepairReply, RepairRequest};
 use bytes::Bytes;
@@ -28,9 +30,14 @@ use super::error::{RepairError, unexpected};
 use super::state::{Initiator, LocalReplica};
 use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::meta::StoredPartial;
+use crate::store::replica::Frontiers;
 
 /// The approximate size limit for the frontiers in one message. The rest wait for the next comparison.
 const FRONTIERS_BYTES_MAX: usize = 256 * 1_024;
+
+/// The size limit for the partial frontiers in one message. Those of 1,000 keyspaces in one partition fit.
+const PARTIAL_BYTES_MAX: usize = 8 << 20;
 
 /// A multiplier that spreads a small count over all 64 bits: 2⁶⁴ divided by the golden ratio (Fibonacci hashing).
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -45,6 +52,8 @@ pub(super) struct Scope {
     group: PlacementGroup,
     ours: Opening,
     theirs: Opening,
+    /// The peer's partial frontiers. They pass only to the node that starts the comparison.
+    partial: Vec<StoredPartial>,
     checked_by: Check,
 }
 
@@ -67,6 +76,21 @@ impl Scope {
     pub(super) fn peer_frontiers(&self) -> &[KnownFrontier] {
         &self.theirs.frontiers
     }
+
+    /// The peer's whole and partial frontiers before the comparison, for lookups by key.
+    pub(super) fn peer_coverage(&self) -> Frontiers {
+        let whole = self.peer_frontiers().iter();
+        let frontiers = Frontiers::new(
+            whole.map(|known| ((known.keyspace, known.partition), known.frontier.clone())),
+        );
+        frontiers.adopt_partial(self.partial.clone(), MonoTime::ZERO);
+        frontiers
+    }
+
+    /// Gives the peer no frontier when the comparison ends, because it may not have received all records.
+    pub(super) fn withhold_frontiers(&mut self) {
+        self.ours.frontiers.clear();
+    }
 }
 
 impl Initiator {
@@ -82,8 +106,12 @@ impl Initiator {
     ) -> Result<Scope, RepairError> {
         let ours = self.local.opening(group, &partitions);
         let request = RepairRequest::Open { sets: group, partitions: partitions.clone() };
+        let mut partial = Vec::new();
         let (theirs, checked_by) = match self.ask(peer, request, Bytes::new()).await {
-            Ok((RepairReply::Opened { stamp, keyspaces, frontiers }, _)) => {
+            Ok((RepairReply::Opened { stamp, keyspaces, frontiers }, payload)) => {
+                if !payload.is_empty() && !seeded_bug(Mutant::PartialFrontierNotPassed) {
+                    partial = decode_payload(&payload).map_err(|_| unexpected())?;
+                }
                 (Opening { stamp, keyspaces, frontiers }, Check::Stamp)
             }
             Err(RepairError::Refused(_)) => {
@@ -103,7 +131,7 @@ impl Initiator {
         if !is_same_group && !seeded_bug(Mutant::ChangedScopeCounts) {
             return Err(RepairError::Busy);
         }
-        Ok(Scope { peer, group, ours, theirs, checked_by })
+        Ok(Scope { peer, group, ours, theirs, partial, checked_by })
     }
 
     /// The peer's frontiers of the `wanted` keyspaces, including those that did not fit in the opening of `scope`, which must be of
@@ -151,7 +179,7 @@ impl Initiator {
             return Ok(equal);
         }
         let mut valid = self.confirmed(&scope, equal).await?;
-        let Scope { peer, group, mut ours, mut theirs, .. } = scope;
+        let Scope { peer, group, mut ours, mut theirs, mut partial, .. } = scope;
         valid.retain(|partition| self.local.is_valid(ours.stamp, *partition));
         ours.frontiers.retain(|known| valid.contains(&known.partition));
         theirs.frontiers.retain(|known| valid.contains(&known.partition));
@@ -159,6 +187,17 @@ impl Initiator {
             self.swap_frontiers(peer, group, (Vec::new(), ours.frontiers), theirs.stamp).await?;
         }
         self.local.take_frontiers(group, theirs.frontiers, ours.stamp).await?;
+        partial.retain(|((id, partition), _)| {
+            ours.keyspaces.contains(id) && valid.contains(partition)
+        });
+        if !partial.is_empty() {
+            let is_true = || self.local.check_stamp(ours.stamp, &valid);
+            self.local
+                .frontiers
+                .adopt_partial(partial, is_true)
+                .await
+                .map_err(RepairError::Failed)?;
+        }
         Ok(valid)
     }
 
@@ -262,6 +301,29 @@ impl LocalReplica {
         self.replica.frontiers().digest(&keyspaces, partitions)
     }
 
+    /// Whether a keyspace of this tree has a whole or a partial frontier.
+    pub(super) fn has_frontier(&self, group: PlacementGroup, partition: Partition) -> bool {
+        let keyspaces = self.cluster.view().keyspaces_of(group);
+        keyspaces
+            .into_iter()
+            .any(|keyspace| self.replica.frontiers().has_any((keyspace, partition)))
+    }
+
+    /// The payload of an `Opened` reply: the partial frontiers that fit. It is empty without any, as before cluster version 7.
+    pub(super) fn encoded_partial_frontiers(
+        &self,
+        keyspaces: &[KeyspaceId],
+        partitions: &[Partition],
+    ) -> Bytes {
+        let is_meant = |(id, partition)| partitions.contains(&partition) && keyspaces.contains(&id);
+        let (mut partial, mut bytes) = (self.replica.frontiers().partial_among(is_meant), 0);
+        partial.retain(|(_, frontier)| {
+            bytes += frontier.encoded_len();
+            bytes <= PARTIAL_BYTES_MAX
+        });
+        if partial.is_empty() { Bytes::new() } else { encode_payload(&partial).unwrap_or_default() }
+    }
+
     /// The purge frontiers of some trees, as many as fit a message.
     pub(super) fn frontiers_of(
         &self,
@@ -318,14 +380,16 @@ impl LocalReplica {
         }
         let partitions: Vec<Partition> =
             newer.iter().map(|((_, partition), _)| *partition).collect();
-        let is_true = || {
-            if partitions.iter().all(|partition| self.is_valid(stamp, *partition)) {
-                Ok(())
-            } else {
-                Err("records were lost, dropped or regrouped during the comparison".to_owned())
-            }
-        };
+        let is_true = || self.check_stamp(stamp, &partitions);
         self.frontiers.adopt(newer, is_true).await.map_err(RepairError::Failed)
+    }
+
+    fn check_stamp(&self, stamp: Stamp, partitions: &[Partition]) -> Result<(), String> {
+        if partitions.iter().all(|partition| self.is_valid(stamp, *partition)) {
+            Ok(())
+        } else {
+            Err("records were lost, dropped or regrouped during the comparison".to_owned())
+        }
     }
 }
 

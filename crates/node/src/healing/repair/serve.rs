@@ -23,7 +23,7 @@ use super::scope::Opening;
 use super::space::Accepts;
 use super::state::Responder;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::runtime::pacer::WorkClass;
+use crate::runtime::pacer::{Work, WorkClass};
 use crate::store::replica::StoredKey;
 
 /// The key bytes scanned for one page of whole records: about [`RECORDS_MAX`] 56-byte keys with their digests.
@@ -78,7 +78,9 @@ impl Responder {
             }
             RepairRequest::Forget { purged } => {
                 check_count(purged.len())?;
-                self.local.forget_purged(purged).await;
+                if let Err(error) = self.local.forget_purged(purged).await {
+                    tracing::debug!(%error, "purged cells are left to this node's own comparison");
+                }
                 RepairReply::Done
             }
             RepairRequest::Done { partition } => {
@@ -89,7 +91,8 @@ impl Responder {
                 check_partitions(&partitions)?;
                 let Opening { stamp, keyspaces, frontiers } =
                     self.local.opening_for(group, &partitions, &payload);
-                RepairReply::Opened { stamp, keyspaces, frontiers }
+                let partial = self.local.encoded_partial_frontiers(&keyspaces, &partitions);
+                return Ok((RepairReply::Opened { stamp, keyspaces, frontiers }, partial));
             }
             RepairRequest::Confirm { mut partitions, stamp } => {
                 partitions.retain(|partition| self.local.is_valid(stamp, *partition));
@@ -108,6 +111,8 @@ impl Responder {
         Ok(match request {
             RepairRequest::Leaves { partition, .. } => {
                 self.local.awaits_refill()
+                    || self.local.is_comparing_for_refill()
+                        && seeded_bug(Mutant::RefillRefusesPeers)
                     || self.schedule.is_deferred(from)
                     || !self.is_free_for(from, *partition)
             }
@@ -239,7 +244,9 @@ impl Responder {
         let (lengths, payload) = self.local.records(keys.clone()).await?;
         keys.truncate(lengths.len());
         let more = more_holdings || keys.len() < held;
-        self.local.replica.pace(WorkClass::Transfer, began).await;
+        let work = Work { reads: keys.len(), keys: held, writes: 0, bytes: payload.len() };
+        let worked = work.share_of(self.local.env.mono().since(began));
+        self.local.replica.pace_work(WorkClass::Transfer, worked).await;
         Ok((RepairReply::Everything { keys, lengths, more }, payload))
     }
 }

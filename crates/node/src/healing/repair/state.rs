@@ -9,7 +9,7 @@
 //! Invariant: a part uses only parts below it, and none holds a lock of its own while it calls another one.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicBool;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -29,17 +29,28 @@ use super::trees::Trees;
 use crate::cluster::net::Peers;
 use crate::cluster::state::Cluster;
 use crate::runtime::env::Env;
-use crate::runtime::throttle::WorkTimes;
+
 use crate::store::frontiers::FrontierStore;
 use crate::store::replica::Replica;
 use crate::telemetry::counters::Counters;
+
+/// What a refill is doing. It means nothing while the node is not being refilled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum RefillPhase {
+    /// Partitions are copied in bulk. The node neither starts nor answers comparisons.
+    #[default]
+    Bulk,
+    /// The refill compares all trees. The node answers comparisons, but anti-entropy starts none.
+    Comparing,
+    /// The refill waits for a peer, or is between two passes.
+    Waiting,
+}
 
 /// The local data that repair reads and writes.
 pub(super) struct LocalReplica {
     /// When the process started, if it had no data then.
     pub(super) started_empty: OnceLock<MonoTime>,
-    /// Whether the bulk phase of a refill has ended.
-    pub(super) is_refilled: AtomicBool,
+    pub(super) refill_phase: Mutex<RefillPhase>,
     pub(super) env: Env,
     pub(super) cluster: Arc<Cluster>,
     pub(super) replica: Replica,
@@ -73,11 +84,15 @@ pub(super) struct Initiator {
     pub(super) schedule: Arc<Schedule>,
     pub(super) claims: Arc<Claims>,
     pub(super) owned: Arc<OwnedIndex>,
-    /// Permits for concurrent partition repairs.
+    /// Permits for concurrent partition repairs, other than those of catch-ups.
     pub(super) exchanges: Semaphore,
+    /// Permits for the partition repairs of paced catch-ups.
+    pub(super) catch_ups: Semaphore,
+    /// Permits for the large pages of catch-ups.
+    pub(super) pages: Semaphore,
     /// Permits for bulk transfers.
     pub(super) transfers: Semaphore,
-    pub(super) times: WorkTimes,
+
     pub(super) divergences: Divergences,
 }
 

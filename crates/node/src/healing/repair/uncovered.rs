@@ -16,7 +16,7 @@ use std::sync::Arc;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
+
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{RECORDS_MAX, RepairReply, RepairRequest};
 use atoll_storage::KeyRange;
@@ -25,13 +25,14 @@ use bytes::Bytes;
 use super::error::{RepairError, malformed, unexpected};
 use super::gather::sources;
 use super::owned::MerkleTreeId;
+use super::pace::Purpose;
 use super::pieces::join_into;
-use super::ranges::{partitions_of, sets_of};
+use super::ranges::sets_of;
 use super::records::split;
 use super::state::Initiator;
 use crate::cluster::state::Replicas;
 use crate::runtime::join::join_all;
-use crate::runtime::pacer::WorkClass;
+
 use crate::store::replica::{PeerRecord, StoredKey};
 
 /// The number of doubtful keys that the repair of one file logs.
@@ -46,8 +47,8 @@ pub(crate) struct Uncovering {
     pub(crate) filling: BTreeSet<NodeIndex>,
     /// The number of keys that keep a value which only this node's frontier shows as purged.
     pub(crate) doubtful: usize,
-    /// The frontiers that this node has given up.
-    forgotten: BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>,
+    /// The frontiers that this node had for the lost keys.
+    pub(super) forgotten: BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>,
 }
 
 /// One peer's frontier of a keyspace.
@@ -85,24 +86,6 @@ impl Authority {
 }
 
 impl Initiator {
-    /// Removes the frontiers of the partitions in `lost`, because this replica may no longer have every write that they cover.
-    pub(super) async fn forget_frontiers(
-        &self,
-        lost: &[KeyRange],
-        state: &mut Uncovering,
-    ) -> Result<(), String> {
-        let (partitions, stored) =
-            (self.local.replica.partitions(), self.local.replica.frontiers());
-        let touched: BTreeSet<Partition> =
-            lost.iter().flat_map(|range| partitions_of(partitions, range)).collect();
-        let mut places = stored.in_partitions(|partition| touched.contains(&partition));
-        places.retain(|(keyspace, _)| state.keyspaces.contains(keyspace));
-        state.forgotten.extend(
-            places.iter().filter_map(|place| Some((*place, stored.get(place.0, place.1)?))),
-        );
-        self.local.frontiers.forget(places).await
-    }
-
     /// Overwrites the keys that a salvage of `lost` would uncover.
     pub(super) async fn overwrite_uncovered(
         &self,
@@ -201,11 +184,12 @@ impl Initiator {
                 }
             }
             left = left.get(records.len()..).unwrap_or_default();
-            let began = self.env.mono();
+            let mut step = self.step(Purpose::Transfer);
+            (step.work.reads, step.work.writes) = (records.len(), records.len());
             self.local.replica.overwrite_remains(records).await?;
             // The partition may have moved away meanwhile.
             self.local.received.lock().insert(partition);
-            self.local.replica.pace(WorkClass::Transfer, began).await;
+            self.rest(self.cluster.own(), &mut step).await;
         }
         Ok(())
     }
@@ -258,27 +242,14 @@ impl Initiator {
             records.truncate(lengths.len());
             for (record, (_, bytes)) in records.iter_mut().zip(theirs.ok_or_else(malformed)?) {
                 let authority = authorities.get(&keyspace_of(&record.key));
-                if !bytes.is_empty()
-                    && authority.is_none_or(|authority| authority.peers.contains(peer))
+                if authority.is_none_or(|authority| authority.peers.contains(peer))
+                    && let Some(theirs) = self.complete_record(*peer, &record.key, bytes).await?
                 {
-                    self.add_held(*peer, record, bytes).await?;
+                    join_into(&mut record.held, &theirs)?;
                 }
             }
         }
         Ok(())
-    }
-
-    /// Joins one peer's record, of which `bytes` may be only the first piece.
-    async fn add_held(
-        &self,
-        peer: NodeIndex,
-        record: &mut PeerRecord,
-        bytes: Bytes,
-    ) -> Result<(), RepairError> {
-        let is_whole = bytes.len() < PIECE_BYTES_MIN;
-        let first = Some(Record::decode(bytes).map_err(|_| malformed())?);
-        let whole = if is_whole { first } else { self.read_rest(peer, &record.key, first).await? };
-        whole.map_or(Ok(()), |theirs| join_into(&mut record.held, &theirs))
     }
 }
 

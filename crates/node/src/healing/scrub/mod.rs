@@ -17,12 +17,13 @@
 //!
 //! Invariants
 //! - No data is discarded until every other replica that is not declared lost has replied, and its records are durable locally.
-//! - A file with an I/O read error also counts as damaged, but is not repaired, because the disk may fail on the next file too.
+//! - A read that fails with an I/O error is damage only once it is confirmed as a bad sector (`sectors.rs`).
 //! - At most [`DAMAGED_FILES_MAX`] damaged files are tracked. Further ones are found again later.
 //!
 //! Source: Bairavasundaram et al., "An Analysis of Latent Sector Errors in Disk Drives", SIGMETRICS 2007.
 
 mod repair;
+mod sectors;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,12 +34,13 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::ScrubStatus;
-use atoll_storage::{Damage, Engine, ScrubPosition, ScrubStep};
+use atoll_storage::{Engine, ScrubPosition, ScrubStep};
 use parking_lot::Mutex;
 
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
+use crate::healing::handoff::HintStore;
 use crate::healing::repair::{Repair, Uncovering};
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
@@ -62,6 +64,7 @@ struct Inner {
     engine: Arc<Engine>,
     /// Fetches lost records from other replicas.
     repair: Repair,
+    hints: Option<HintStore>,
     /// Knows which peers are being refilled.
     directory: Option<Directory>,
     /// The read rate limit. Zero disables scrubbing, but damage found by reads is still repaired.
@@ -124,24 +127,30 @@ struct Cycle {
 impl Scrub {
     /// Starts scrubbing the files of `engine`.
     pub fn start(deps: &Deps, engine: Arc<Engine>, repair: Repair, limit: RateLimit) -> Self {
-        Self::start_with(deps, engine, repair, limit, None)
+        Self::start_with(deps, engine, repair, limit, None, None)
     }
 
     /// Like [`start`](Self::start). With a `directory`, peers that are being refilled do not count as intact replicas.
+    /// Failed reads of `hints` are rechecked too.
     pub(crate) fn start_with(
         deps: &Deps,
         engine: Arc<Engine>,
         repair: Repair,
         limit: RateLimit,
         directory: Option<Directory>,
+        hints: Option<HintStore>,
     ) -> Self {
         let now = deps.env.mono();
         let position = first_position(&engine, limit.bytes_per_second_max, deps.env.machine_wall());
-        let inner = Inner { deps: deps.clone(), engine, repair, directory, limit };
+        let inner = Inner { deps: deps.clone(), engine, repair, hints, directory, limit };
         let scrub = Self { inner: Arc::new(inner), state: Arc::default() };
         let is_whole = position == ScrubPosition::default();
         let cycle = Cycle { position, is_whole, began: now, next_step: now };
-        deps.workers.start(&deps.tasks, "scrub", Scrubber { scrub: scrub.clone(), cycle });
+        deps.workers.start(
+            &deps.tasks,
+            "scrub",
+            Scrubber { scrub: scrub.clone(), cycle, recheck: None },
+        );
         scrub
     }
 
@@ -227,12 +236,15 @@ impl Scrub {
             status.cycles += u64::from(next.is_none() && cycle.is_whole);
         }
         let now = self.inner.deps.env.mono();
+        let failing = self.inner.engine.failing_files();
         for damage in &damages {
-            tracing::error!(%damage, "the scrub found damage");
-        }
-        let files: BTreeSet<String> = damages.into_iter().map(|Damage { file, .. }| file).collect();
-        for file in files {
-            self.note(&file, Evidence::Checked, now);
+            if failing.contains(&damage.file) {
+                tracing::warn!(%damage, "the scrub cannot read a file");
+                self.note(&damage.file, Evidence::Read, now);
+            } else {
+                tracing::error!(%damage, "the scrub found damage");
+                self.note(&damage.file, Evidence::Checked, now);
+            }
         }
         cycle.next_step = now.after(self.inner.limit.pause(bytes, Duration::ZERO));
         cycle.position = next.unwrap_or_default();
@@ -329,6 +341,8 @@ impl State {
 struct Scrubber {
     scrub: Scrub,
     cycle: Cycle,
+    /// When failed reads are rechecked next.
+    recheck: Option<MonoTime>,
 }
 
 impl Worker for Scrubber {
@@ -338,6 +352,7 @@ impl Worker for Scrubber {
         for file in scrub.inner.deps.replica.suspects().take() {
             scrub.note(&file, Evidence::Read, env.mono());
         }
+        scrub.recheck_reads(&mut self.recheck).await;
         scrub.note_known_damage();
         report.pending(scrub.state.lock().damaged.len() as u64);
         if let Some((file, evidence)) = scrub.next_due() {

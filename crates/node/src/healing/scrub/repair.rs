@@ -3,8 +3,8 @@
 //! 1. Survey: find the keys that the damage makes unreadable. If only a read reported the file and it is readable now, leave it
 //!    to the regular scrub.
 //! 2. Gather: durably join every other replica's records for these keys, except from lost nodes. Reads keep failing meanwhile.
-//! 3. Begin a new incarnation. A cell minted here for a lost key may still be in transit or in a hint, and a later counter of the
-//!    same incarnation would claim to have seen it.
+//! 3. Reduce the purge frontiers, and begin a new incarnation. A cell minted here for a lost key may still be in transit or in a
+//!    hint, and a later counter of the same incarnation would claim to have seen it.
 //! 4. Overwrite the keys that have older entries behind the damage, without the cells that were purged.
 //! 5. Salvage the tables one at a time, and rehash the affected partitions. If only some keys of a value file were
 //!    gathered, these become readable, and the file stays in use for the others.
@@ -249,7 +249,10 @@ impl Scrub {
             .filling
             .retain(|node| directory.as_ref().is_some_and(|own| own.is_peer_filling(*node)));
         let overwrite = async {
-            repair.forget_frontiers(ranges, &mut state).await.map_err(Outcome::Later)?;
+            repair
+                .reduce_frontiers(ranges, recoveries, &mut state)
+                .await
+                .map_err(Outcome::Later)?;
             deps.renew_incarnation().await.map_err(Outcome::Later)?;
             self.report_possible_loss(witnesses.unwrap_or(Witnesses::Enough));
             repair.overwrite_uncovered(ranges, &mut state).await.map_err(Outcome::from)
@@ -310,18 +313,18 @@ impl Scrub {
             let (engine, name, given_up) =
                 (self.inner.engine.clone(), file.to_owned(), lost.clone());
             let salvage = move || engine.salvage(&name, &given_up);
-            let began = self.inner.deps.env.mono();
-            let salvaged = self.inner.deps.env.blocking(salvage).await;
+            let env = &self.inner.deps.env;
+            let (salvaged, worked) = env.blocking(env.timed(salvage)).await;
             self.inner.repair.rehash(&lost);
             match salvaged {
                 Ok(Salvaged::Done) => {
-                    // The recovery removed the purge frontiers, which sessions need. A comparison restores them.
+                    // The recovery may have reduced the purge frontiers, which sessions need. A comparison restores them.
                     self.inner.repair.compare_ranges_soon(&lost);
                     return Outcome::Gone;
                 }
                 Ok(Salvaged::Again) if tables_left == 0 => return Outcome::Again,
                 Ok(Salvaged::More | Salvaged::Again) => {
-                    self.inner.deps.replica.pace(WorkClass::Transfer, began).await;
+                    self.inner.deps.replica.pace_work(WorkClass::Transfer, worked).await;
                 }
                 Err(error) => return self.failed(file, &error),
             }

@@ -80,9 +80,16 @@ impl Coordinator {
                     return answer(Err(failure));
                 };
                 let attempt = Attempt { target: get.target.clone(), slot, answer };
-                self.replan(attempt, basis, get.deadline, failure, move |this, next| {
-                    this.begin_get(next.slot, Get { target: next.target, ..get }, next.answer);
-                });
+                self.replan(
+                    attempt,
+                    basis,
+                    get.deadline,
+                    failure,
+                    get.access(),
+                    move |this, next| {
+                        this.begin_get(next.slot, Get { target: next.target, ..get }, next.answer);
+                    },
+                );
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::dispatch::Access;
 use atoll_protocol::put::{
     Fitness, Liveness, Origin, PutDecision, PutFacts, PutMachine, PutPlan, Replica as ReplicaSlot,
     decide,
@@ -77,11 +78,18 @@ impl Coordinator {
                     return answer(Err(failure));
                 };
                 let attempt = Attempt { target: put.target.clone(), slot, answer };
-                return self.replan(attempt, basis, put.deadline, failure, move |this, next| {
-                    let put = Put { target: next.target, ..put };
-                    let decision = this.decide_put(&put, Origin::Client, Fitness::Fit);
-                    this.attempt_put(next.slot, decision, put, next.answer);
-                });
+                return self.replan(
+                    attempt,
+                    basis,
+                    put.deadline,
+                    failure,
+                    Access::Write,
+                    move |this, next| {
+                        let put = Put { target: next.target, ..put };
+                        let decision = this.decide_put(&put, Origin::Client, Fitness::Fit);
+                        this.attempt_put(next.slot, decision, put, next.answer);
+                    },
+                );
             }
         };
         let begin = move |this: Self, put: Put, answer| {

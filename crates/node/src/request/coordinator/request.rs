@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::dispatch::Access;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
@@ -81,6 +82,11 @@ impl PutParams {
 }
 
 impl Get {
+    /// Whether it only reads. A touch also writes.
+    pub(super) fn access(&self) -> Access {
+        if self.ttl.is_some() { Access::Write } else { Access::Read }
+    }
+
     /// A get without a session or a new TTL.
     pub(crate) fn plain(
         target: Target,

@@ -177,7 +177,7 @@ impl RunningGet {
         let again = move |coordinator: &Coordinator, Attempt { target, slot, answer }| {
             coordinator.begin_get(slot, Get { target, ..get }, answer);
         };
-        self.coordinator.fail_or_replan(run, planned, failure, again);
+        self.coordinator.fail_or_replan(run, planned, failure, self.operation.access(), again);
     }
 
     /// Reads the local record. Returns the machine's input if the record is in memory; otherwise spawns a disk read.

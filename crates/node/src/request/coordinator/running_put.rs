@@ -15,6 +15,7 @@
 use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
+use atoll_protocol::dispatch::Access;
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
@@ -195,7 +196,13 @@ impl Operation for PutOperation {
                 let (failure, first) = (put_failure(error, target, level), put.clone());
                 let unknown = failure.clone();
                 let again = move |_: &_, attempt| first.resend(attempt, unknown);
-                put.coordinator.fail_or_replan(run, (target, deadline), failure, again);
+                put.coordinator.fail_or_replan(
+                    run,
+                    (target, deadline),
+                    failure,
+                    Access::Write,
+                    again,
+                );
             }
         }
     }

@@ -9,6 +9,7 @@ use atoll_protocol::directory::ServingState;
 
 use super::Service;
 use crate::cluster::state::Impairment;
+use crate::telemetry::conditions::ConditionKind;
 
 impl Service {
     /// Why this node is not a complete, writable replica; empty if it is.
@@ -17,7 +18,9 @@ impl Service {
         let is_filling = replica.standing() == ServingState::Filling;
         let filling =
             is_filling.then_some("the data directory is being filled from other replicas");
-        let disk = replica.is_refusing().then_some("the data directory takes no writes");
+        let is_failing = self.parts.deps.conditions.has(ConditionKind::WritesFail);
+        let disk =
+            (replica.is_refusing() || is_failing).then_some("the data directory takes no writes");
         self.lifecycle_obstacles().chain(filling).chain(disk).collect()
     }
 

@@ -117,6 +117,10 @@ impl DiskFile for MeteredFile {
         self.inner.prefetch(offset, bytes);
     }
 
+    fn evict(&self, offset: u64, bytes: u64) {
+        self.inner.evict(offset, bytes);
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
         self.inner.write_at(offset, bytes)
     }

@@ -61,6 +61,10 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn processor_time(&self) -> Duration {
         Duration::ZERO
     }
+    /// How long the calling thread has waited for a CPU so far, if that is known.
+    fn cpu_wait(&self) -> Option<Duration> {
+        None
+    }
     /// The number of available CPUs.
     fn processors(&self) -> usize {
         1
@@ -169,6 +173,25 @@ impl Env {
         self.backend.background(job);
         self.wait_for(&result.end).await;
         result.take()
+    }
+
+    /// Wraps a blocking `job`, so that it also returns how long it has worked: on the CPU or for the disk, but not waiting for a
+    /// thread or a CPU. Where those waits are not known, they count too.
+    pub(crate) fn timed<T, J: FnOnce() -> T>(
+        &self,
+        job: J,
+    ) -> impl FnOnce() -> (T, Duration) + use<T, J> {
+        let (env, queued) = (self.clone(), self.mono());
+        move || {
+            let (began, before) = (env.mono(), env.backend.cpu_wait());
+            let result = job();
+            let waited = before.and_then(|before| env.backend.cpu_wait()?.checked_sub(before));
+            let worked = match waited {
+                Some(waited) => env.mono().since(began).saturating_sub(waited),
+                None => env.mono().since(queued),
+            };
+            (result, worked)
+        }
     }
 
     /// Runs a `job` that visits each of `partitions`: directly if they are few, otherwise off the request threads.

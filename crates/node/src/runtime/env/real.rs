@@ -150,6 +150,10 @@ impl EnvBackend for RealEnv {
         Memory::of_process()
     }
 
+    fn cpu_wait(&self) -> Option<Duration> {
+        atoll_platform::cpu_wait()
+    }
+
     fn open_files(&self) -> Option<usize> {
         atoll_platform::open_files()
     }

@@ -2,6 +2,7 @@
 //!
 //! 1. Background work proceeds in short steps, and asks for a pause after each. An idle node never pauses.
 //! 2. Each [`WorkClass`] gets a share of the elapsed time, which includes waits for the disk. Concurrent work of one class shares it.
+//!    Work that restores redundancy is not charged for other waits (`work.rs`, `Env::timed`).
 //! 3. Shares fall while request latency is above its baseline, and rise otherwise (`latency.rs`).
 //!
 //! Invariant: a class keeps its minimum share at any latency.
@@ -10,6 +11,7 @@
 mod tests;
 
 mod latency;
+mod work;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,6 +25,7 @@ use crate::runtime::env::Env;
 use latency::{Latency, PRESSURE_MAX};
 
 pub use latency::SAMPLES_MIN;
+pub(crate) use work::Work;
 
 /// The resolution of the runtime's timers. Shorter pauses accumulate.
 const PAUSE_MIN: Duration = Duration::from_millis(1);

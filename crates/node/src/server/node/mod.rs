@@ -213,8 +213,9 @@ impl Node {
         handoff.recover(&life.directory, facts.data_dir.as_deref());
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
         let directory = Directory::open(&deps, repair.clone(), boot, life.directory, founding);
-        let refills = Some(directory.clone());
-        let scrub = Scrub::start_with(&deps, engine.clone(), repair.clone(), parts.scrub, refills);
+        let (refills, hinted) = (Some(directory.clone()), Some(hints.clone()));
+        let scrub =
+            Scrub::start_with(&deps, engine.clone(), repair.clone(), parts.scrub, refills, hinted);
         let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
         let Deps { env, workers, peers, cluster, .. } = &deps;

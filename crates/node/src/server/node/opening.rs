@@ -99,8 +99,8 @@ fn identify(
         engine.sync()?;
     }
     if matches!(opening, Opening::Torn { .. }) {
-        let frontiers = meta.frontiers()?;
-        let of: Vec<_> = frontiers.into_iter().map(|(place, _)| place).collect();
+        let mut of: Vec<_> = meta.frontiers()?.into_iter().map(|(place, _)| place).collect();
+        of.extend(meta.partial_frontiers()?.into_iter().map(|(place, _)| place));
         meta.forget_frontiers(&of)?;
     }
     let directory = OwnDirectory {

@@ -88,6 +88,8 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
     // The store's sequence number is reported to peers.
     let stored = engine.clone();
     let sequence = move || stored.sequence();
+    let frontiers = FrontierStore::new(env.clone(), replica.clone(), meta.clone());
+    frontiers.load_partial().unwrap_or_else(|error| env.exit(&error.to_string()));
     Deps {
         tasks,
         storage_tasks,
@@ -101,7 +103,7 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
                 .with_features(cluster.features.clone()),
         ),
         cluster: Arc::new(cluster),
-        frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
+        frontiers,
         replica,
         env: env.clone(),
     }

@@ -1,10 +1,10 @@
-//! Metadata for purging: at most one frontier per keyspace and partition, and the purges that wait to use them.
+//! Metadata for purging: at most one whole and one partial frontier per keyspace and partition, and the purges that wait to use them.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::purge::PurgeFrontier;
+use atoll_protocol::purge::{PartialFrontier, PurgeFrontier};
 use atoll_protocol::token::Partition;
 use redb::ReadableDatabase;
 use serde::de::DeserializeOwned;
@@ -18,6 +18,20 @@ const FRONTIERS: Range<&str> = "purged/".."purged0";
 
 /// A purge frontier with its keyspace and partition.
 pub type StoredFrontier = ((KeyspaceId, Partition), PurgeFrontier);
+
+/// The key range of partial frontiers, which exist from cluster version 7.
+const PARTIAL_FRONTIERS: Range<&str> = "partly-purged/".."partly-purged0";
+
+/// A partial frontier with its keyspace and partition.
+pub(crate) type StoredPartial = ((KeyspaceId, Partition), PartialFrontier);
+
+/// What remains of the frontiers of a keyspace in a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct ReducedFrontier {
+    pub(crate) place: (KeyspaceId, Partition),
+    pub(crate) whole: Option<PurgeFrontier>,
+    pub(crate) partial: Option<PartialFrontier>,
+}
 
 /// The key range of waiting purges.
 const WAITS: Range<&str> = "purge-wait/".."purge-wait0";
@@ -39,6 +53,10 @@ impl Meta {
     /// [`MetaError`].
     pub fn frontiers(&self) -> Result<Vec<StoredFrontier>, MetaError> {
         self.read_range(FRONTIERS)
+    }
+
+    pub(crate) fn partial_frontiers(&self) -> Result<Vec<StoredPartial>, MetaError> {
+        self.read_range(PARTIAL_FRONTIERS)
     }
 
     pub(crate) fn purge_waits(&self) -> Result<Vec<PurgeWait>, MetaError> {
@@ -74,7 +92,7 @@ impl Meta {
     /// # Errors
     /// [`MetaError`]; nothing may be purged under them then.
     pub fn store_frontiers(&self, frontiers: &[StoredFrontier]) -> Result<(), MetaError> {
-        let facts = frontiers.iter().map(|fact| Ok((frontier_fact(fact.0), encode(fact)?)));
+        let facts = frontiers.iter().map(|fact| Ok((fact_name(FRONTIERS, fact.0), encode(fact)?)));
         let facts: Vec<_> = facts.collect::<Result<_, MetaError>>()?;
         self.change(|table| {
             let mut facts = facts.iter();
@@ -82,17 +100,33 @@ impl Meta {
         })
     }
 
-    /// Removes purge frontiers, durably.
+    /// Removes purge frontiers, whole and partial, durably.
     ///
     /// # Errors
     /// [`MetaError`].
     pub fn forget_frontiers(&self, of: &[(KeyspaceId, Partition)]) -> Result<(), MetaError> {
+        let none = |place: &_| ReducedFrontier { place: *place, whole: None, partial: None };
+        self.replace_frontiers(&of.iter().map(none).collect::<Vec<_>>())
+    }
+
+    /// Replaces or removes both frontiers of each place, atomically and durably.
+    pub(crate) fn replace_frontiers(&self, all: &[ReducedFrontier]) -> Result<(), MetaError> {
+        let mut facts = Vec::new();
+        for ReducedFrontier { place, whole, partial } in all {
+            let whole = whole.as_ref().map(|whole| encode(&(place, whole))).transpose()?;
+            let partial = partial.as_ref().map(|partial| encode(&(place, partial))).transpose()?;
+            facts.push((fact_name(FRONTIERS, *place), whole));
+            facts.push((fact_name(PARTIAL_FRONTIERS, *place), partial));
+        }
         self.change(|table| {
-            of.iter().try_for_each(|place| table.remove(&*frontier_fact(*place)).map(|_| ()))
+            facts.iter().try_for_each(|(name, fact)| match fact {
+                Some(bytes) => table.insert(&**name, bytes.as_slice()).map(drop),
+                None => table.remove(&**name).map(drop),
+            })
         })
     }
 }
 
-fn frontier_fact((keyspace, partition): (KeyspaceId, Partition)) -> String {
-    format!("{}{:016x}/{}", FRONTIERS.start, keyspace.0, partition.0)
+fn fact_name(kind: Range<&str>, (keyspace, partition): (KeyspaceId, Partition)) -> String {
+    format!("{}{:016x}/{}", kind.start, keyspace.0, partition.0)
 }

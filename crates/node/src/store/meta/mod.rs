@@ -62,6 +62,7 @@ pub use directory::{KnownNode, OwnDirectory};
 pub use error::MetaError;
 pub(crate) use frontiers::PurgeWait;
 pub use frontiers::StoredFrontier;
+pub(crate) use frontiers::{ReducedFrontier, StoredPartial};
 pub use topology::FirstStart;
 
 /// All metadata entries, by name.

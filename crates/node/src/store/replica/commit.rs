@@ -16,6 +16,7 @@ use std::sync::Arc;
 use atoll_storage::{Batch, Engine, Error};
 use tokio::sync::{mpsc, oneshot};
 
+use super::backlog::RoundTime;
 use crate::runtime::env::{Env, IoKind};
 
 /// The size limit of a group. A write of this size costs more than its sync, so a larger group would gain little.
@@ -75,8 +76,8 @@ impl Commits {
         (Batch::concat(batches), group)
     }
 
-    /// Runs until all handles are dropped.
-    pub(super) async fn run(mut self) {
+    /// Runs until all handles are dropped, and records how long each write takes.
+    pub(super) async fn run(mut self, write_time: Arc<RoundTime>) {
         let mut left = None;
         loop {
             let first = match left.take() {
@@ -90,8 +91,11 @@ impl Commits {
                 }
             };
             let (batch, group) = self.gather(first, &mut left);
-            let engine = self.engine.clone();
-            let outcome = self.env.disk_io(IoKind::Write, move || engine.write(batch)).await;
+            let (engine, env, began) = (self.engine.clone(), self.env.clone(), self.env.mono());
+            // Read the clock on the writing thread, because this task may wait long for its turn.
+            let write = move || (engine.write(batch), env.mono());
+            let (outcome, ended) = self.env.disk_io(IoKind::Write, write).await;
+            write_time.record(ended.since(began));
             for written in group {
                 // The stripe may have stopped; ignore the send error.
                 let _ = written.send(outcome.clone());
@@ -128,7 +132,7 @@ mod tests {
             // The committer exits when its last handle is dropped.
             futures_util::future::join_all(all).await
         };
-        let (outcomes, ()) = tokio::join!(waiting, commits.run());
+        let (outcomes, ()) = tokio::join!(waiting, commits.run(Arc::default()));
         outcomes.into_iter().map(Option::unwrap).collect()
     }
 

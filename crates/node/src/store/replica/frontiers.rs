@@ -3,16 +3,17 @@
 //!
 //! Invariants
 //! - A frontier is here only while this replica has seen every write up to it: a replica that loses records forgets it
-//!   ([`Frontiers::forget`]).
+//!   ([`Frontiers::forget`]), or keeps it as a partial one for the other keys.
 //! - A cut is valid until the process ends or records are lost. So is a settled time, up to which counter values may be compacted
 //!   (`healing/purge/settle.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::purge::PurgeFrontier;
+use atoll_protocol::purge::{PartialFrontier, PurgeFrontier};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::Timestamp;
@@ -22,7 +23,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::keys::StoredKey;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
-use crate::store::meta::StoredFrontier;
+use crate::store::meta::{ReducedFrontier, StoredFrontier, StoredPartial};
 
 /// The number of cuts (counter snapshots for a purge) kept per partition, which is enough for a few purge rounds. An older cut is
 /// rejected and must be taken again.
@@ -32,6 +33,10 @@ const CUTS_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
+    /// The frontiers that hold only outside some gaps. They reject stale writes, but nothing is purged or promised under them.
+    partial: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PartialFrontier>>>,
+    /// Whether there has been a partial frontier, so that writes usually need no second lock.
+    has_partial: AtomicBool,
     /// When the timestamp of each frontier last rose in this process.
     raised: RwLock<BTreeMap<(KeyspaceId, Partition), MonoTime>>,
     /// When the persisted frontiers were loaded.
@@ -82,6 +87,75 @@ impl Frontiers {
     pub fn of(&self, key: &StoredKey, partitions: Partitions) -> Option<Arc<PurgeFrontier>> {
         let keyspace = StoredKey::keyspace_in(key.as_bytes())?;
         self.get(keyspace, key.partition(partitions))
+    }
+
+    /// The writes of `key` that this replica has seen, by its whole and its partial frontier.
+    pub(crate) fn covering(
+        &self,
+        key: &StoredKey,
+        partitions: Partitions,
+    ) -> Option<Arc<PurgeFrontier>> {
+        let place = (StoredKey::keyspace_in(key.as_bytes())?, key.partition(partitions));
+        // Read the whole frontier first: `reduce` adds the partial one before it removes the whole one.
+        let (whole, partial) = (self.get(place.0, place.1), self.partial(place));
+        let Some(frontier) = partial.as_ref().and_then(|partial| partial.at(key.token())) else {
+            return whole;
+        };
+        let mut joined = whole.map(Arc::unwrap_or_clone).unwrap_or_default();
+        joined.join(frontier);
+        Some(Arc::new(joined))
+    }
+
+    /// The partial frontier of a keyspace in a partition, unless the whole one includes it.
+    pub(crate) fn partial(&self, place: (KeyspaceId, Partition)) -> Option<Arc<PartialFrontier>> {
+        if !self.has_partial.load(Ordering::Acquire) {
+            return None;
+        }
+        self.partial.read().get(&place).cloned()
+    }
+
+    /// The partial frontiers in the selected keyspaces and partitions.
+    pub(crate) fn partial_among(
+        &self,
+        is_meant: impl Fn((KeyspaceId, Partition)) -> bool,
+    ) -> Vec<StoredPartial> {
+        let partial = self.partial.read();
+        let meant = partial.iter().filter(|(place, _)| is_meant(**place));
+        meant.map(|(place, partial)| (*place, (**partial).clone())).collect()
+    }
+
+    /// Whether a keyspace has a whole or a partial frontier in a partition.
+    pub(crate) fn has_any(&self, place: (KeyspaceId, Partition)) -> bool {
+        self.get(place.0, place.1).is_some() || self.partial(place).is_some()
+    }
+
+    /// Puts partial frontiers into effect at `now`.
+    pub(crate) fn adopt_partial(&self, frontiers: Vec<StoredPartial>, now: MonoTime) {
+        for (place, partial) in frontiers {
+            if self.get(place.0, place.1).is_none_or(|whole| !whole.includes(partial.frontier())) {
+                self.raised.write().insert(place, now);
+                self.partial.write().insert(place, Arc::new(partial));
+                self.has_partial.store(true, Ordering::Release);
+            }
+        }
+    }
+
+    /// Replaces frontiers after a loss of records, and removes all state of purge rounds.
+    pub(crate) fn reduce(&self, reduced: &[ReducedFrontier], now: MonoTime) {
+        for ReducedFrontier { place, whole, partial } in reduced.iter().cloned() {
+            if let Some(partial) = partial {
+                self.raised.write().insert(place, now);
+                self.partial.write().insert(place, Arc::new(partial));
+                self.has_partial.store(true, Ordering::Release);
+            } else {
+                self.partial.write().remove(&place);
+            }
+            match whole {
+                Some(whole) => self.stored.write().insert(place, Arc::new(whole)),
+                None => self.stored.write().remove(&place),
+            };
+        }
+        self.forget(&[]);
     }
 
     /// The frontier of a keyspace in a partition.
@@ -150,6 +224,9 @@ impl Frontiers {
     pub fn adopt(&self, frontiers: impl IntoIterator<Item = StoredFrontier>) {
         let adopted = frontiers.into_iter().map(|(place, frontier)| (place, Arc::new(frontier)));
         self.stored.write().extend(adopted);
+        self.partial.write().retain(|place, partial| {
+            self.get(place.0, place.1).is_none_or(|whole| !whole.includes(partial.frontier()))
+        });
     }
 
     /// Like [`adopt`](Self::adopt), and notes which timestamps have risen at `now`.
@@ -172,25 +249,28 @@ impl Frontiers {
         let found = StoredKey::keyspace_in(key.as_bytes()).and_then(|keyspace| {
             let partition: Partition = key.partition(partitions);
             // Read the timestamp first, so that a concurrent adoption can only make the age too low.
-            let timestamp: Timestamp = self.get(keyspace, partition)?.timestamp();
+            let timestamp = self.covering(key, partitions)?.timestamp();
             let raised: Option<MonoTime> = self.raised.read().get(&(keyspace, partition)).copied();
             Some((timestamp, now.since(raised.unwrap_or(self.loaded))))
         });
         found.unwrap_or_default()
     }
 
-    /// The keyspace and partition of every frontier in the selected partitions.
+    /// The keyspace and partition of every whole or partial frontier in the selected partitions.
     pub fn in_partitions(
         &self,
         is_meant: impl Fn(Partition) -> bool,
     ) -> Vec<(KeyspaceId, Partition)> {
+        let mut places: Vec<_> = self.partial.read().keys().copied().collect();
         let stored = self.stored.read();
-        stored.keys().copied().filter(|(_, partition)| is_meant(*partition)).collect()
+        places.retain(|place| !stored.contains_key(place));
+        stored.keys().copied().chain(places).filter(|(_, partition)| is_meant(*partition)).collect()
     }
 
     /// Removes the `lost` frontiers after a loss of records, with all state of purge rounds (`cuts` and `settled`).
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
         self.stored.write().retain(|place, _| !lost.contains(place));
+        self.partial.write().retain(|place, _| !lost.contains(place));
         self.raised.write().retain(|place, _| !lost.contains(place));
         self.cuts.each().for_each(|mut cuts| cuts.clear());
         self.settled.write().clear();
@@ -277,7 +357,7 @@ impl Frontiers {
         partitions: Partitions,
     ) -> (Timestamp, Timestamp) {
         let purged =
-            self.of(key, partitions).map(|frontier| frontier.timestamp()).unwrap_or_default();
+            self.covering(key, partitions).map(|frontier| frontier.timestamp()).unwrap_or_default();
         let ended = self.ended.read().get(&key.partition(partitions)).copied().unwrap_or_default();
         (ended.max(purged), purged)
     }

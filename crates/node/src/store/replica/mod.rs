@@ -159,6 +159,8 @@ struct Inner {
     disk_reads: DiskReads,
     /// The time that each stripe needs for a batch.
     batch_times: Box<[Arc<RoundTime>]>,
+    /// The time of a write to the log, with its sync.
+    write_time: Arc<RoundTime>,
     /// Limits the number of concurrent key listings for scans and change feeds.
     lists: Arc<Semaphore>,
     key_index: KeyIndex,
@@ -278,6 +280,7 @@ impl Replica {
             decided: Notify::new(),
             disk_reads: DiskReads::new(),
             batch_times: (0..count).map(|_| Arc::default()).collect(),
+            write_time: Arc::default(),
             lists: Arc::new(Semaphore::new(range::LISTS_MAX)),
             key_index,
             sizes,
@@ -290,7 +293,7 @@ impl Replica {
                 let (committer, commits) =
                     Committer::new(inner.env.clone(), inner.engine.clone(), count.div_ceil(groups));
                 // This task ends after the stripes do, because they hold the senders of its queue.
-                tasks.spawn("replica-commit", commits.run());
+                tasks.spawn("replica-commit", commits.run(inner.write_time.clone()));
                 committer
             })
             .collect();

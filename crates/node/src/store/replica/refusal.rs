@@ -7,7 +7,8 @@
 //! 4. Once a second an ordinary write is tried. The condition ends when one succeeds.
 //!
 //! A write can also fail for other reasons, such as the failure of a compaction that it waited for. Its minted records are also
-//! retried once a second. Until they are written, their stripe neither hands over a partition nor purges.
+//! retried once a second. Until they are written, their stripe neither hands over a partition nor purges. While such failures last,
+//! the node reports `writes-fail`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,12 +25,20 @@ use crate::telemetry::conditions::{ConditionKind, Conditions};
 /// The interval between attempts to write again after a failure, such as a full disk.
 const TRY_EVERY: Duration = Duration::from_secs(1);
 
+/// Writes that have failed in this many consecutive seconds are reported.
+const FAILED_SECONDS_MIN: u32 = 3;
+
+/// A key that is never stored.
+const PROBE: &[u8] = &[0, 0];
+
 /// Whether the disk refuses writes, and why.
 #[derive(Debug, Default)]
 pub(super) struct Refusal {
     /// Whether the disk is full. Every write reads this flag.
     is_refusing: AtomicBool,
     reason: Mutex<String>,
+    /// The last failure for another reason, until it is looked at.
+    failure: Mutex<Option<String>>,
     /// Notified when the disk becomes full, and when a write fails for another reason.
     failed: Notify,
 }
@@ -45,7 +54,10 @@ impl Refusal {
                 }
                 true
             }
-            Err(_) if !seeded_bug(Mutant::FailedMintNotRetried) => {
+            Err(error) if !seeded_bug(Mutant::FailedMintNotRetried) => {
+                if is_storage_failure(error) {
+                    *self.failure.lock() = Some(error.to_string());
+                }
                 self.failed.notify_one();
                 false
             }
@@ -63,6 +75,11 @@ pub(super) fn is_exhausted(error: &Error) -> bool {
     matches!(error, Error::Overloaded { what: Limit::DiskFreeBytes | Limit::OpenFiles, .. })
 }
 
+/// Whether a write failed because of the stored data or the disk, and not because of its own size or the load.
+fn is_storage_failure(error: &Error) -> bool {
+    matches!(error, Error::Disk { .. } | Error::Corrupt { .. } | Error::Merge { .. })
+}
+
 impl Replica {
     /// Whether the disk rejects writes, in which case another replica should coordinate puts.
     pub fn is_refusing(&self) -> bool {
@@ -75,17 +92,45 @@ impl Replica {
         self.inner.refusal.is_refusing.store(true, Ordering::Relaxed);
     }
 
-    /// Retries failed writes, and raises a condition while the disk is full. Never returns.
+    /// Retries failed writes, and raises a condition while the disk is full or writes keep failing. Never returns.
     pub async fn watch_disk(self, env: Env, conditions: Conditions) {
         loop {
             self.inner.refusal.failed.notified().await;
             if self.is_refusing() {
                 self.wait_for_room(&env, &conditions).await;
             } else {
-                env.sleep(TRY_EVERY).await;
+                self.wait_for_success(&env, &conditions).await;
             }
             self.write_refused().await;
         }
+    }
+
+    /// Waits for a second in which no write has failed, and raises `writes-fail` if that takes long. An idle node probes the disk.
+    async fn wait_for_success(&self, env: &Env, conditions: &Conditions) {
+        let refusal = &self.inner.refusal;
+        let mut failure = refusal.failure.lock().take();
+        env.sleep(TRY_EVERY).await;
+        for seconds in 1.. {
+            if failure.is_none() || self.is_refusing() {
+                break;
+            }
+            self.write_refused().await;
+            failure = refusal.failure.lock().take();
+            if failure.is_none() {
+                let engine = self.inner.engine.clone();
+                let probed = env.blocking(move || try_to_write(&engine)).await;
+                failure = probed.err().filter(is_storage_failure).map(|error| error.to_string());
+            }
+            let Some(cause) = &failure else { break };
+            if seconds >= FAILED_SECONDS_MIN {
+                let detail = format!(
+                    "writes keep failing; check the disk, and replace it if this lasts: {cause}"
+                );
+                conditions.raise(ConditionKind::WritesFail, "", detail);
+            }
+            env.sleep(TRY_EVERY).await;
+        }
+        conditions.clear(ConditionKind::WritesFail, "");
     }
 
     /// Raises the disk-full condition, and clears it once a write succeeds.
@@ -133,8 +178,11 @@ impl Replica {
 
 /// Probes the disk with a small no-op write.
 fn try_to_write(engine: &Engine) -> Result<(), Error> {
-    let value = engine.get(BINDING)?.unwrap_or_default();
     let mut batch = Batch::new();
-    batch.put(BINDING, &value);
+    match engine.get(BINDING) {
+        Ok(value) => batch.put(BINDING, &value.unwrap_or_default()),
+        // A failed read says nothing about writes.
+        Err(_) => batch.delete(PROBE),
+    }
     engine.write(batch)
 }

@@ -13,7 +13,7 @@ use super::share::{Role, Share};
 use crate::cluster::net::variant;
 use crate::control::rebalance::Moves;
 use crate::control::rebalance::plan::Copied;
-use crate::control::rebalance::take_over::SEAL_MAX;
+use crate::control::rebalance::take_over::{SEAL_MAX, UNSEALED};
 use crate::control::rebalance::transfers::Transfers;
 use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
@@ -79,6 +79,7 @@ impl Moves {
         let remaining = comparison.remaining(groups.iter().flat_map(|(shares, _)| *shares));
         let copies = remaining.into_iter().map(async |(from, trees)| {
             if !seeded_bug(Mutant::CopiedBeforeSeal) && !self.has_sealed(from, &joint).await {
+                self.inner.receiving.progress.note_failure(from, UNSEALED.to_owned());
                 return Copied::new();
             }
             let trees =

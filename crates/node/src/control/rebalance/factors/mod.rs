@@ -34,6 +34,7 @@ use atoll_protocol::wire::{Feature, KeyspaceProgress, MoveReply, MoveRequest};
 use parking_lot::Mutex;
 
 use super::Moves;
+use super::progress::Backlog;
 use super::seal::drain_time;
 use super::step_size::StepSize;
 use super::take_over::{POLL_INTERVAL, SPREAD};
@@ -247,6 +248,28 @@ impl Moves {
             progress.complete.extend(since.map(|since| (keyspace, since)));
         }
         progress
+    }
+
+    /// What this node still has to copy for replication factor changes.
+    pub(super) fn factor_backlog(&self, transfers: &Transfers) -> Backlog {
+        let (copies, mut backlog) = (&self.inner.keyspace_copies, Backlog::default());
+        for (keyspace, next) in transfers.view.topology.factor_changes() {
+            let Some(shares) = transfers.shares.get(&keyspace) else { continue };
+            if let Some(since) = next.joint {
+                backlog.comparing +=
+                    if copies.is_complete(keyspace, since) { 0 } else { shares.len() };
+                continue;
+            }
+            let left = copies.left(keyspace, shares);
+            let all = copies.0.lock();
+            let is_copied = |share: &&&Share| {
+                all.get(&keyspace).is_some_and(|copy| copy.previous.contains(&share.tree))
+            };
+            let comparing = left.iter().filter(is_copied).count();
+            backlog.comparing += comparing;
+            backlog.uncopied += left.len() - comparing;
+        }
+        backlog
     }
 
     /// Starts rejecting requests planned before `keyspace` entered its joint phase in epoch `since`. Returns whether they are now

@@ -11,8 +11,8 @@ use atoll_protocol::topology::difference::{self, KnownTopology};
 use atoll_protocol::topology::{DirectoryVersion, Edit, Topology};
 use atoll_protocol::wire::{Extensions, Feature, PeerReply, PeerRequest};
 
-use super::Epochs;
 use super::decide::{ChangeError, Source, has_epoch_of};
+use super::{Epochs, renumbers};
 use crate::cluster::features::Party;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
@@ -242,7 +242,17 @@ impl Epochs {
     ) -> Result<(), MetaError> {
         let Some(topology) = fetched else { return Ok(()) };
         let theirs = topology.ancestry();
-        if self.install(topology).await?.topology.ancestry().conflicts_with(theirs) {
+        let Deps { env, cluster, .. } = &self.inner.deps;
+        let is_member =
+            topology.has(cluster.own()) && !renumbers(&cluster.view().topology, &topology);
+        // After a first failure the topology is fetched again, so a healthy node needs no copy.
+        let copy = (is_member && cluster.has_failed_to_store()).then(|| topology.clone());
+        let installed = self.install(topology).await;
+        if let (Err(_), Some(topology)) = (&installed, copy) {
+            let cluster = cluster.clone();
+            env.blocking(move || cluster.use_for_gets(topology)).await;
+        }
+        if installed?.topology.ancestry().conflicts_with(theirs) {
             self.disconnect(node);
         }
         Ok(())

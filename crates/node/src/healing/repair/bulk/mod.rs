@@ -16,20 +16,22 @@ use atoll_protocol::collections::sort;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
-use atoll_protocol::token::{Partition, Token};
+use atoll_protocol::token::{Partition, Partitions, Token};
 use atoll_protocol::wire::{Feature, RepairReply, RepairRequest, decode_piece};
 use atoll_storage::{Packer, Unpacked, Unpacker};
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join};
 
+use super::catch_up::CatchUp;
 use super::claims::Side;
 use super::error::{RepairError, unexpected};
+use super::owned::MerkleTreeId;
 use super::ranges::{runs_of, tokens_of};
 use super::state::{Initiator, LocalReplica};
 use crate::cluster::features::Party;
 use crate::cluster::net::Peers;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::runtime::pacer::WorkClass;
+use crate::runtime::pacer::{Work, WorkClass};
 use crate::store::replica::{RecordIngest, StoredKey};
 use crate::telemetry::counters::Counter;
 
@@ -49,6 +51,9 @@ const PIECE_BYTES_MIN: u32 = 32 << 10;
 
 /// The target rate while the node serves requests: 25 MB/s. Multiplied by the round-trip time, it gives the size of a reply.
 const BUSY_BYTES_PER_MICRO: u32 = 25;
+
+/// The CPU time for encrypting or decrypting a piece, and for its packets.
+const PIECE_NANOS_PER_BYTE: u64 = 3;
 
 /// The requested reply size doubles if a fetch takes less than this, and is halved otherwise. This is far below the timeout of a
 /// call.
@@ -106,12 +111,11 @@ impl Initiator {
     /// Copies the ranges of `partitions` in which this node lacks most keys. Returns whether there were any.
     pub(super) async fn copy_in_bulk(
         &self,
-        transfer: Transfer,
-        peer: NodeIndex,
+        job: CatchUp<'_>,
         group: PlacementGroup,
         mut partitions: Vec<Partition>,
     ) -> Result<bool, RepairError> {
-        let (replica, claim) = (&self.local.replica, (peer, Side::Bulk));
+        let (replica, claim) = (&self.local.replica, (job.peer, Side::Bulk));
         // Do not ingest before the peers have checked the directory: a higher sequence number could hide that it is outdated.
         if partitions.is_empty() || replica.standing() == ServingState::Undecided {
             return Ok(false);
@@ -123,18 +127,17 @@ impl Initiator {
         sort::ascending(&mut partitions);
         partitions.dedup();
         partitions.retain(|&partition| {
-            self.local.frontiers_of(group, &[partition]).is_empty()
+            !self.local.has_frontier(group, partition)
                 && self.claims.claim(partition, claim, self.env.mono())
         });
-        let copied = self.copy_claimed(transfer, peer, group, &partitions).await;
+        let copied = self.copy_claimed(job, group, &partitions).await;
         partitions.into_iter().for_each(|partition| self.claims.release(partition, claim));
         copied
     }
 
     async fn copy_claimed(
         &self,
-        transfer: Transfer,
-        peer: NodeIndex,
+        CatchUp { peer, transfer, progress, .. }: CatchUp<'_>,
         group: PlacementGroup,
         partitions: &[Partition],
     ) -> Result<bool, RepairError> {
@@ -158,10 +161,14 @@ impl Initiator {
             partitions.iter().for_each(|&partition| {
                 _ = self.claims.claim(partition, (peer, Side::Bulk), self.env.mono())
             });
+            let (records, bytes) = (piece.records.len(), piece.bytes);
+            let copied = piece.partitions_ended(replica.partitions());
             let fetching =
                 OptionFuture::from(piece.end.is_some().then(|| self.fetch_piece(&mut source)));
             let (fetched, written) = join(fetching, self.write_piece(ingest, piece)).await;
             (ingest, next) = (written?, fetched);
+            progress.note_page(records, bytes);
+            progress.note_copied(copied.map(|partition| MerkleTreeId { sets: group, partition }));
         }
         // Commit the received records even if the peer has disconnected.
         self.commit(ingest).await?;
@@ -253,10 +260,10 @@ impl Initiator {
         mut ingest: RecordIngest,
         mut piece: Piece,
     ) -> Result<RecordIngest, RepairError> {
-        let (topology, began) = (self.cluster.view().topology.clone(), self.env.mono());
+        let (topology, bytes) = (self.cluster.view().topology.clone(), piece.bytes);
         // Sync after each reply if either node is busy. Small replies indicate a busy peer, whose log may be on the same device.
-        let is_busy =
-            self.local.replica.pacer().is_busy(began) || piece.bytes < PIECE_BYTES_FIRST as usize;
+        let is_busy = self.local.replica.pacer().is_busy(self.env.mono())
+            || bytes < PIECE_BYTES_FIRST as usize;
         let is_logged = self.local.replica.has_slow_syncs() && !seeded_bug(Mutant::SlowDiskIngests);
         let write = move || {
             let mut logged: Vec<(Bytes, Bytes)> = Vec::new();
@@ -282,12 +289,17 @@ impl Initiator {
             }
             Ok::<_, RepairError>((ingest, logged))
         };
-        let (ingest, logged) = self.env.background(write).await?;
+        let (written, mut worked) = self.env.background(self.env.timed(write)).await;
+        let (ingest, logged) = written?;
         if is_logged {
-            let joined = self.local.join_records(logged).await?;
-            self.counters.add(Counter::RecordsFetched, joined.records as u64);
+            let began = self.env.mono();
+            let bytes = logged.iter().map(|(_, record)| record.len()).sum();
+            let writes = self.local.join_records(logged).await?.records;
+            self.counters.add(Counter::RecordsFetched, writes as u64);
+            worked +=
+                Work { writes, bytes, ..Work::default() }.share_of(self.env.mono().since(began));
         }
-        self.local.replica.pace(WorkClass::Transfer, began).await;
+        self.local.replica.pace_work(WorkClass::Transfer, worked + piece_time(bytes)).await;
         if !ingest.is_full() {
             return Ok(ingest);
         }
@@ -317,12 +329,25 @@ impl LocalReplica {
 }
 
 impl Piece {
+    /// The partitions of which nothing is left to copy after this piece.
+    fn partitions_ended(&self, all: Partitions) -> impl Iterator<Item = Partition> + use<> {
+        let next = self.end.as_deref().and_then(StoredKey::head).map(|end| all.partition_of(end));
+        let touched = self.ranges.iter().map(|(first, _)| all.partition_of(*first));
+        let ended = touched.take_while(|partition| next.is_none_or(|next| *partition < next));
+        ended.collect::<Vec<_>>().into_iter()
+    }
+
     fn covers(&self, key: &StoredKey) -> bool {
         let range = self.ranges.get(self.ranges.partition_point(|(_, last)| *last < key.token()));
         range.is_some_and(|(first, _)| *first <= key.token())
             && *key.bytes() >= self.start
             && self.end.as_ref().is_none_or(|end| key.bytes() < end)
     }
+}
+
+/// The time that a request thread needs to send or receive a piece of `bytes`.
+fn piece_time(bytes: usize) -> Duration {
+    Duration::from_nanos(bytes as u64 * PIECE_NANOS_PER_BYTE)
 }
 
 fn damaged() -> RepairError {

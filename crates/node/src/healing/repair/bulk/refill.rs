@@ -4,7 +4,6 @@
 //!
 //! Invariant: the phase waits for no other node's refill, so nodes that refill at the same time do not block each other.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::collections::{VecMap, sort};
@@ -13,8 +12,8 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::token::Partition;
 
 use crate::healing::repair::rounds::STEP_PARTITIONS;
-use crate::healing::repair::state::{Initiator, LocalReplica};
-use crate::healing::repair::{OwnedTree, Transfer};
+use crate::healing::repair::state::{Initiator, LocalReplica, RefillPhase};
+use crate::healing::repair::{CatchUp, CopyProgress, OwnedTree, Transfer, Urgency};
 use crate::runtime::join::join_all;
 
 /// The number of bulk copy attempts, each from the next owner. The comparison fetches what is still missing afterwards.
@@ -32,8 +31,13 @@ impl LocalReplica {
                 .started_empty
                 .get()
                 .is_some_and(|at| self.env.mono().since(*at) < UNDECIDED_MAX),
-            ServingState::Filling => !self.is_refilled.load(Ordering::Acquire),
+            ServingState::Filling => *self.refill_phase.lock() == RefillPhase::Bulk,
         }
+    }
+
+    /// Whether a pass of a refill is running, which does the work of anti-entropy.
+    pub(in crate::healing::repair) fn is_comparing_for_refill(&self) -> bool {
+        *self.refill_phase.lock() == RefillPhase::Comparing
     }
 }
 
@@ -42,17 +46,24 @@ impl Initiator {
     pub(in crate::healing::repair) async fn refill(
         &self,
         transfer: impl Fn(NodeIndex) -> Transfer,
+        progress: &CopyProgress,
     ) {
         let is_source = |node| transfer(node) != Transfer::Records;
-        self.local.is_refilled.store(false, Ordering::Relaxed);
+        *self.local.refill_phase.lock() = RefillPhase::Bulk;
         // Copy one placement group at a time, because a transfer reserves its partitions for all groups (`claims.rs`).
         for trees in self.owned_trees().chunk_by(|left, right| left.tree.sets == right.tree.sets) {
             let Some(group) = trees.first().map(|owned| owned.tree.sets) else { continue };
             for attempt in 0..ATTEMPTS {
                 let mut copies = Vec::new();
                 for (peer, partitions) in self.assign(trees, attempt, &is_source) {
+                    let job = CatchUp {
+                        peer,
+                        transfer: transfer(peer),
+                        urgency: Urgency::Paced,
+                        progress,
+                    };
                     for step in partitions.chunks(STEP_PARTITIONS) {
-                        copies.push(self.copy_in_bulk(transfer(peer), peer, group, step.to_vec()));
+                        copies.push(self.copy_in_bulk(job, group, step.to_vec()));
                     }
                 }
                 if join_all(copies).await.iter().all(Result::is_ok) {
@@ -61,7 +72,7 @@ impl Initiator {
             }
             self.local.received.lock().extend(trees.iter().map(|owned| owned.tree.partition));
         }
-        self.local.is_refilled.store(true, Ordering::Release);
+        *self.local.refill_phase.lock() = RefillPhase::Waiting;
     }
 
     /// Spreads `trees` over their sources in runs of adjacent partitions, preferring this datacenter.

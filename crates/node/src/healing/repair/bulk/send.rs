@@ -7,7 +7,7 @@ use atoll_protocol::wire::{Failure, RepairReply, encode_piece};
 use atoll_storage::{Packer, ScanLimit, ScanPage};
 use bytes::Bytes;
 
-use super::PIECE_BYTES_MAX;
+use super::{PIECE_BYTES_MAX, piece_time};
 use crate::healing::repair::error::{failure, invalid};
 use crate::healing::repair::state::Responder;
 use crate::runtime::pacer::WorkClass;
@@ -38,8 +38,8 @@ impl Responder {
         if !ranges.is_sorted_by(|left, right| left.0 <= left.1 && left.1 < right.0) {
             return Err(invalid("token ranges must ascend"));
         }
-        let (replica, view, began) =
-            (self.local.replica.clone(), self.local.cluster.view(), self.local.env.mono());
+        let (replica, view, env) =
+            (self.local.replica.clone(), self.local.cluster.view(), &self.local.env);
         let bytes = bytes_max.clamp(1, self.local.piece_bytes_max(self.peers.rtt(to))) as usize;
         let read = move || {
             let mut packer = Packer::new(&payload);
@@ -53,9 +53,10 @@ impl Responder {
                 encode_piece(&page.entries),
             ))
         };
-        let piece = self.local.env.background(read).await;
-        self.local.replica.pace(WorkClass::Transfer, began).await;
-        piece.map_err(|error: ReplicaError| failure(error.into()))
+        let (piece, worked) = env.background(env.timed(read)).await;
+        let (reply, payload) = piece.map_err(|error: ReplicaError| failure(error.into()))?;
+        self.local.replica.pace_work(WorkClass::Transfer, worked + piece_time(payload.len())).await;
+        Ok((reply, payload))
     }
 }
 

@@ -15,12 +15,12 @@ use super::probe::{Probe, Ready};
 use super::{OTHER_TOPOLOGY, Syncs};
 use crate::healing::repair::error::RepairError;
 use crate::healing::repair::exchange::Compared;
-use crate::healing::repair::pace::Step;
+use crate::healing::repair::pace::Purpose;
 use crate::healing::repair::reconcile::describe;
 use crate::healing::repair::scope::Scope;
 use crate::healing::repair::state::Initiator;
-use crate::healing::repair::{EXCHANGES_MAX, MerkleTreeId, Urgency};
-use crate::runtime::pacer::WorkClass;
+use crate::healing::repair::{EXCHANGES_MAX, MerkleTreeId};
+
 use crate::telemetry::counters::Counter;
 
 /// The number of trees per batch. A batch needs one comparison of roots and one confirmation per peer.
@@ -141,20 +141,18 @@ impl Pass<'_> {
                 break;
             }
             initiator.counters.increment(Counter::PartitionsDiffered);
-            let step: Step = initiator.step(peer);
-            match initiator
-                .repair_soon(peer, MerkleTreeId { sets: group, partition }, Urgency::Paced)
-                .await
-            {
+            let mut repaired = initiator.begin_repair(Purpose::Transfer);
+            let tree = MerkleTreeId { sets: group, partition };
+            match initiator.repair_soon(peer, tree, &mut repaired).await {
                 // Leave the partition for the next pass. If a replica had only missed a purge, that pass finds no difference.
-                Ok(repaired) if repaired.has_purged() => {
+                Ok(()) if repaired.has_purged() => {
                     self.blame(peer, "a replica rejects values as purged; if this persists, see `atoll repair restore --help`".to_owned());
                 }
-                Ok(_) => equal.push(partition),
+                Ok(()) => equal.push(partition),
                 Err(RepairError::Gone) => return Err(RepairError::Gone),
                 Err(error) => self.blame(peer, describe(error)),
             }
-            initiator.pace(WorkClass::Transfer, step).await;
+            initiator.rest(peer, &mut repaired.step).await;
         }
         initiator.close_scope(scope, equal).await
     }

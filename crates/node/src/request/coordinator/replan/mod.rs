@@ -7,7 +7,8 @@
 //! 2. The request waits for it, and restarts with the current owners. Replies to the first attempt are not counted.
 //! 3. A put sends the record that it has minted, and mints no second one.
 //! 4. A request that lacks a replica which is being dialled, or which other nodes already hear, waits for the connection.
-//! 5. If the wait fails, `Unavailable` becomes `NotServing`, so that the client asks another node.
+//! 5. A get also uses a topology that this node cannot store, because the clients of a gateway have no other node to ask.
+//! 6. If the wait fails, `Unavailable` becomes `NotServing`, so that the client asks another node.
 //!
 //! Scans and feeds call the same wait (`wait.rs`) between their attempts.
 //!
@@ -19,6 +20,9 @@ mod wait;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
+use atoll_protocol::dispatch::Access;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
@@ -26,6 +30,7 @@ use super::driver::{Operation, Run};
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target};
 
+use crate::cluster::state::View;
 use wait::PlanBasis;
 
 /// The state needed to retry a request.
@@ -43,6 +48,7 @@ impl Coordinator {
         run: &mut Run<O>,
         (target, deadline): (&Target, MonoTime),
         failure: Failure,
+        access: Access,
         again: impl FnOnce(&Self, Attempt<O::Output>) + Send + 'static,
     ) {
         let basis = self.basis_to_replan(target, &failure, deadline);
@@ -51,7 +57,7 @@ impl Coordinator {
         };
         let Some(answer) = run.take_answer(Some(&failure)) else { return };
         let attempt = Attempt { target: target.clone(), slot, answer };
-        self.replan(attempt, basis, deadline, failure, again);
+        self.replan(attempt, basis, deadline, failure, access, again);
     }
 
     /// Returns the state on which the failed attempt was planned, if a retry is worthwhile: `failure` may be due to a stale
@@ -75,15 +81,22 @@ impl Coordinator {
         basis: PlanBasis,
         deadline: MonoTime,
         failure: Failure,
+        access: Access,
         again: impl FnOnce(&Self, Attempt<T>) + Send + 'static,
     ) {
         let coordinator = self.clone();
         self.inner.tasks.spawn("replan", async move {
-            if let Err(blamed) = coordinator.wait_to_replan(&basis, failure.clone(), deadline).await
-            {
-                return answer(Err(if old.keyspace.id.is_serial() { failure } else { blamed }));
-            }
-            let Some(target) = coordinator.relocate(&old) else { return answer(Err(failure)) };
+            let view = match coordinator.wait_to_replan(&basis, failure.clone(), deadline).await {
+                Ok(()) => coordinator.inner.cluster.view(),
+                Err(_) if old.keyspace.id.is_serial() => return answer(Err(failure)),
+                Err(blamed) => {
+                    match coordinator.wait_for_unstored(&basis, access, deadline).await {
+                        Some(view) => view,
+                        None => return answer(Err(blamed)),
+                    }
+                }
+            };
+            let Some(target) = relocate_in(view, &old) else { return answer(Err(failure)) };
             again(&coordinator, Attempt { target, slot, answer });
         });
     }
@@ -100,10 +113,12 @@ impl Coordinator {
 
     /// Locates the key of `old` again. Returns `None` if the keyspace was dropped, since its name may have been reused.
     pub(super) fn relocate(&self, old: &Target) -> Option<Target> {
-        let cluster = &self.inner.cluster;
-        let target = Target::locate(cluster, &old.keyspace.name, old.key.clone()).ok()?;
-        let id = old.keyspace.id;
-        let is_dropped = target.view.topology.is_dropped_since(id, old.planned());
-        (target.keyspace.id == id && !is_dropped).then_some(target)
+        relocate_in(self.inner.cluster.view(), old)
     }
+}
+
+fn relocate_in(view: Arc<View>, old: &Target) -> Option<Target> {
+    let (id, keyspace) = (old.keyspace.id, view.keyspace(&old.keyspace.name)?.clone());
+    let is_same = keyspace.id == id && !view.topology.is_dropped_since(id, old.planned());
+    is_same.then(|| Target::at((view, keyspace), old.key.clone(), old.stored.clone()))
 }

@@ -2,13 +2,14 @@
 //!
 //! Invariants
 //! - A request waits only if there is evidence that this node is behind. A dead replica is none.
-//! - No request waits for a topology that this node has failed to store.
+//! - No request waits until this node can store a topology again.
 //! - A node that is still behind after the wait never reports `Unavailable`, which clients do not retry within a datacenter.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
+use atoll_protocol::dispatch::Access;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
@@ -99,6 +100,31 @@ impl Coordinator {
         }
         counters.increment(Counter::Replanned);
         Ok(())
+    }
+
+    /// Waits until a node that cannot store topologies has fetched a later one. Returns its view, but only for a read.
+    pub(super) async fn wait_for_unstored(
+        &self,
+        basis: &PlanBasis,
+        access: Access,
+        deadline: MonoTime,
+    ) -> Option<Arc<View>> {
+        let Inner { env, cluster, counters, .. } = &*self.inner;
+        let now = env.mono();
+        let may_help = access == Access::Read
+            && now < deadline
+            && cluster.has_failed_to_store()
+            && self.needs_new_plan(basis)
+            && !seeded_bug(Mutant::UnstoredTopologyUnused);
+        if !may_help {
+            return None;
+        }
+        // Leave half of the time to a client that can ask another node.
+        let until = now.after(TOPOLOGY_WAIT_MAX.min(deadline.since(now) / 2));
+        let view =
+            env.until(until, cluster.later_view_for_gets(basis.view.topology.epoch())).await?;
+        counters.increment(Counter::Replanned);
+        Some(view)
     }
 
     /// Replaces `Unavailable` with `NotServing` if this node is behind, and so cannot tell how many replicas are alive.

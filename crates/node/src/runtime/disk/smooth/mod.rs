@@ -176,6 +176,10 @@ impl DiskFile for SmoothFile {
         self.inner.prefetch(offset, bytes);
     }
 
+    fn evict(&self, offset: u64, bytes: u64) {
+        self.inner.evict(offset, bytes);
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
         if matches!(self.kind, SyncKind::Table | SyncKind::Values) {
             if self.unsynced_bytes.load(Relaxed) >= SYNC_BYTES && self.log.is_active() {

@@ -145,10 +145,7 @@ impl Inner {
         prepared: PreparedIngest,
         contents: &Contents,
     ) -> Result<u64, ReplicaError> {
-        let has_frontier = contents
-            .places
-            .iter()
-            .any(|&(keyspace, partition)| self.frontiers.get(keyspace, partition).is_some());
+        let has_frontier = contents.places.iter().any(|place| self.frontiers.has_any(*place));
         if has_frontier && !seeded_bug(Mutant::IngestIgnoresFrontier) {
             return Err(ReplicaError::Storage(
                 "a purge frontier was adopted during the transfer".to_owned(),

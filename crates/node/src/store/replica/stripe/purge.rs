@@ -78,7 +78,7 @@ impl Stripe {
         key: &StoredKey,
         incoming: &mut Record,
     ) -> Result<Applied, ReplicaError> {
-        let Some(frontier) = self.inner.frontiers.of(key, self.inner.partitions) else {
+        let Some(frontier) = self.inner.frontiers.covering(key, self.inner.partitions) else {
             return Ok(Applied::Joined);
         };
         if !frontier.concerns(incoming) {

@@ -1,3 +1,5 @@
+mod failing_disk;
+
 use std::time::Duration;
 
 use atoll_protocol::ids::{Incarnation, KeyspaceId};

@@ -1,3 +1,5 @@
+mod catch_up;
+
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::record::CellBody;
 use atoll_protocol::wire::{Features, PeerReply, PeerRequest};
@@ -147,9 +149,11 @@ async fn a_transfer_to_a_slow_disk_does_not_pause_its_writes() {
         }
         let (initiator, all) = (&repairs[0].initiator, replica.partitions().iter().collect());
         let sets = initiator.owned_trees()[0].tree.sets;
-        let copying = Box::pin(initiator.copy_in_bulk(Transfer::Packed, peer, sets, all));
+        let progress = &CopyProgress::default();
+        let job = CatchUp { peer, transfer: Transfer::Packed, urgency: Urgency::Paced, progress };
+        let copying = Box::pin(initiator.copy_in_bulk(job, sets, all));
         assert!(with_peer(peers, &link, answer, copying).await.unwrap());
-        assert_eq!(counters.get(Counter::RecordsIngested), ingested);
+        assert_eq!((counters.get(Counter::RecordsIngested), progress.keys()), (ingested, 600));
         for (key, record) in records {
             assert_eq!(replica.read_encoded(&key, ReadSource::Disk).unwrap(), Some(record));
         }

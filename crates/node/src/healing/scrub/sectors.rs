@@ -1,0 +1,53 @@
+//! Rechecks the reads that have failed with an I/O error, in the store and in the hint store.
+//!
+//! The engine decides whether a range is a bad sector. If so, its file is repaired like one with a wrong checksum. Until then the
+//! node reports `reads-fail`, and nothing is discarded.
+
+use atoll_protocol::time::MonoTime;
+use atoll_storage::RECHECK_INTERVAL;
+
+use super::{Evidence, Inner, Scrub};
+use crate::telemetry::conditions::ConditionKind;
+
+impl Scrub {
+    /// Reads the failing files again, if there are any and the recheck is `due`. That is `None` while nothing fails.
+    pub(super) async fn recheck_reads(&self, due: &mut Option<MonoTime>) {
+        let Inner { deps, engine, hints, .. } = &*self.inner;
+        let env = &deps.env;
+        if self.failing_files().is_empty() && due.is_none() {
+            return;
+        }
+        if env.mono() < *due.get_or_insert(env.mono()) {
+            return;
+        }
+        let (engine, hints) = (engine.clone(), hints.clone());
+        let recheck = move || {
+            // The reader of the hints drops them if they are damaged.
+            hints.inspect(|hints| hints.recheck_reads());
+            engine.recheck_reads()
+        };
+        for file in env.blocking(recheck).await {
+            tracing::error!(file, "a file has a bad sector");
+            self.note(&file, Evidence::Checked, env.mono());
+            self.with_file(&file, |damaged| (damaged.due, damaged.attempts) = (env.mono(), 0));
+        }
+        let failing = self.failing_files();
+        *due = failing.first().map(|_| env.mono().after(RECHECK_INTERVAL));
+        let Some(first) = failing.first() else {
+            return deps.conditions.clear(ConditionKind::ReadsFail, "");
+        };
+        let detail = format!(
+            "reads of {} file(s), such as {first}, fail with an I/O error. A bad sector is repaired from other replicas; if this \
+             lasts, check the disk",
+            failing.len()
+        );
+        deps.conditions.raise(ConditionKind::ReadsFail, "", detail);
+    }
+
+    fn failing_files(&self) -> Vec<String> {
+        let mut files = self.inner.engine.failing_files();
+        let of_hints = self.inner.hints.iter().flat_map(|hints| hints.failing_files());
+        files.extend(of_hints.map(|file| format!("hints/{file}")));
+        files
+    }
+}
