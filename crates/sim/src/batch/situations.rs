@@ -4,6 +4,7 @@
 
 /// The names under which runs count the faults that took effect.
 pub const KNOWN_FAULTS: &[&str] = &[
+    "bad sector",
     "bit flip",
     "clean stop",
     "clock jump",
@@ -117,6 +118,10 @@ pub const KNOWN: &[&str] = &[
     "damaged table quarantined",
     "table damaged after a purge",
     "flood shed",
+    "refill ended beside traffic",
+    "recovery continued beside traffic",
+    "get planned with an unstored topology",
+    "node marked down by one that knows no third",
     "put refused by a quota",
     "typed keyspace scanned",
     "typed keyspace restored",

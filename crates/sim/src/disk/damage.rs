@@ -1,6 +1,6 @@
-//! Corruption of synced data: bit flips and misdirected writes.
+//! Damage to synced data: bit flips, misdirected writes and bad sectors.
 //!
-//! Both change durable data immediately, even in open files. Only a checksum can detect them.
+//! All take effect immediately, even in open files. Only a checksum can detect the first two.
 //!
 //! Invariant: the process sees the expected file lengths. A misdirected append leaves zeroes at its intended position.
 
@@ -20,13 +20,21 @@ const ANY_FILE_PER_MILLE: u32 = 500;
 /// The share of damaged store files that are tables rather than value files.
 const TABLE_PER_MILLE: u32 = 800;
 
+/// What happens to a table or value file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Damage {
+    FlippedBit,
+    /// Every read of one sector fails with `EIO`.
+    BadSector,
+}
+
 impl State {
     /// Flips up to `bits` bits in synced sectors, and describes the location of each.
     pub(super) fn rot(&mut self, bits: u32) -> Vec<String> {
         (0..bits).filter_map(|_| self.flip_one()).collect()
     }
 
-    pub(super) fn damage_table(&mut self) -> Option<String> {
+    pub(super) fn damage_table(&mut self, damage: Damage) -> Option<String> {
         (0..ATTEMPTS).find_map(|_| {
             let suffix = if self.prng.per_mille(TABLE_PER_MILLE) { ".sst" } else { ".vlog" };
             // The files of the hint store are in a folder.
@@ -40,7 +48,10 @@ impl State {
                 self.prng.index(files.len().max(1)).max(self.prng.index(files.len().max(1))),
             )?;
             let sector = self.prng.below(self.length(file)) / SECTOR_BYTES;
-            let place = self.flip_in(file, sector)?;
+            let place = match damage {
+                Damage::FlippedBit => self.flip_in(file, sector)?,
+                Damage::BadSector => self.break_sector(file, sector)?,
+            };
             self.volume.damaged_tables.insert(file);
             Some(place)
         })
@@ -100,6 +111,14 @@ impl State {
             }
         }
         None
+    }
+
+    /// Makes the sector unreadable, if it is synced.
+    fn break_sector(&mut self, file: FileNumber, sector: u64) -> Option<String> {
+        self.volume.files.get(&file).filter(|inode| inode.is_synced(sector))?;
+        self.volume.bad_sectors.insert((file, sector));
+        self.ledger.count("bad sector");
+        Some(format!("sector {sector} of {}", self.volume.names.name_of(file)))
     }
 
     /// Flips a random bit of the sector, if that is synced.

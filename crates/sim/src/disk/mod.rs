@@ -51,6 +51,7 @@ use atoll_storage::Lock;
 use parking_lot::Mutex;
 
 pub use backend::DiskBackend;
+pub(crate) use damage::Damage;
 pub use state::{DiskFaults, Space};
 pub(crate) use survival::Survival;
 pub(crate) use unsynced::Unsynced;
@@ -164,9 +165,9 @@ impl SimDisk {
         self.state.lock().rot(bits)
     }
 
-    /// Flips one bit in a table or value file of the store, and describes its location; `None` if there is no such file.
-    pub(crate) fn damage_table(&self) -> Option<String> {
-        self.state.lock().damage_table()
+    /// Damages a table or value file of the store, and describes its location; `None` if there is no such file.
+    pub(crate) fn damage_table(&self, damage: Damage) -> Option<String> {
+        self.state.lock().damage_table(damage)
     }
 
     /// The names of the files that `damage_table` has hit, and that still exist.

@@ -13,8 +13,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 
 use atoll_prng::Prng;
+use rustix::io::Errno;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::inode::SECTOR_BYTES;
 use super::names::FileNumber;
 use super::volume::Volume;
 
@@ -185,7 +187,17 @@ impl State {
         offset: u64,
         out: &mut [u8],
     ) -> io::Result<u64> {
-        self.may_fail(self.faults.read_per_mille, "disk read error")?;
+        self.may_fail(self.faults.read_per_mille, "disk read error").map_err(|_| Errno::IO)?;
+        let end = (offset + out.len() as u64).div_ceil(SECTOR_BYTES);
+        if self
+            .volume
+            .bad_sectors
+            .range((file, offset / SECTOR_BYTES)..(file, end))
+            .next()
+            .is_some()
+        {
+            return Err(Errno::IO.into());
+        }
         let count = self.transfer(out.len(), "short read");
         let inode = self.volume.files.get(&file).ok_or(io::ErrorKind::NotFound)?;
         let wanted = out.get_mut(..count).unwrap_or_default();

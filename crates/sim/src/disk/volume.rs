@@ -28,6 +28,8 @@ pub(crate) struct Volume {
     pub(super) directories: BTreeSet<Arc<str>>,
     /// The files that `State::damage_table` has hit.
     pub(super) damaged_tables: BTreeSet<FileNumber>,
+    /// The sectors that cannot be read, by file.
+    pub(super) bad_sectors: BTreeSet<(FileNumber, u64)>,
     next_file: FileNumber,
 }
 
@@ -111,6 +113,7 @@ impl Volume {
             names: Names::synced(names),
             directories: self.directories.clone(),
             damaged_tables: self.damaged_tables.clone(),
+            bad_sectors: self.bad_sectors.clone(),
             next_file: self.next_file,
         }
     }

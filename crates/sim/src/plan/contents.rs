@@ -9,7 +9,7 @@ use super::draw::features::{
     LOST_NODE, MAJORITY_LOSS, MANY_CORES, MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD,
     PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS,
     RESTARTS, RESTORE, RETIRED_NODES, SCANS, SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS,
-    SLOPPY, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    SLOPPY, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
 };
 use super::{Fault, FaultKind, Healers, Incident, Knobs, Plan};
 
@@ -77,6 +77,7 @@ impl Plan {
             (MANY_CORES, knobs.cores.is_some()),
             (OVERLOAD, knobs.overload.is_some() || knobs.flood.is_some()),
             (WAN, knobs.wan.is_some()),
+            (STEADY_TRAFFIC, knobs.steady_puts.is_some()),
             (PERIODIC, knobs.periodic_ms.is_some()),
             (TINY_DISKS, knobs.disk_bytes < Knobs::plain(0).disk_bytes),
             (PURGES, knobs.purge_after_ms.is_some()),
@@ -103,7 +104,7 @@ fn class_of(fault: &Fault) -> &'static str {
         FaultKind::DiskFull { .. } => DISK_FULL,
         FaultKind::DiskStall { .. } | FaultKind::DiskHang { .. } => DISK_STALL,
         FaultKind::BitRot { .. } | FaultKind::Misdirect { .. } => CORRUPTION,
-        FaultKind::TableDamage { .. } => TABLE_DAMAGE,
+        FaultKind::TableDamage { .. } | FaultKind::BadSector { .. } => TABLE_DAMAGE,
         FaultKind::ClockJump { .. } => CLOCK_STEPS,
         FaultKind::Churn { .. } => RETIRED_NODES,
     }

@@ -23,6 +23,11 @@ impl Plan {
             .chain(old_nodes)
             .chain(overload)
             .chain(flood)
+            .chain(
+                self.knobs
+                    .steady_puts
+                    .map(|rate| format!("  {rate} puts per second until recovered")),
+            )
             .chain(self.faults.iter().map(ToString::to_string))
             .collect()
     }
@@ -145,6 +150,9 @@ impl Display for FaultKind {
             Self::DiskHang { node } => write!(f, "disk of n{node} hangs"),
             Self::BitRot { node, bits } => write!(f, "{bits} bits rot at n{node}"),
             Self::TableDamage { node } => write!(f, "a bit flips in a table of n{node}"),
+            Self::BadSector { node } => {
+                write!(f, "a sector of a table of n{node} becomes unreadable")
+            }
             Self::Misdirect { node } => write!(f, "misdirected write at n{node}"),
             Self::ClockJump { node, by_ms } => {
                 write!(f, "wall clock of n{node} jumps by {by_ms} ms")

@@ -138,6 +138,9 @@ pub struct Knobs {
     /// A load beyond the capacity, beside the faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flood: Option<Flood>,
+    /// The puts per second that continue after the faults, until the cluster has recovered (I77).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steady_puts: Option<u32>,
     /// The number of nodes up to which a cluster counts as small, instead of 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub small_nodes_max: Option<u16>,
@@ -416,6 +419,11 @@ pub enum FaultKind {
     },
     /// One bit flips in a table or value file. Unlike after other corruption, the disk stays in use and the node must repair it.
     TableDamage {
+        /// The node.
+        node: u16,
+    },
+    /// Reads of one sector of a table or value file fail with `EIO`, until the node has replaced the file.
+    BadSector {
         /// The node.
         node: u16,
     },

@@ -113,6 +113,7 @@ impl Knobs {
             applications: false,
             cores: None,
             flood: None,
+            steady_puts: None,
             small_nodes_max: None,
             key_index_bytes: None,
             second_faults: None,
@@ -182,6 +183,7 @@ impl FaultKind {
             Self::BitRot { .. } => "bit_rot",
             Self::Misdirect { .. } => "misdirect",
             Self::TableDamage { .. } => "table_damage",
+            Self::BadSector { .. } => "bad_sector",
             Self::ClockJump { .. } => "clock_jump",
             Self::Churn { .. } => "churn",
         }
@@ -210,6 +212,7 @@ impl FaultKind {
             | Self::DiskHang { .. }
             | Self::BitRot { .. }
             | Self::TableDamage { .. }
+            | Self::BadSector { .. }
             | Self::Misdirect { .. } => false,
         }
     }
@@ -223,6 +226,7 @@ impl FaultKind {
                 | Self::Restore { .. }
                 | Self::BitRot { .. }
                 | Self::TableDamage { .. }
+                | Self::BadSector { .. }
                 | Self::Misdirect { .. }
         )
     }
@@ -273,6 +277,7 @@ impl FaultKind {
             | Self::BitRot { node, .. }
             | Self::Misdirect { node }
             | Self::TableDamage { node }
+            | Self::BadSector { node }
             | Self::Churn { node, .. }
             | Self::ClockJump { node, .. } => Target::Node(node),
             Self::Cut { from, to } | Self::Degrade { from, to, .. } => Target::Links { from, to },

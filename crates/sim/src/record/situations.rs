@@ -202,7 +202,11 @@ impl LinkWatch {
                 .filter(|paused| self.opened < *paused)
                 .map(|_| Sent::FetchAfterPause),
             PeerRequest::Read { .. } | PeerRequest::TracedRead { .. } => {
-                self.watch.lock().sample.is_full.then_some(Sent::ReadOnFullDisk)
+                let Sample { is_full, epoch, .. } = self.watch.lock().sample;
+                if is_full && frame.epoch > epoch {
+                    self.recorder.reach("get planned with an unstored topology");
+                }
+                is_full.then_some(Sent::ReadOnFullDisk)
             }
             PeerRequest::Tree(request) => self.on_repair_request(request),
             PeerRequest::Call(call) => return self.on_call(&call.method),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::cluster::net::Link;
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DcIndex, Epoch, Name};
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 
 use crate::clients::LOAD_KEYSPACE;
 use crate::exec::{ClockSetting, Exec, ProcessId};
+use crate::net::Dial;
 use crate::world::World;
 
 /// The default timeout of the SDK.
@@ -36,8 +38,17 @@ pub(super) struct Load {
 struct State {
     per_second: u64,
     keys: Option<u64>,
+    links: Vec<Arc<dyn Link>>,
     /// When each put was sent, and its outcome, by request ID from 1.
     puts: Vec<(MonoTime, Outcome)>,
+}
+
+/// How a client connects to each node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Links {
+    Once,
+    /// Again whenever the link breaks.
+    Renewed,
 }
 
 #[derive(Clone, Copy)]
@@ -61,6 +72,19 @@ pub(super) struct Tally {
 impl Load {
     /// Connects an idle client called `name` to the founders of the first datacenter.
     pub(super) fn start(world: &World, name: &'static str, value_bytes: usize) -> Option<Self> {
+        Self::connect(world, name, value_bytes, Links::Once)
+    }
+
+    /// Like `start`, but the client reconnects to nodes that have failed.
+    pub(super) fn start_reconnecting(
+        world: &World,
+        name: &'static str,
+        value_bytes: usize,
+    ) -> Option<Self> {
+        Self::connect(world, name, value_bytes, Links::Renewed)
+    }
+
+    fn connect(world: &World, name: &'static str, value_bytes: usize, how: Links) -> Option<Self> {
         let mut prng = Prng::stream(world.plan().seed, &format!("overload/{name}"));
         let add_process = || world.exec.add_process(ClockSetting::default(), prng.clone());
         while world.next_client_dc() != DcIndex(0) {
@@ -72,15 +96,19 @@ impl Load {
         let load = Self { exec: world.exec.clone(), process: owner.process, state: Arc::default() };
         let this = load.clone();
         let send = async move {
-            let mut links: Vec<Arc<dyn Link>> = Vec::new();
-            for node in 0..nodes {
-                let Some(link) = dial.dial(ProcessId(node)).await else { return };
+            for node in (0..nodes).map(ProcessId) {
+                if how == Links::Renewed {
+                    let connecting = this.clone().keep_connected(env.clone(), dial.clone(), node);
+                    this.exec.spawn(owner, "load-replies", Box::pin(connecting));
+                    continue;
+                }
+                let Some(link) = dial.dial(node).await else { return };
                 this.exec.spawn(
                     owner,
                     "load-replies",
                     Box::pin(this.clone().receive(link.clone())),
                 );
-                links.push(link);
+                this.state.lock().links.push(link);
             }
             let (mut due, mut millionths): (MonoTime, u64) = (env.mono(), 0);
             loop {
@@ -91,7 +119,8 @@ impl Load {
                 for _ in 0..millionths / 1_000_000 {
                     let mut value = vec![0; value_bytes];
                     prng.fill(&mut value);
-                    if let Some((link, put)) = prng.pick(&links).zip(this.next_put(name, value)) {
+                    let link = prng.pick(&this.state.lock().links).cloned();
+                    if let Some((link, put)) = link.zip(this.next_put(name, value)) {
                         // Ignore a failed send: the put's outcome then stays recorded as unknown.
                         _ = link.send(put);
                     }
@@ -149,6 +178,17 @@ impl Load {
         });
         let envelope = Envelope { request, epoch: Epoch(1), budget: Some(DEADLINE) };
         wire::to_frame(&put, value.into(), envelope).ok()
+    }
+
+    async fn keep_connected(self, env: Env, dial: Arc<dyn Dial>, node: ProcessId) {
+        loop {
+            if let Some(Some(link)) = env.until(env.mono().after(DEADLINE), dial.dial(node)).await {
+                self.state.lock().links.push(link.clone());
+                self.clone().receive(link.clone()).await;
+                self.state.lock().links.retain(|other| !Arc::ptr_eq(other, &link));
+            }
+            env.sleep(DEADLINE).await;
+        }
     }
 
     async fn receive(self, link: Arc<dyn Link>) {

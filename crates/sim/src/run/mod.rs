@@ -19,6 +19,7 @@ mod new_features;
 mod finalization;
 mod drills;
 mod flood;
+mod steady;
 mod load;
 mod quotas;
 mod wan;

@@ -33,6 +33,7 @@ use super::feeds::{Feeds, check_feeds, draw_rollback, start_feeds};
 use super::finalization::finish_upgrade;
 use super::flood::{end_flood, prepare_flood, start_flood};
 use super::keyspaces::{SharedLedger, check_keyspaces, create_keyspaces};
+use super::load::Load;
 use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
@@ -46,6 +47,7 @@ use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
 use super::serial::{Counters, Serial, check_serial, start_serial};
 use super::status::check_status_of_reads;
+use super::steady::{end_steady, start_steady};
 use super::steering::{resume_moves, steer_moves};
 use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
 use super::wan::{check_drains, start_load};
@@ -84,13 +86,14 @@ pub(super) fn execute(world: &mut World) {
     world.recorder.state().situations.clear();
     world.recorder.state().history.outages.clear();
     let resting = world.tasks();
+    let steady = start_steady(world);
     let done = &safety(world, &keys);
     // Upgrade nodes of the first release, which lacks the scans and topology changes that the following checks need.
     world.upgrade_older_than(Release::Second);
     if !end_incident(world, &done.incident) {
         return;
     }
-    liveness(world, &keys, done, &resting);
+    liveness(world, &keys, done, &resting, steady);
     if done.losses.is_pending() {
         return;
     }
@@ -99,7 +102,7 @@ pub(super) fn execute(world: &mut World) {
     if loses_power {
         world.kill_all();
         world.recorder.reach("power loss of all nodes at the end");
-        liveness(world, &keys, done, &resting);
+        liveness(world, &keys, done, &resting, None);
     }
     finish_upgrade(world);
     check_health(world);
@@ -131,6 +134,7 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
         (knobs.wan.is_some()
             || knobs.overload.is_some()
             || knobs.flood.is_some()
+            || knobs.steady_puts.is_some()
             || knobs.applications)
             .then_some(clients::LOAD_KEYSPACE),
     ];
@@ -319,6 +323,7 @@ fn liveness(
     keys: &[KeyId],
     done: &Done,
     resting: &[BTreeMap<&'static str, usize>],
+    steady: Option<Load>,
 ) {
     let Done {
         ledger, changes, altered, backups, losses, serial, counters, feeds, barrier, ..
@@ -342,6 +347,9 @@ fn liveness(
     check_scaling(world, changes);
     check_topology(world, changes);
     check_factors(world);
+    if let Some(load) = steady {
+        end_steady(world, &load, healed);
+    }
     check_dropped(world, keys);
     check_belief(world);
     check_barrier(world, barrier);

@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use super::rest::{HEALING, HEALING_STEP};
+use crate::disk::Damage;
 use crate::plan::FaultKind;
 use crate::world::World;
+
+/// The documented time until a file of one unreadable page counts as damaged.
+const CONFIRMING: Duration = Duration::from_secs(48);
 
 /// Once all replicas are back, every damaged file is found and repaired (I71).
 pub(super) fn check_salvages(world: &mut World) {
@@ -12,10 +16,11 @@ pub(super) fn check_salvages(world: &mut World) {
     // A repair asks each replica for each lost partition in turn, with two round trips, and one block may span all partitions.
     let requests = shape.partitions * u32::from(shape.replicas().iter().sum::<u8>());
     let gathering = Duration::from_millis(2 * shape.rtt_ms) * requests;
-    let end = world
-        .exec
-        .now()
-        .after(HEALING + gathering * u32::try_from(world.damaged_files().len()).unwrap_or(0));
+    let has_bad_sectors =
+        world.plan().faults.iter().any(|fault| matches!(fault.kind, FaultKind::BadSector { .. }));
+    let confirming = if has_bad_sectors { CONFIRMING } else { Duration::ZERO };
+    let files = u32::try_from(world.damaged_files().len()).unwrap_or(0);
+    let end = world.exec.now().after(HEALING + confirming + gathering * files);
     while let files @ [_, ..] = world.damaged_files().as_slice() {
         if world.exec.now() >= end {
             return world.recorder.find("I71/P8 damaged files are repaired", format!("{files:?}"));
@@ -27,19 +32,22 @@ pub(super) fn check_salvages(world: &mut World) {
 /// Repeats the plan's damage at the end of the run, when the tables hold the results of all moves and purges.
 pub(super) fn damage_at_rest(world: &mut World) {
     for fault in world.plan().faults.clone() {
-        if let FaultKind::TableDamage { node } = fault.kind {
-            world.outside_history(|world| {
-                let purged = count_purges(world);
-                // A clean stop flushes the memtable.
-                world.stop(node.into());
-                world.run_until(world.exec.now().after(HEALING), World::is_connected);
-                world.damage_table(node.into());
-                check_salvages(world);
-                if count_purges(world) > purged {
-                    world.recorder.reach("key purged during a salvage at rest");
-                }
-            });
-        }
+        let (node, damage) = match fault.kind {
+            FaultKind::TableDamage { node } => (node, Damage::FlippedBit),
+            FaultKind::BadSector { node } => (node, Damage::BadSector),
+            _ => continue,
+        };
+        world.outside_history(|world| {
+            let purged = count_purges(world);
+            // A clean stop flushes the memtable.
+            world.stop(node.into());
+            world.run_until(world.exec.now().after(HEALING), World::is_connected);
+            world.damage_table(node.into(), damage);
+            check_salvages(world);
+            if count_purges(world) > purged {
+                world.recorder.reach("key purged during a salvage at rest");
+            }
+        });
     }
 }
 
@@ -59,7 +67,7 @@ mod tests {
         let mut world = started(&plan);
         (0..4).for_each(|_| write(&mut world, PUT));
         freeze(&world);
-        world.damage_table(0);
+        world.damage_table(0, Damage::FlippedBit);
         check_salvages(&mut world);
         assert_reported("I71/P8 damaged files are repaired", &world);
     }

@@ -100,6 +100,7 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
         | FaultKind::DiskHang { .. }
         | FaultKind::BitRot { .. }
         | FaultKind::TableDamage { .. }
+        | FaultKind::BadSector { .. }
         | FaultKind::ClockJump { .. }
         | FaultKind::KillAtDiskCall { .. }
         | FaultKind::Stop { .. }

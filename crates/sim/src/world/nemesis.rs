@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::member::{DiskHealth, Member, Stop};
 use super::{Command, World};
-use crate::disk::{DiskFaults, Loss, Space};
+use crate::disk::{Damage, DiskFaults, Loss, Space};
 use crate::exec::{ProcessId, Suspension};
 use crate::net::{Effect, FaultId, Impairment};
 use crate::plan::{DiskCalls, FaultKind, Release};
@@ -131,6 +131,7 @@ impl World {
             | FaultKind::DiskStall { .. }
             | FaultKind::BitRot { .. }
             | FaultKind::TableDamage { .. }
+            | FaultKind::BadSector { .. }
             | FaultKind::Misdirect { .. } => self.begin_disk_fault(kind),
             FaultKind::DiskHang { node } => {
                 self.with(*node, "disk hang", |world, process| {
@@ -248,7 +249,12 @@ impl World {
             FaultKind::BitRot { node, bits } => self.damage(*node, |disk| {
                 disk.rot(*bits);
             }),
-            FaultKind::TableDamage { node } => self.damage_table(usize::from(*node)),
+            FaultKind::TableDamage { node } => {
+                self.damage_table(usize::from(*node), Damage::FlippedBit)
+            }
+            FaultKind::BadSector { node } => {
+                self.damage_table(usize::from(*node), Damage::BadSector)
+            }
             FaultKind::Misdirect { node } => {
                 self.damage(*node, crate::disk::SimDisk::misdirect_next_write)
             }

@@ -1,11 +1,24 @@
 //! Checks that no node refills a data directory that has lost nothing (I9).
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 
 use super::World;
+use super::member::Member;
 use crate::plan::{FaultKind, Incident, Plan};
 
 impl World {
+    /// The running nodes that are being refilled.
+    pub(crate) fn filling(&self) -> Vec<NodeIndex> {
+        let is_filling = |member: &&Member| {
+            member
+                .life
+                .as_ref()
+                .is_some_and(|(_, node)| node.replica().standing() == ServingState::Filling)
+        };
+        self.nodes.iter().filter(is_filling).map(|member| member.own.0).collect()
+    }
+
     /// Checks every running node, unless a fault may have destroyed data or cloned a node.
     pub fn judge_refills(&self) {
         let Plan { knobs, faults, .. } = &self.plan;

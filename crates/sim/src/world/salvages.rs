@@ -4,13 +4,14 @@
 //! checks what the salvage has left.
 
 use super::World;
+use crate::disk::Damage;
 use crate::history::{Forgetting, LossKind};
 
 impl World {
-    /// Flips one bit in a file of the node's store, if it has any.
-    pub(crate) fn damage_table(&mut self, number: usize) {
+    /// Damages a file of the node's store, if it has any.
+    pub(crate) fn damage_table(&mut self, number: usize, damage: Damage) {
         let Some(member) = self.nodes.get(number) else { return };
-        if let Some(place) = member.disk.damage_table() {
+        if let Some(place) = member.disk.damage_table(damage) {
             self.exec.notes().note("damage", [number as u64, 0, 0, 0], || place);
             self.count("damaged table");
             if self.recorder.sweeps() > 0 {

@@ -171,6 +171,7 @@ fn harms_a_disk(kind: &FaultKind) -> bool {
         FaultKind::Wipe { .. }
             | FaultKind::LosePart { .. }
             | FaultKind::TableDamage { .. }
+            | FaultKind::BadSector { .. }
             | FaultKind::DiskErrors { .. }
             | FaultKind::DiskFull { .. }
             | FaultKind::KillAtDiskCall { .. }

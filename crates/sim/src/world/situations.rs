@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use atoll_node::server::node::Node;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Topology;
 
@@ -34,6 +35,11 @@ impl World {
             }
             if member.damaged_files > 0 && topology.factor_changes().next().is_some() {
                 self.recorder.reach("factors change during a salvage");
+            }
+            let is_refilled =
+                node.refills() > 0 && node.replica().standing() == ServingState::Serving;
+            if is_refilled && self.plan.knobs.steady_puts.is_some() && !self.is_healing {
+                self.recorder.reach("refill ended beside traffic");
             }
             self.note_hidden_isolation(member, &topology);
         }

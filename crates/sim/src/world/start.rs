@@ -237,7 +237,9 @@ impl Faults for NoFaults {
 }
 
 fn damages_tables(plan: &Plan) -> bool {
-    plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::TableDamage { .. }))
+    plan.faults.iter().any(|fault| {
+        matches!(fault.kind, FaultKind::TableDamage { .. } | FaultKind::BadSector { .. })
+    })
 }
 
 fn scrub_rate(plan: &Plan) -> RateLimit {

@@ -253,7 +253,7 @@ impl World {
         (observer, node): (NodeIndex, NodeIndex),
         seen: &Suspicions,
     ) {
-        if !self.has_cause(observed, node) {
+        if !self.has_cause(observed, observer, node) {
             self.recorder.find(
                 "I9 several observers mark a node down",
                 format!(
@@ -264,15 +264,23 @@ impl World {
         }
     }
 
-    /// Whether a recent fault justifies marking `node` down.
-    fn has_cause(&self, observed: &Observations, node: NodeIndex) -> bool {
+    /// Whether a recent fault justifies that `observer` marks `node` down.
+    fn has_cause(&self, observed: &Observations, observer: NodeIndex, node: NodeIndex) -> bool {
         let now = self.exec.now();
         let is_recent =
             |at: Option<&MonoTime>| at.is_some_and(|at| now.since(*at) <= CAUSE_AGE_MAX);
         let others = self.nodes.iter().map(|member| member.own.0).filter(|other| *other != node);
         let troubled = others.filter(|&other| is_recent(observed.troubled.get(&pair(node, other))));
-        // The number of required observers, computed independently of the node's code.
-        let needed = if self.nodes.len() > 2 { 2 } else { 1 };
+        // The number of required observers, computed independently of the node's code. A node that has never heard of a third one,
+        // such as a lost machine that returns, can only judge alone.
+        let own = self.nodes.iter().find(|member| member.own.0 == observer);
+        let known = own
+            .and_then(|member| member.life.as_ref())
+            .map(|(_, life)| life.topology().nodes().len());
+        let needed = if known.unwrap_or(usize::MAX).min(self.nodes.len()) > 2 { 2 } else { 1 };
+        if needed == 1 && self.nodes.len() > 2 {
+            self.recorder.reach("node marked down by one that knows no third");
+        }
         is_recent(observed.disturbed.get(&node)) || troubled.count() >= needed
     }
 }

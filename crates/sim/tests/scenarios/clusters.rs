@@ -24,6 +24,7 @@ fn quiet(seed: u64) -> Plan {
         },
         knobs: Knobs {
             flood: None,
+            steady_puts: None,
             key_index_bytes: None,
             second_faults: None,
             small_nodes_max: None,

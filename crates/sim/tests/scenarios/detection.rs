@@ -8,7 +8,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::SuspicionState;
 use atoll_sim::history::{History, Verdict};
 
-use crate::builder::{Runs, Scenario};
+use crate::builder::{Runs, SavedPlan, Scenario};
 use crate::trouble::{cut, kill, loss, pause};
 
 /// The guaranteed detection times within a datacenter and between datacenters.
@@ -157,4 +157,12 @@ fn a_node_that_stands_still_is_marked_down_and_readmitted() {
         });
         assert_eq!(wrong.count(), 0, "seed {seed}: {verdicts:?}");
     }
+}
+
+/// One of two machines is replaced, and returns while it is cut off. It knows only one peer, so it rightly judges that one alone.
+#[test]
+#[ignore = "slow"]
+fn a_returning_half_of_a_pair_needs_no_second_observer() {
+    SavedPlan::load(include_str!("returning_half_of_a_pair.json"))
+        .reproduces(["node marked down by one that knows no third"]);
 }

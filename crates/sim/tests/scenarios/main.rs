@@ -6,6 +6,7 @@
 //! - `crash_images`: the storage engine alone, after a crash at every point of a workload.
 //! - `large`: small forms of the `large` and `scripted` commands, and large topologies.
 //! - `recovery`: overlapping failures, and an operator who follows the manual.
+//! - `steady`: recovery while puts continue, and failing disks.
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
@@ -34,6 +35,7 @@ mod recovery;
 mod regressions;
 mod requests;
 mod scaling;
+mod steady;
 mod tables;
 mod upgrades;
 mod wan;

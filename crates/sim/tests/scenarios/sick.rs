@@ -3,7 +3,7 @@
 use atoll_sim::plan::FaultKind;
 use atoll_sim::run::Drill;
 
-use crate::builder::Scenario;
+use crate::builder::{SavedPlan, Scenario};
 use crate::trouble::{cut, kill, pause, stop};
 
 fn applications() -> Scenario {
@@ -133,5 +133,14 @@ fn a_request_at_all_gives_way_to_one_at_quorum() {
     for fault in [FaultKind::DiskFull { node: 2 }, FaultKind::DiskHang { node: 2 }] {
         let scenario = Scenario::nodes(3).seeds(1..=2).lasting(30_000);
         scenario.during(0..30_000, fault).drill(Drill::QuorumBehindAll);
+    }
+}
+
+/// The gateway cannot store the topology, and replicas refuse the gets that it plans with its old one.
+#[test]
+#[ignore = "slow"]
+fn a_full_gateway_follows_moves() {
+    for plan in [include_str!("full_gateway.json"), include_str!("full_gateway_in_two_dcs.json")] {
+        SavedPlan::load(plan).reproduces(["get planned with an unstored topology"]);
     }
 }

@@ -89,6 +89,7 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         (ClusterVersion::V4, Release::Ninth),
         (ClusterVersion::V5, Release::Tenth),
         (ClusterVersion::V6, Release::Eleventh),
+        (ClusterVersion::V7, Release::Current),
     ] {
         let edit = SectionEdit::Finalize { version }.to_edit();
         assert_eq!((finalized_by(&edit), release.cluster_version()), (Some(version), version));

@@ -330,6 +330,7 @@ impl Check {
             | FaultKind::DiskHang { .. }
             | FaultKind::Misdirect { .. }
             | FaultKind::TableDamage { .. }
+            | FaultKind::BadSector { .. }
             | FaultKind::ClockJump { .. } => {}
         }
     }

@@ -6,7 +6,8 @@ use super::features::{
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
     MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
     PURGES, QUOTAS, REDIS, REGROUPING, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS, SERIAL,
-    SICK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES,
+    WAN,
 };
 
 /// Why two features are not combined: they or their workloads contradict each other, or Atoll promises nothing for the pair.
@@ -53,7 +54,7 @@ const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
         Conflict("nothing is promised for them once a majority has lost its data")),
     (&[PERIODIC], &[&[POWER_CUTS, DISK_ERRORS]],
         Conflict("periodic durability may lose any recent write then")),
-    (&[TINY_DISKS], &[&[BACKUPS, WAN, OVERLOAD, MANY_PARTITIONS, RETIRED_NODES]],
+    (&[TINY_DISKS], &[&[BACKUPS, WAN, OVERLOAD, STEADY_TRAFFIC, MANY_PARTITIONS, RETIRED_NODES]],
         Conflict("their data alone exceeds the disk")),
     (&[WAN], &[&[MANY_PARTITIONS, RETIRED_NODES]],
         Conflict("their metadata alone fills a link of 100 kB/s")),

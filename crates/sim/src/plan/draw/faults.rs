@@ -37,7 +37,7 @@ const fn trouble(
     FaultChoice { class, name, percent, times_max, strike }
 }
 
-const TROUBLES: [FaultChoice; 35] = [
+const TROUBLES: [FaultChoice; 36] = [
     trouble(RESTARTS, "kill", 150, 4, processes::kill),
     trouble(POWER_CUTS, "kill_at_disk_call", 120, 4, processes::kill_at_disk_call),
     trouble(POWER_CUTS, "kill_during_recovery", 80, 2, processes::kill_during_recovery),
@@ -69,6 +69,7 @@ const TROUBLES: [FaultChoice; 35] = [
     trouble(CLOCK_STEPS, "corrected_clocks", 40, 1, processes::corrected_clocks),
     trouble(STALLS, "suspend", 40, 2, processes::suspend),
     trouble(TABLE_DAMAGE, "table_damage", 100, 3, storage::table_damage),
+    trouble(TABLE_DAMAGE, "bad_sector", 70, 3, storage::bad_sector),
     trouble(MAJORITY_LOSS, "majority_loss", 100, 1, storage::wipe_two),
     trouble(CLONE, "clone", 100, 1, storage::clone),
     trouble(LOSSY_READS, "lossy_reads", 100, 1, network::lossy),

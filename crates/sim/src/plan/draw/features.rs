@@ -52,6 +52,8 @@ features! {
     MANY_CORES = "many_cores", 30, [];
     /// Clients send more than the cluster can handle. Requested alone, it measures the throughput without faults.
     OVERLOAD = "overload", 50, [];
+    /// Puts continue after the faults have ended, and the cluster must recover meanwhile.
+    STEADY_TRAFFIC = "steady_traffic", 100, [];
     /// Many quorum reads cross links that lose a fifth of their frames.
     LOSSY_READS = "lossy_reads", 25, [];
     /// The links between datacenters have a limited rate and a background load.
@@ -60,7 +62,7 @@ features! {
     PERIODIC = "periodic", 100, [];
     /// A few hundred operations may fill a disk.
     TINY_DISKS = "tiny_disks", 70, [];
-    /// A bit flips in a table or value file, and the node must repair it.
+    /// A bit flips or a sector fails in a table or value file, and the node must repair it.
     TABLE_DAMAGE = "table_damage", 150, [];
     /// Conditional writes, counters and leases in a serial keyspace.
     SERIAL = "serial", 220, [];

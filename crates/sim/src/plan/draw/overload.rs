@@ -2,7 +2,7 @@
 
 use atoll_prng::Prng;
 
-use super::features::{OVERLOAD, WAN};
+use super::features::{OVERLOAD, STEADY_TRAFFIC, WAN};
 use super::selection::Selection;
 use crate::plan::{
     Bottleneck, DataFeatures, DcShape, Flood, Healers, Knobs, Overload, Plan, Shape, WanLinks,
@@ -26,6 +26,10 @@ impl Plan {
             let slow_ms = start..prng.between(start, self.safety_ms);
             self.knobs.wan =
                 Some(WanLinks::new(prng.between(100_000, 200_000), prng.between(20, 60), slow_ms));
+        }
+        if let Some(mut prng) = self.details(chosen, STEADY_TRAFFIC) {
+            // A node paces its background work from 50 requests per second.
+            self.knobs.steady_puts = prng.between(80, 160).try_into().ok();
         }
         if let Some(mut prng) = self.details(chosen, OVERLOAD) {
             let bottleneck = match &self.knobs.wan {

@@ -88,7 +88,14 @@ pub(super) fn misdirect(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 }
 
 pub(super) fn table_damage(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let kind = FaultKind::TableDamage { node: scene.damaged };
+    after_a_flush(scene, prng, FaultKind::TableDamage { node: scene.damaged })
+}
+
+pub(super) fn bad_sector(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    after_a_flush(scene, prng, FaultKind::BadSector { node: scene.damaged })
+}
+
+fn after_a_flush(scene: &Scene<'_>, prng: &mut Prng, kind: FaultKind) -> Vec<Fault> {
     // A node has no tables until its first flush.
     let at_ms = prng.between(scene.plan.safety_ms / 4, scene.plan.safety_ms - 1);
     scene.fault(at_ms, 0, kind).into_iter().collect()

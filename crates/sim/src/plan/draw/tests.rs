@@ -16,7 +16,7 @@ fn share(plans: &[Plan], holds: impl Fn(&Plan) -> bool) -> f64 {
 
 fn disks_at_fault(plan: &Plan) -> usize {
     let at_fault = |kind: &FaultKind| match kind {
-        FaultKind::TableDamage { .. } => false,
+        FaultKind::TableDamage { .. } | FaultKind::BadSector { .. } => false,
         FaultKind::DiskErrors { .. } => true,
         _ => kind.loses_data(),
     };

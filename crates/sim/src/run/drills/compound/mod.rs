@@ -12,6 +12,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::wire::Request;
 
 use super::steps::{accepts, happens, name, newest, pause, require, settle};
+use crate::disk::Damage;
 use crate::disk::{DiskFaults, Space};
 use crate::history::LossKind;
 use crate::run::manual::{Remedy, reporting};
@@ -96,7 +97,7 @@ impl Agenda {
                     .set_faults(number, DiskFaults { space: Space::Full, ..DiskFaults::default() });
             }
             FailureKind::DamagedTable => {
-                world.damage_table(number);
+                world.damage_table(number, Damage::FlippedBit);
                 assert!(
                     world.damaged_files().iter().any(|damaged| damaged.0 == number),
                     "it has tables"
