@@ -5,6 +5,7 @@
 //! - The configuration is written last, because its existence lets systemd start the node.
 //! - Neither a CA's key nor another node's files are installed.
 //! - After a joining folder is installed, the node cannot found a cluster, even if it keeps its configuration.
+//! - A kept configuration loses `join = true` only for a rebuild, on an empty data directory (`rebuilt.rs`).
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -22,6 +23,7 @@ use super::exit::Error;
 use super::files::{self, Draft, PRIVATE, PUBLIC};
 use super::layout::{CA_KEY, CERTS, CONFIG};
 use super::output::Console;
+use super::rebuilt;
 
 /// The `StateDirectory` of the systemd unit.
 const DATA_DIR: &str = "/var/lib/atoll";
@@ -89,13 +91,20 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
     let text: String = relocate(args, &config.node, installed.as_ref(), console)?;
     let mut drafts: Vec<Draft> = stage(args, &config, &owner)?;
     let current: Option<String> = installed.is_some().then(|| files::read(&target)).transpose()?;
-    let next = match &current {
-        Some(kept) if !args.replace_config && config.node.join => with_join(kept, &target)?,
-        Some(kept) if !args.replace_config => kept.clone(),
+    let marker = rebuilt::new_marker(&args.folder, &config.node.certificate, &args.config_dir);
+    let joining = installed.as_ref().filter(|node| node.join && marker.is_some());
+    let next = match (&current, joining) {
+        (Some(kept), _) if !args.replace_config && config.node.join => with_join(kept, &target)?,
+        (Some(kept), Some(node)) if !args.replace_config => for_rebuild(kept, node, console)?,
+        (Some(kept), _) if !args.replace_config => kept.clone(),
         _ => text.clone(),
     };
     if current.as_ref() != Some(&next) {
         drafts.push(Draft::owned(&target, next.as_bytes(), PUBLIC, Some(&owner))?);
+    }
+    if let Some(marker) = marker {
+        let path = args.config_dir.join(rebuilt::MARKER);
+        drafts.push(Draft::owned(&path, marker.as_bytes(), PUBLIC, Some(&owner))?);
     }
     let compared = current.as_deref().filter(|_| args.replace_config).unwrap_or(&next);
     let differs = compared != text;
@@ -116,6 +125,22 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
         config.node.node,
         args.config_dir.display()
     ))
+}
+
+/// The `kept` configuration of a joining node, which a rebuild has made a founder.
+fn for_rebuild(kept: &str, installed: &Config, console: &mut Console) -> Result<String, Error> {
+    let is_empty =
+        files::entries(&installed.data_dir)?.iter().all(|entry| entry.ends_with("lost+found"));
+    if is_empty {
+        console.talk("note: the folder is from `atoll init --rebuild`, so node.join is now false");
+        return Ok(without_join(kept.to_owned()));
+    }
+    console.talk(format!(
+        "warning: the folder is from `atoll init --rebuild`, but {} is not empty, so node.join stays true; to found the new cluster, \
+         stop the node, empty that directory and set node.join to false",
+        installed.data_dir.display()
+    ));
+    Ok(kept.to_owned())
 }
 
 /// The configuration `text` of the file `path`, with `join = true`.

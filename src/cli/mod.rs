@@ -53,6 +53,7 @@ mod output;
 mod password;
 mod redis;
 mod hints;
+mod rebuilt;
 mod repair;
 mod revocations;
 mod tombstones;

@@ -29,8 +29,8 @@ use crate::cli::install::without_join;
 use crate::cli::layout::{self, CA_KEY, CERTS, CONFIG, MEMBERS, PROFILE, RECORD, TOPOLOGY};
 use crate::cli::members::{Member, Members};
 use crate::cli::output::Console;
-use crate::cli::revocations;
 use crate::cli::source::{self, TopologyReader};
+use crate::cli::{rebuilt, revocations};
 
 struct Founder<'a> {
     node: NewNode<'a>,
@@ -85,6 +85,12 @@ pub(super) async fn rebuild(
             node.write(out, &options, now)?;
             let name = &node.member.name;
             console.talk(format!("note: {name} has a new folder with default settings"));
+        }
+        let folder = node.folder(out);
+        let certificate = Config::load(&folder.join(CONFIG)).map_err(Error::Config)?.certificate;
+        // The saved members are unchanged only if this run repeats a finished one.
+        if members != saved || rebuilt::marker_of(&folder, &certificate).is_none() {
+            rebuilt::mark(&folder, &certificate, now)?;
         }
     }
     let record = Record { topology: wanted.text.clone(), adopted: false, options };

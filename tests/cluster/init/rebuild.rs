@@ -127,3 +127,36 @@ async fn a_refused_rebuild_changes_nothing() {
     desk.ok(renew).await;
     desk.ok(REBUILD).await;
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn only_a_rebuild_on_an_empty_disk_clears_join() {
+    let desk = Desk::new(3).await;
+    let install = async |node: &str| {
+        desk.bash(&format!("mkdir -p {node}/certs {node}/data")).await;
+        desk.ok(&format!("install shop/{node} --config-dir {node} --data-dir {node}/data")).await;
+        desk.read(&format!("{node}/atoll.toml")).contains("join = true")
+    };
+    let set_join = async |node: &str| {
+        desk.bash(&format!(
+            "sed -i '/^join/d; s/^topology = .*/&\\njoin = true/' {node}/atoll.toml"
+        ))
+        .await;
+    };
+    for node in ["eu-1", "eu-2", "eu-3"] {
+        install(node).await;
+        set_join(node).await;
+        assert!(install(node).await, "the folder is not from a rebuild");
+    }
+    desk.ok(REBUILD).await;
+
+    assert!(!install("eu-1").await);
+    set_join("eu-1").await;
+    assert!(install("eu-1").await, "a rebuild counts once");
+
+    desk.write("eu-2/data/meta.redb", "");
+    assert!(install("eu-2").await, "the node has data");
+
+    desk.ok("cert renew --offline --ca-dir shop/certs shop/eu-3/certs/eu-3.crt").await;
+    assert!(install("eu-3").await, "this is a renewal");
+}
