@@ -9,6 +9,7 @@ mod changes;
 mod healed;
 mod load;
 mod records;
+mod recovery;
 mod recreate;
 
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 use clap::{Parser, Subcommand};
 
 use changes::Changing;
+use recovery::Recovery;
 use recreate::Recreation;
 use rig::{DevCluster, Failure, Wan};
 
@@ -42,6 +44,8 @@ enum Case {
     Recreate(Recreation),
     /// The topology of a full cluster changes
     Change(Changing),
+    /// Each job that restores redundancy runs beside writers
+    Recovery(Recovery),
 }
 
 #[tokio::main(worker_threads = 2)]
@@ -53,6 +57,9 @@ async fn run(arguments: Arguments) -> Result<(), Failure> {
     match &arguments.case {
         Case::Recreate(options) => recreate(&arguments, options).await,
         Case::Change(options) => change(&arguments, options).await,
+        Case::Recovery(options) => {
+            options.run(&arguments.atoll, &arguments.dir, arguments.value_bytes).await
+        }
     }
 }
 
