@@ -62,9 +62,12 @@ mod tests {
 
     #[test]
     fn hints_that_stay_are_reported() {
-        let mut world = started(&plan(2, 2));
-        world.stop(1);
-        run_for(&mut world, 5);
+        let mut plan = plan(1, 1);
+        plan.shape.dcs.push(plan.shape.dcs[0].clone());
+        let mut world = started(&plan);
+        // The link stays connected, but delivers almost nothing.
+        world.net.share_wan(2);
+        world.net.set_wan_rate(Some(1));
         write(&mut world, PUT);
         run_for(&mut world, 2);
         let (load, now) = (Load::start(&world, "idle", 1).unwrap(), world.exec.now());

@@ -1,9 +1,9 @@
 //! Catch-ups beside full replicas, restored snapshots and repaired tables.
 
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::ids::Incarnation;
+use atoll_protocol::ids::{DirectoryId, Incarnation};
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::topology::{ClusterVersion, SectionEdit};
+use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit, SectionEdit};
 
 use super::*;
 use crate::deps::tests::first_of;
@@ -57,6 +57,10 @@ impl Side {
     }
 
     fn finalize(&self, version: ClusterVersion) {
+        let directory = |node: NodeIndex| {
+            (node, DirectoryVersion { id: DirectoryId(u64::from(node.0) + 1), generation: 0 })
+        };
+        change(&self.deps, Edit::Directories([NodeIndex(0), PEER].map(directory).into()));
         change(&self.deps, SectionEdit::Finalize { version }.to_edit());
     }
 
