@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +36,9 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Serves one connection.
 type Serve = Box<dyn Fn(TcpStream, SocketAddr, Slot) -> BoxFuture<'static, ()> + Send>;
 
+/// Starts to serve an accepted connection.
+type Admit = Box<dyn Fn(TcpStream, SocketAddr) + Send>;
+
 /// Why a gateway cannot start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -64,6 +68,7 @@ pub struct BoundGateway {
 
 /// A running gateway.
 pub struct Gateway {
+    listeners: Tasks,
     tasks: Tasks,
 }
 
@@ -133,6 +138,7 @@ impl BoundGateway {
     pub fn serve(self, host: GatewayHost) -> Result<Gateway, GatewayError> {
         let Self { config, sockets, certificate, console } = self;
         let tasks = Tasks::new(host.env().clone());
+        let listeners = Tasks::new(host.env().clone());
         let tls = certificate.map(|certificate| {
             let tls = Arc::new(Tls::new(host.clone(), &certificate, config.tls_version_min));
             tasks.spawn_until_stopped("gateway-certificate", tls.clone().watch(certificate));
@@ -164,19 +170,22 @@ impl BoundGateway {
                 Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
             let serve =
                 server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
-            tasks.spawn_until_stopped(
-                "gateway-accept",
-                accept(listener, connections, serve, tasks.clone()),
-            );
+            let tasks = tasks.clone();
+            let admit = move |stream, remote| {
+                tasks.spawn("gateway-connection", serve(stream, remote, connections.admit()))
+            };
+            listeners.spawn("gateway-accept", accept(listener, Box::new(admit), listeners.clone()));
             tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");
         }
-        Ok(Gateway { tasks })
+        Ok(Gateway { listeners, tasks })
     }
 }
 
 impl Gateway {
     /// Stops accepting, answers the requests in flight, and closes all connections.
     pub async fn stop(self) {
+        // A client that is told to close connects again at once. It must be refused, and not be reset after it has sent a request.
+        self.listeners.stop().await;
         self.tasks.stop().await;
     }
 }
@@ -243,11 +252,18 @@ fn connection_limit(wanted: usize, listeners: usize) -> usize {
     limit
 }
 
-async fn accept(listener: TcpListener, connections: Arc<Connections>, serve: Serve, tasks: Tasks) {
+/// Accepts connections until `listeners` stop, and then those that the kernel has queued.
+async fn accept(listener: TcpListener, admit: Admit, listeners: Tasks) {
+    let mut stopped = pin!(listeners.cancelled());
     loop {
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut stopped => break,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
             Ok((stream, remote)) => {
-                tasks.spawn("gateway-connection", serve(stream, remote, connections.admit()));
+                admit(stream, remote);
                 // Lets this connection authenticate, and an evicted one close, before the next one is accepted.
                 tokio::task::yield_now().await;
             }
@@ -255,6 +271,16 @@ async fn accept(listener: TcpListener, connections: Arc<Connections>, serve: Ser
                 tracing::warn!(%error, "the gateway cannot accept a connection");
                 tokio::time::sleep(ACCEPT_RETRY).await;
             }
+        }
+    }
+    // Closing a listener resets its queued connections, whose clients may have sent requests.
+    let Ok(listener) = listener.into_std() else { return };
+    let queued: Vec<_> = (0..BACKLOG).map_while(|_| listener.accept().ok()).collect();
+    drop(listener);
+    for (stream, remote) in queued {
+        if let Ok(stream) = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream))
+        {
+            admit(stream, remote);
         }
     }
 }

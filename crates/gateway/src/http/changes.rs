@@ -120,7 +120,7 @@ pub(super) async fn serve(
     let page = tokio::select! {
         biased;
         page = feed.next_page() => page,
-        // A client that has closed only its sending side still expects a page.
+        // The client still expects a page: it may have closed only its sending side, or the gateway stops.
         () = hang_up.wait() => feed.wait(Duration::ZERO).next_page().await,
     };
     let page = page.map_err(problem_of)?;

@@ -3,16 +3,20 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
 use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::GatewayConfig;
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
+use atoll_protocol::time::MonoTime;
 use axum::Router;
+use futures_util::TryFutureExt;
 use hyper::Request;
 use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -42,6 +46,10 @@ const STREAMS_MAX: u32 = 256;
 /// Time for requests in flight when a connection is to close: twice their default timeout.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 
+/// Time for which connections stay open after the stop has begun. HTTP/1 can announce a close only in a response, and a client cannot
+/// tell whether a request that crossed an unannounced close was run. This exceeds a round trip between any two regions.
+const STOP_GRACE: Duration = Duration::from_secs(1);
+
 /// Time for which input is discarded after the last response. A close with unread input sends a reset, and a client that is still
 /// uploading would never see why it was refused.
 const LINGER_MAX: Duration = Duration::from_secs(2);
@@ -54,9 +62,12 @@ pub(crate) struct HttpServer {
     router: Router,
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
+    env: Env,
+    /// The end of [`STOP_GRACE`], once the stop has begun.
+    closes_at: OnceLock<MonoTime>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Version {
     Http1,
     Http2,
@@ -71,8 +82,10 @@ impl HttpServer {
         tls: Option<Arc<Tls>>,
         tasks: Tasks,
     ) -> Self {
+        let env = host.env().clone();
         let api = Arc::new(Api::new(config, host, meter, tls.clone()));
-        Self { router: router(api.clone(), console, &tasks), api, tls, tasks }
+        let router = router(api.clone(), console, &tasks);
+        Self { router, api, tls, tasks, env, closes_at: OnceLock::new() }
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -102,7 +115,7 @@ impl HttpServer {
 
     /// Serves a connection whose first bytes are `first`.
     async fn negotiate(
-        &self,
+        self: &Arc<Self>,
         tcp: &mut TcpStream,
         first: [u8; 3],
         remote: SocketAddr,
@@ -135,17 +148,23 @@ impl HttpServer {
     }
 
     async fn exchange(
-        &self,
+        self: &Arc<Self>,
         stream: &mut dyn Stream,
         version: Version,
         peer: Arc<Peer>,
     ) -> io::Result<()> {
-        let (router, slot) = (self.router.clone(), peer.slot.clone());
-        let extension = peer.clone();
+        let (server, extension) = (self.clone(), peer.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(extension.clone());
-            router.clone().call(request)
+            let server = server.clone();
+            server.router.clone().call(request).map_ok(move |mut response| {
+                if version == Version::Http1 && server.closes_at.get().is_some() {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                response
+            })
         });
+        let closing = pin!(self.closing_of(&peer, version));
         match version {
             Version::Http1 => {
                 let stream = ReadAhead::new(stream);
@@ -155,9 +174,8 @@ impl HttpServer {
                     .max_buf_size(HEADER_BYTES_MAX.into())
                     .serve_connection(TokioIo::new(&stream), service);
                 let connection = pin!(connection);
-                let driven = pin!(
-                    self.drive(&slot, connection, |connection| connection.graceful_shutdown())
-                );
+                let driven =
+                    pin!(drive(closing, connection, |connection| connection.graceful_shutdown()));
                 stream.run(&peer.hang_up, driven).await
             }
             Version::Http2 => {
@@ -169,26 +187,11 @@ impl HttpServer {
                 let connection = pin!(connection);
                 corked
                     .run(pin!(
-                        self.drive(&slot, connection, |connection| connection.graceful_shutdown())
+                        drive(closing, connection, |connection| connection.graceful_shutdown())
                     ))
                     .await
             }
         }
-    }
-
-    /// Runs `connection`. When it is to close, `shutdown` tells the client, and the requests in flight may finish.
-    async fn drive<C: Future<Output = hyper::Result<()>>>(
-        &self,
-        slot: &Slot,
-        mut connection: Pin<&mut C>,
-        shutdown: impl FnOnce(Pin<&mut C>),
-    ) -> io::Result<()> {
-        tokio::select! {
-            biased;
-            ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = self.closing(slot) => shutdown(connection.as_mut()),
-        }
-        timeout(DRAIN_MAX, connection).await?.map_err(io::Error::other)
     }
 
     async fn unless_closing<T>(
@@ -197,18 +200,44 @@ impl HttpServer {
         work: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
         tokio::select! {
+                    biased;
+                    () = slot.timed_out() => Err(io::ErrorKind::TimedOut.into()),
+        () = self.stopped() => Err(io::ErrorKind::TimedOut.into()),
+                    result = work => result,
+                }
+    }
+
+    /// Resolves when an established connection is to close. A stop ends its long polls at once.
+    async fn closing_of(&self, peer: &Peer, version: Version) {
+        tokio::select! {
             biased;
-            () = self.closing(slot) => Err(io::ErrorKind::TimedOut.into()),
-            result = work => result,
+            () = peer.slot.timed_out() => return,
+            () = self.tasks.cancelled() => peer.hang_up.announce(),
+        }
+        // HTTP/2 tells the client which requests were not run.
+        if version == Version::Http1 {
+            self.stopped().await;
         }
     }
 
-    /// Resolves when the connection has timed out, or the node stops.
-    async fn closing(&self, slot: &Slot) {
-        tokio::select! {
-            biased;
-            () = slot.timed_out() => {}
-            () = self.tasks.cancelled() => {}
-        }
+    /// Resolves [`STOP_GRACE`] after the stop has begun.
+    async fn stopped(&self) {
+        self.tasks.cancelled().await;
+        let closes_at = self.closes_at.get_or_init(|| self.env.mono().after(STOP_GRACE));
+        self.env.sleep_until(*closes_at).await;
     }
+}
+
+/// Runs `connection`. When `closing` resolves, `shutdown` tells the client, and the requests in flight may finish.
+async fn drive<C: Future<Output = hyper::Result<()>>>(
+    closing: Pin<&mut impl Future<Output = ()>>,
+    mut connection: Pin<&mut C>,
+    shutdown: impl FnOnce(Pin<&mut C>),
+) -> io::Result<()> {
+    tokio::select! {
+        biased;
+        ended = connection.as_mut() => return ended.map_err(io::Error::other),
+        () = closing => shutdown(connection.as_mut()),
+    }
+    timeout(DRAIN_MAX, connection).await?.map_err(io::Error::other)
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::sync::watch;
 
-/// Whether the input of a connection has ended.
+/// Whether the input of a connection has ended, or the gateway is about to close it.
 #[derive(Default)]
 pub(super) struct HangUp(watch::Sender<bool>);
 
@@ -24,6 +24,11 @@ impl HangUp {
     pub(super) async fn wait(&self) {
         // It cannot fail while the sender is borrowed.
         let _ = self.0.subscribe().wait_for(|has_ended| *has_ended).await;
+    }
+
+    /// Ends all waits, now and later.
+    pub(super) fn announce(&self) {
+        self.0.send_replace(true);
     }
 }
 
@@ -45,7 +50,7 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
                 && let Poll::Ready(Ok([]) | Err(_)) =
                     Pin::new(&mut *self.0.lock()).poll_fill_buf(context)
             {
-                hang_up.0.send_replace(true);
+                hang_up.announce();
             }
             ended
         })
