@@ -62,6 +62,7 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
         (add, "line 3: line 1 has the same key"),
         (r#"{"op": "get", "key": ""}"#, "line 3: the key is empty"),
         (r#"{"op": "add", "key": "a", "bye": 1}"#, "line 3: unknown field"),
+        (r#"{"op": "add", "key": "a", "by": null}"#, "must be 64-bit integers"),
         (r#"{"op": "touch", "key": "a"}"#, "line 3: a touch needs"),
         (
             r#"{"op": "edit", "key": "a", "edit": {"type": "map", "insert": ["b"]}}"#,

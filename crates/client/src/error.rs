@@ -167,6 +167,12 @@ pub enum Error {
         /// Why the request could not be queued.
         reason: String,
     },
+    /// The request was not sent, because the earlier requests of its batch kept timing out or being
+    /// refused. Their errors name the cause.
+    #[error(
+        "not sent: the earlier requests of the batch kept failing; see their errors, and retry"
+    )]
+    NotSent,
     /// An update was written, but every round raced with a concurrent write. No data is lost: the
     /// next read returns the siblings.
     #[error(
@@ -258,7 +264,9 @@ impl Error {
             Self::Lost { operation: Operation::Read, .. } => ErrorKind::Unreachable,
             Self::Lost { operation: Operation::Write, .. } => ErrorKind::Unknown,
             Self::Deadline { outcome: Outcome::Unknown, .. } => ErrorKind::Unknown,
-            Self::Deadline { outcome: Outcome::NotApplied, .. } => ErrorKind::Deadline,
+            Self::Deadline { outcome: Outcome::NotApplied, .. } | Self::NotSent => {
+                ErrorKind::Deadline
+            }
             Self::Backlog { .. } => ErrorKind::Overloaded,
             Self::Conflict { .. } | Self::Siblings { .. } => ErrorKind::Conflict,
             Self::Aborted { .. } => ErrorKind::Aborted,
@@ -299,6 +307,7 @@ impl Error {
             | Self::Auth(_)
             | Self::Unreachable { .. }
             | Self::Backlog { .. }
+            | Self::NotSent
             | Self::SessionFull(_)
             | Self::ConditionFailed { .. }
             | Self::OutOfBounds { .. }
@@ -343,6 +352,7 @@ impl Error {
             | Self::Lost { .. }
             | Self::Deadline { .. }
             | Self::Backlog { .. }
+            | Self::NotSent
             | Self::Conflict { .. } => true,
             Self::Invalid(_)
             | Self::Configuration { .. }

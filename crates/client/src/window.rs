@@ -53,7 +53,7 @@ pub fn feedback_of_error(error: &Error) -> Feedback {
     match error {
         Error::Failed { failure, .. } => Feedback::of_failure(failure),
         Error::Backlog { .. } => Feedback::Refused,
-        Error::ConditionFailed { .. } => Feedback::Served(0),
+        Error::ConditionFailed { .. } | Error::OutOfBounds { .. } => Feedback::Served(0),
         _ => Feedback::Failed,
     }
 }
@@ -105,6 +105,11 @@ impl Window {
 }
 
 impl Slot {
+    /// Whether the window's requests have only failed for longer than `timeout`. A batch then sends no further ones.
+    pub fn is_stalled(&self, timeout: Duration) -> bool {
+        self.shared.state.lock().is_stalled(timeout)
+    }
+
     /// Runs `request` with the time that is left of `timeout`, and repeats it while `feedback` reports a refusal.
     pub async fn send<F: Future>(
         &mut self,

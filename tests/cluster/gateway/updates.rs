@@ -84,6 +84,14 @@ async fn misplaced_members_are_refused(gateway: &Gateway) {
     let results: Value = batch(gateway, "exact", operations).await;
     assert_eq!(codes(&results), ["invalid-request"; 6]);
     assert!(results[0]["error"]["detail"].as_str().unwrap().contains("version 4"));
+    for operation in [
+        json!({"op": "add", "key": "bad", "by": null}),
+        json!({"op": "put", "key": "bad", "value": "", "if_version": null}),
+    ] {
+        let body = json!({"operations": [operation]}).to_string();
+        gateway.send("POST /v1/keyspaces/exact/batch", body).await.is(400);
+    }
+    gateway.send("POST /v1/keyspaces/exact/add/bad?by=", "").await.is(400);
     gateway.get("/v1/keyspaces/exact/keys/bad").await.is(404);
 }
 

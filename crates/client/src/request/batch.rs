@@ -24,7 +24,8 @@ use crate::window::{Slot, Window, feedback_of_error};
 ///
 /// Up to 512 requests are in flight at a time, and fewer if the cluster is slow or overloaded. A
 /// request that an overloaded node refuses is sent again. Each request has its own deadline, which
-/// starts when it is first sent.
+/// starts when it is first sent. If nothing succeeds for about three deadlines, the remaining
+/// requests fail with [`Error::NotSent`].
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::BatchError> {
@@ -213,7 +214,12 @@ impl BatchRequest {
     }
 
     async fn run_in(mut self, mut slot: Slot) -> Result<BatchResult, Error> {
-        let timeout = self.target().deadline;
+        let Target { deadline: timeout, keyspace, refusal, .. } = self.target();
+        let timeout = *timeout;
+        // A refusal may say that an earlier attempt was applied.
+        if !keyspace.is_bulk && refusal.is_none() && slot.is_stalled(timeout) {
+            return Err(Error::NotSent);
+        }
         let attempt = |left| {
             let mut request: Self = self.clone();
             request.target().deadline = left;

@@ -86,6 +86,8 @@ pub(super) struct BatchOperation {
     /// Instead of `if_version`: write only if the key has a value.
     if_present: Option<bool>,
     /// For an add: the amount, which may be negative. Default: 1.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schemars(with = "Integer")]
     by: Option<Integer>,
     /// For an add: the lowest permitted sum.
     min: Option<Integer>,
@@ -258,13 +260,14 @@ async fn run(
             options.timeout = Some(left);
             async move { execute(keyspace, operation, &options, value).await }
         };
-        let outcome = if env.mono() < deadline {
-            slot.send(timeout, attempt, feedback_of).await
+        let outcome = if env.mono() >= deadline {
+            let detail = format!("not started: the batch has run for {} s", TIMEOUT_MAX.as_secs());
+            Err(Problem::new(Code::Timeout, detail))
+        } else if slot.is_stalled(timeout) {
+            let detail = "not started: the earlier operations of the batch kept failing; see their errors, and retry";
+            Err(Problem::new(Code::Timeout, detail))
         } else {
-            Err(Problem::new(
-                Code::Timeout,
-                format!("not started: the batch has run for {} s", TIMEOUT_MAX.as_secs()),
-            ))
+            slot.send(timeout, attempt, feedback_of).await
         };
         let mut collected = collected.lock();
         let added = outcome.and_then(|outcome| {
@@ -284,6 +287,13 @@ fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
         Ok(_) => Feedback::Served(0),
         // Only a refused touch may have had an effect, and it is safe to repeat.
         Err(problem) if problem.code == Code::Overloaded.name() => Feedback::Refused,
+        Err(problem)
+            if [Code::ConditionFailed, Code::OutOfBounds]
+                .map(Code::name)
+                .contains(&problem.code) =>
+        {
+            Feedback::Served(0)
+        }
         Err(_) => Feedback::Failed,
     }
 }
@@ -448,7 +458,7 @@ fn misplaced(operation: Operation, member: &str) -> Problem {
     Problem::invalid(format!("`{}` takes no `{member}`", operation.name()))
 }
 
-/// Refuses `null`, which would make a write unconditional if a read had returned no version.
+/// Refuses `null`. It stands for a missing version or amount, and would make a write unconditional or add 1.
 fn not_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Integer>, D::Error> {
     Integer::deserialize(from).map(Some)
 }

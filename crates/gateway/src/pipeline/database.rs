@@ -61,7 +61,7 @@ pub(crate) struct Database {
     pub(super) reads: Arc<ReadQueue>,
 }
 
-/// Stops the rest of an ordered pipeline after `UNKNOWN` or `TRYAGAIN`.
+/// Stops the rest of a pipeline: an ordered one after `UNKNOWN` or `TRYAGAIN`, and a concurrent one when its window has stalled.
 ///
 /// The failed command may still take effect later, or be retried, so the commands behind it would overtake it. During an outage
 /// each of them would also wait for its own timeout.
@@ -71,6 +71,10 @@ pub(super) struct Halt(AtomicBool);
 impl Halt {
     pub(super) fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
+    }
+
+    fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn clear(&self) {
@@ -93,7 +97,12 @@ impl Database {
         if !self.halt.is_set() {
             return Ok(());
         }
-        Err(Reply::Error("TRYAGAIN the command did not run, because an earlier command of this ordered pipeline failed".to_owned()))
+        let cause = if self.is_ordered() {
+            "an earlier command of this ordered pipeline failed"
+        } else {
+            "the earlier commands of this pipeline kept failing"
+        };
+        Err(Reply::Error(format!("TRYAGAIN the command did not run, because {cause}")))
     }
 
     /// [Halts](Halt) an ordered pipeline if `error`, the result of a request, calls for that.
@@ -101,7 +110,7 @@ impl Database {
         if self.is_ordered()
             && matches!(error, Reply::Error(text) if text.starts_with("UNKNOWN") || text.starts_with("TRYAGAIN"))
         {
-            self.halt.0.store(true, Ordering::Relaxed);
+            self.halt.set();
         }
     }
 
@@ -163,7 +172,9 @@ impl Database {
 
     /// The reply to a read, if the node can give it without waiting.
     pub(super) fn read_from_memory(&self, key: &Bytes, operation: &Operation) -> Option<Reply> {
-        if let Err(refusal) = self.check_pipeline() {
+        if self.is_ordered()
+            && let Err(refusal) = self.check_pipeline()
+        {
             return Some(refusal);
         }
         let mut reply = self.backend.service.read_from_memory(
@@ -349,6 +360,9 @@ impl Database {
             if !may_succeed || env.mono().after(pause + TIMEOUT / 2) >= deadline {
                 let error = failure_reply(&failure);
                 self.note_failure(&error);
+                if slot.is_stalled(TIMEOUT) {
+                    self.halt.set();
+                }
                 return Err(error);
             }
             env.sleep(env.jitter(pause)).await;

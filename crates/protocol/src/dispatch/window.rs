@@ -6,7 +6,8 @@
 //!
 //! Invariants
 //! - An empty window has room for any request.
-//! - Once nothing has succeeded for a whole timeout, refusals are final, so a batch does not wait a timeout for each key.
+//! - Once nothing has succeeded for a whole timeout, refusals are final.
+//! - A window [is stalled](Window::is_stalled) only while no request succeeds.
 
 use std::time::Duration;
 
@@ -43,6 +44,13 @@ const QUEUE_SHARE: f64 = 0.4;
 /// On a fast path, spare time beyond the default timeout is not used, because other clients wait in the same queues.
 const SPARE_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// For how many timeouts requests must fail before a window is stalled. Three rounds of timeouts span two.
+const STALL_TIMEOUTS: f64 = 1.5;
+
+/// After a success, a stall also needs this many failures in a row. A window of one large value could otherwise stall by chance when
+/// only some partitions fail.
+const STALL_FAILURES: u32 = 8;
+
 /// The state of one window.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -62,7 +70,17 @@ pub struct Window {
     unqueued: Duration,
     halved_at: Option<MonoTime>,
     /// The first refusal since the last success.
-    stalled_since: Option<MonoTime>,
+    refused_since: Option<MonoTime>,
+    failures: Option<Failures>,
+    has_served: bool,
+}
+
+/// The refusals and slow failures since the last success or pause.
+#[derive(Clone, Copy, Debug)]
+struct Failures {
+    first: MonoTime,
+    last: MonoTime,
+    count: u32,
 }
 
 /// A request in a window. It must be returned to [`Window::leave`].
@@ -120,7 +138,9 @@ impl Default for Window {
             base: None,
             unqueued: Duration::ZERO,
             halved_at: None,
-            stalled_since: None,
+            refused_since: None,
+            failures: None,
+            has_served: false,
         }
     }
 }
@@ -146,6 +166,15 @@ impl Window {
     /// Whether another request may begin.
     pub fn has_room(&self) -> bool {
         self.bytes < self.limit && self.entries < Self::REQUESTS_MAX && self.refused == 0
+    }
+
+    /// Whether requests have only failed for longer than `timeout`. Those that still wait should then fail without being sent, because
+    /// each few of them would take another timeout.
+    pub fn is_stalled(&self, timeout: Duration) -> bool {
+        self.failures.is_some_and(|Failures { first, last, count }| {
+            last.since(first).div_duration_f64(timeout) >= STALL_TIMEOUTS
+                && (!self.has_served || count >= STALL_FAILURES)
+        })
     }
 
     /// Adds a request with `bytes` of values.
@@ -178,9 +207,14 @@ impl Window {
     ) -> bool {
         let Stage::Sent { at, ahead } = self.reset(entry) else { return false };
         let latency: Duration = now.since(at).max(Duration::from_micros(1));
+        // Quick failures do not hold a batch up.
+        if feedback == Feedback::Refused || feedback == Feedback::Failed && latency > timeout / 4 {
+            self.note_failure(at, timeout, now);
+        }
         match feedback {
             Feedback::Served(reply_bytes) => {
-                (self.reply_bytes, self.stalled_since) = (reply_bytes, None);
+                (self.reply_bytes, self.refused_since) = (reply_bytes, None);
+                (self.failures, self.has_served) = (None, true);
                 let served = entry.request_bytes + reply_bytes;
                 if ahead - entry.bytes < BYTES_FLOOR && latency > self.target(latency, timeout) {
                     self.unqueued = latency.min(timeout.mul_f64(UNQUEUED_SHARE_MAX));
@@ -200,7 +234,7 @@ impl Window {
             Feedback::Failed => {}
             Feedback::Refused => {
                 self.halve(at, now);
-                if now.since(*self.stalled_since.get_or_insert(now)) < timeout {
+                if now.since(*self.refused_since.get_or_insert(now)) < timeout {
                     self.refused += 1;
                     entry.stage = Stage::Refused;
                 }
@@ -222,6 +256,12 @@ impl Window {
         if self.entries == 0 {
             (self.base, self.unqueued) = (None, Duration::ZERO);
         }
+    }
+
+    fn note_failure(&mut self, sent: MonoTime, timeout: Duration, now: MonoTime) {
+        let earlier = self.failures.filter(|failures| sent.since(failures.last) <= timeout);
+        let (first, count) = earlier.map_or((now, 0), |failures| (failures.first, failures.count));
+        self.failures = Some(Failures { first, last: now, count: count.saturating_add(1) });
     }
 
     /// Makes `entry` idle, and returns its former stage.

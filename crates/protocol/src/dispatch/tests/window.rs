@@ -123,3 +123,54 @@ fn only_values_for_other_datacenters_start_slowly() {
     assert_eq!([round_trips(Level::LocalQuorum, 3), round_trips(Level::All, 1)], [1, 1]);
     assert!(round_trips(Level::Quorum, 3) > 1);
 }
+
+/// Sends values of `bytes` in rounds of one timeout until the window stalls. Returns the rounds, and the number that were sent.
+fn until_stalled(count: usize, bytes: usize, succeeds: impl Fn(usize) -> bool) -> (u64, usize) {
+    let (mut window, mut rounds, mut next) = (Window::default(), 0, 0);
+    while next < count && !window.is_stalled(TIMEOUT) {
+        let mut sent = Vec::new();
+        while next < count && window.has_room() {
+            let mut entry = window.enter(bytes);
+            window.try_send(&mut entry, at(rounds * 1_000));
+            sent.push((succeeds(next), entry));
+            next += 1;
+        }
+        rounds += 1;
+        for (is_served, mut entry) in sent {
+            let feedback = if is_served { Feedback::Served(0) } else { Feedback::Failed };
+            window.on_result(&mut entry, feedback, TIMEOUT, at(rounds * 1_000));
+            window.leave(&mut entry);
+        }
+    }
+    (rounds, next)
+}
+
+#[test]
+fn timeouts_without_a_success_stall_it_after_three_rounds() {
+    for bytes in [0, 8_000, 1 << 20] {
+        assert_eq!(until_stalled(10_000, bytes, |_| false).0, 3, "{bytes}");
+    }
+    assert!(until_stalled(10_000, 8_000, |index| index < 16).0 <= 5);
+}
+
+#[test]
+fn occasional_successes_prevent_a_stall() {
+    for bytes in [0, 8_000, 1 << 20] {
+        assert_eq!(until_stalled(2_000, bytes, |index| index % 8 == 0).1, 2_000, "{bytes}");
+    }
+}
+
+#[test]
+fn a_success_or_a_pause_ends_a_stall() {
+    let mut window = Window::default();
+    let mut is_stalled_after = |second: u64, feedback| {
+        let mut entry = window.enter(0);
+        window.try_send(&mut entry, at(second * 1_000));
+        window.on_result(&mut entry, feedback, TIMEOUT, at(second * 1_000 + 1_000));
+        window.leave(&mut entry);
+        window.is_stalled(TIMEOUT)
+    };
+    let stalled = [0, 1, 2, 60, 61, 62].map(|second| is_stalled_after(second, Feedback::Failed));
+    assert_eq!(stalled, [false, false, true, false, false, true]);
+    assert!(!is_stalled_after(63, Feedback::Served(0)));
+}
