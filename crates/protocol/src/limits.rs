@@ -98,6 +98,8 @@ pub enum Limit {
     ClientRate,
     /// The client's share of the requests in flight on an overloaded node.
     ClientShare,
+    /// The node's memory for reads and their unsent replies.
+    ReadMemory,
 }
 
 impl std::fmt::Display for Limit {
@@ -110,6 +112,7 @@ impl std::fmt::Display for Limit {
             Self::ConnectionRequests => "requests in flight on one connection",
             Self::ClientRate => "requests for this client's rate limit",
             Self::ClientShare => "requests in flight for this client's share of the node",
+            Self::ReadMemory => "reads waiting for memory",
         })
     }
 }

@@ -63,6 +63,8 @@ pub enum ErrorCode {
     StaleContext = 20,
     /// The request needs a merged keyspace.
     NeedsDataTypes = 21,
+    /// A read found no memory in time.
+    NoReadMemory = 22,
 }
 
 impl ErrorCode {
@@ -86,6 +88,7 @@ impl ErrorCode {
             Self::TooManyTallies,
             Self::StaleContext,
             Self::NeedsDataTypes,
+            Self::NoReadMemory,
         ]
         .into_iter()
         .find(|code| *code as u16 == number)
@@ -142,6 +145,7 @@ impl Failure {
             }
             Self::Overloaded { what: Limit::ClientRate, .. } => Some(ErrorCode::RateLimited),
             Self::Overloaded { what: Limit::ClientShare, .. } => Some(ErrorCode::ShareExceeded),
+            Self::Overloaded { what: Limit::ReadMemory, .. } => Some(ErrorCode::NoReadMemory),
             Self::Invalid(Invalid::Message { detail }) => [
                 (UNSUPPORTED, ErrorCode::Unsupported),
                 (CURSOR_EXPIRED, ErrorCode::CursorExpired),
@@ -171,6 +175,7 @@ impl Failure {
             let what: Limit = match code {
                 ErrorCode::RateLimited => Limit::ClientRate,
                 ErrorCode::ShareExceeded => Limit::ClientShare,
+                ErrorCode::NoReadMemory => Limit::ReadMemory,
                 _ => what,
             };
             return Self::Overloaded { what, retry_after };
@@ -181,7 +186,10 @@ impl Failure {
         let message = |prefix| Invalid::Message { detail: format!("{prefix}{self}") };
         let keyspace = |prefix| Invalid::Keyspace { detail: format!("{prefix}{self}") };
         let coded = Self::Invalid(match code {
-            ErrorCode::BaseMissing | ErrorCode::RateLimited | ErrorCode::ShareExceeded => {
+            ErrorCode::BaseMissing
+            | ErrorCode::RateLimited
+            | ErrorCode::ShareExceeded
+            | ErrorCode::NoReadMemory => {
                 return self;
             }
             ErrorCode::TypedValue => keyspace(TYPED_VALUE),

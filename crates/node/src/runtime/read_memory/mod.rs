@@ -7,6 +7,7 @@
 //!
 //! Invariants
 //! - Shares are multiples of what remains free, so readers that stall leave memory for the others.
+//! - A reader has separate shares and queues for keys and pages, and for local and remote reads. Slow reads do not delay fast ones.
 //! - A reader with room may reserve any size, so the largest record always fits.
 //! - Peers have their own pool, and their reads wait for no other node. Coordinators therefore cannot block each other.
 //! - Small reads reserve nothing and never wait, unless their keyspace allows records that are large for this node's memory.

@@ -17,31 +17,40 @@ use super::pool::Pool;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 
-/// A reader may hold one part in this many of what remains free: alone, a fifth of the pool.
-const READER_DIVISOR: usize = 4;
+/// Keys and pages, each from this datacenter and from others. Reads wait only for those of their own lane.
+const LANES: usize = 4;
+
+/// A lane may hold one part in this many of what remains free: alone, a fifth of the pool.
+const LANE_DIVISOR: usize = 4;
+
+/// It may also hold only this multiple of what its reader may still add to an outbox: alone, four fifths.
+const OUTBOX_FACTOR: usize = 4;
 
 /// The readers of one client name may hold this multiple of what remains free: two thirds of the pool.
 const NAME_FACTOR: usize = 2;
 
-/// The same for a reader that holds nothing, so that stalled connections do not lock out the others of their name.
+/// The same for a lane that holds nothing, so that stalled connections do not lock out the others of their name.
 const IDLE_NAME_FACTOR: usize = 8;
 
 /// The size estimates of a reader. Keyspaces whose IDs are equal modulo half of this number share theirs.
 const ESTIMATES: usize = 64;
 
 /// The failure of a read that found no room in time.
-const NO_ROOM: Failure = Failure::Overloaded {
-    what: Limit::OperationsInflight,
-    retry_after: Duration::from_millis(100),
-};
+const NO_ROOM: Failure =
+    Failure::Overloaded { what: Limit::ReadMemory, retry_after: Duration::from_millis(100) };
 
 /// A connection or peer that reads.
 pub(crate) struct Reader {
     pool: Arc<Pool>,
-    held: AtomicUsize,
+    lanes: [Lane; LANES],
     held_by_name: Arc<AtomicUsize>,
     /// Moving averages of the replies' sizes; 0 before the first reply.
     estimates: [AtomicU32; ESTIMATES],
+}
+
+#[derive(Default)]
+struct Lane {
+    held: AtomicUsize,
     /// Held by the first read that waits.
     queue: tokio::sync::Mutex<()>,
 }
@@ -49,12 +58,13 @@ pub(crate) struct Reader {
 /// The reads of one gateway connection that wait for memory.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct ReadQueue(tokio::sync::Mutex<()>);
+pub struct ReadQueue([tokio::sync::Mutex<()>; LANES]);
 
 /// Reads whose replies probably have similar sizes.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadKind {
     index: usize,
+    is_remote: bool,
     /// The estimate before the first reply.
     first_bytes: usize,
     /// The size of an earlier result of this very read.
@@ -82,7 +92,7 @@ impl ReadKind {
     /// The same, if the keyspace's size limit is not known.
     pub(crate) fn any_key(keyspace: KeyspaceId) -> Self {
         let index = usize::from(keyspace.0.to_le_bytes()[0]) * 2 % ESTIMATES;
-        Self { index, first_bytes: RECORD_BYTES_MAX_CEILING, known_bytes: 0 }
+        Self { index, is_remote: false, first_bytes: RECORD_BYTES_MAX_CEILING, known_bytes: 0 }
     }
 
     /// A page of a scan or feed.
@@ -91,9 +101,18 @@ impl ReadKind {
         Self { index: key.index + 1, ..key }
     }
 
+    /// The same for a read that waits for another datacenter.
+    pub(crate) fn remote(self) -> Self {
+        Self { is_remote: true, ..self }
+    }
+
     /// The repetition of a read whose result had `bytes`.
     pub(crate) fn at_least(self, bytes: usize) -> Self {
         Self { known_bytes: bytes, ..self }
+    }
+
+    fn lane_in<T>(self, lanes: &[T; LANES]) -> &T {
+        lanes.get(self.index % 2 * 2 + usize::from(self.is_remote)).expect("every kind has a lane")
     }
 }
 
@@ -108,9 +127,8 @@ impl Reader {
     }
 
     fn with_name(pool: &Arc<Pool>, held_by_name: Arc<AtomicUsize>) -> Arc<Self> {
-        let (held, queue) = Default::default();
         let estimates = [const { AtomicU32::new(0) }; ESTIMATES];
-        Arc::new(Self { pool: pool.clone(), held, held_by_name, estimates, queue })
+        Arc::new(Self { pool: pool.clone(), lanes: Default::default(), held_by_name, estimates })
     }
 
     pub(super) fn is_in_use(self: &Arc<Self>) -> bool {
@@ -120,8 +138,9 @@ impl Reader {
     /// Reserves memory for a read, unless it has to wait.
     pub(crate) fn try_reserve(self: &Arc<Self>, kind: ReadKind) -> Option<Reservation> {
         let bytes = self.expected(kind);
-        (bytes <= SMALL_BYTES || self.queue.try_lock().is_ok() && self.has_room())
-            .then(|| self.take(kind, bytes))
+        (bytes <= SMALL_BYTES
+            || kind.lane_in(&self.lanes).queue.try_lock().is_ok() && self.has_room(kind))
+        .then(|| self.take(kind, bytes))
     }
 
     /// Waits for memory, in the order of arrival. Fails while a quarter of the time is left, which the read itself needs.
@@ -147,11 +166,11 @@ impl Reader {
         }
         let _waiting = self.pool.begin_wait().ok_or(NO_ROOM)?;
         let in_turn = async {
-            let _turn = connection.0.lock().await;
-            let _first = self.queue.lock().await;
+            let _turn = kind.lane_in(&connection.0).lock().await;
+            let _first = kind.lane_in(&self.lanes).queue.lock().await;
             loop {
                 let (freed, bytes) = (self.pool.freed.notified(), self.expected(kind));
-                if bytes <= SMALL_BYTES || self.has_room() {
+                if bytes <= SMALL_BYTES || self.has_room(kind) {
                     return self.take(kind, bytes);
                 }
                 freed.await;
@@ -187,14 +206,15 @@ impl Reader {
         reservation
     }
 
-    /// Whether it is within its share. That is at most half of a connection's outbox, so that one more reply always fits.
-    pub(crate) fn has_room(&self) -> bool {
-        let (free, held) = (self.pool.free(), self.held.load(SeqCst));
+    /// Whether the lane of `kind` is within its share. All lanes take about half of a connection's outbox, so that more replies fit.
+    pub(crate) fn has_room(&self, kind: ReadKind) -> bool {
+        let (free, held) = (self.pool.free(), kind.lane_in(&self.lanes).held.load(SeqCst));
         if seeded_bug(Mutant::ReaderTakesAllMemory) {
             return free > 0;
         }
         let factor = if held == 0 { IDLE_NAME_FACTOR } else { NAME_FACTOR };
-        held <= (free / READER_DIVISOR).min(PAYLOAD_BYTES_MAX)
+        let all = self.lanes.iter().map(|lane| lane.held.load(SeqCst)).sum();
+        held <= (free / LANE_DIVISOR).min(PAYLOAD_BYTES_MAX.saturating_sub(all) * OUTBOX_FACTOR)
             && self.held_by_name.load(SeqCst) < free * factor
     }
 
@@ -221,7 +241,7 @@ impl Reservation {
             let average = if old == 0 { bytes.max(1) } else { (old * 3 + bytes) / 4 };
             estimate.store(u32::try_from(average).unwrap_or(u32::MAX), Relaxed);
         }
-        let fits = bytes <= SMALL_BYTES.max(self.bytes * 2) || self.reader.has_room();
+        let fits = bytes <= SMALL_BYTES.max(self.bytes * 2) || self.reader.has_room(self.kind);
         self.resize(if fits { bytes } else { 0 });
         fits
     }
@@ -236,7 +256,8 @@ impl Reservation {
     }
 
     fn resize(&mut self, bytes: usize) {
-        let Reader { pool, held, held_by_name, .. } = &*self.reader;
+        let Reader { pool, lanes, held_by_name, .. } = &*self.reader;
+        let held = &self.kind.lane_in(lanes).held;
         let bytes = if bytes > SMALL_BYTES { bytes } else { 0 };
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes > before {

@@ -3,6 +3,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::limits::Limit;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -68,7 +69,7 @@ async fn small_reads_never_wait_and_an_unexpected_large_one_is_repeated() {
     assert!((&mut unexpected).now_or_never().is_none() && (&mut next).now_or_never().is_none());
     assert_eq!((reads.get(), memory.waiting(), memory.used()), (3, 2, stalled.len() * MIB));
     let late = reader.reserve(&env, large(), env.mono()).await;
-    assert!(matches!(late, Err(Failure::Overloaded { .. })));
+    assert!(matches!(late, Err(Failure::Overloaded { what: Limit::ReadMemory, .. })));
     drop(stalled);
     assert!(unexpected.await.is_ok() && next.await.is_ok());
     assert_eq!((reads.get(), memory.waiting(), memory.used()), (5, 0, 0));
@@ -96,4 +97,24 @@ async fn connections_of_one_reader_take_turns() {
     stalled.drain(..2);
     let reserved = reads.each_mut().map(FutureExt::now_or_never);
     assert!(matches!(reserved, [Some(Ok(_)), None, Some(Ok(_))]));
+}
+
+#[tokio::test]
+async fn waiting_scans_and_remote_reads_do_not_delay_local_keys() {
+    for mebibytes in [256, 2_048, 1 << 17] {
+        let (memory, env) = (ReadMemory::new(Some(mebibytes << 20)), RealEnv::create());
+        let (reader, queue) = (connection(&memory, "a"), ReadQueue::default());
+        let (page, deadline) =
+            (ReadKind::page(KeyspaceId(1)), env.mono().after(Duration::from_hours(1)));
+        let slow = [page.remote(), large().remote(), page];
+        let stalled =
+            slow.map(|kind| std::iter::from_fn(|| reader.try_reserve(kind)).collect::<Vec<_>>());
+        assert!(stalled.iter().all(|lane| !lane.is_empty()));
+        let mut waiting =
+            slow.map(|kind| Box::pin(reader.reserve_in(&queue, &env, kind, deadline)));
+        assert!(waiting.iter_mut().all(|read| read.now_or_never().is_none()));
+        let local = reader.reserve_in(&queue, &env, large(), deadline).now_or_never();
+        assert!(matches!(local, Some(Ok(_))));
+        assert!(memory.used() <= 20 * MIB);
+    }
 }

@@ -94,8 +94,9 @@ impl ClientService {
             let size = |page: &ChangePage| {
                 page.changed.iter().map(|change| change.record.encoded_len()).sum()
             };
-            let page =
-                self.read_page(&request.keyspace, params.deadline, reply_to, read, size).await?;
+            let page = self
+                .read_page(&request.keyspace, feed.level, params.deadline, reply_to, read, size)
+                .await?;
             check_grant(&deps.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;
             // The client's stored cursor ages during the wait, so return a new one after an eighth of the retention period.
             let waited = deps.env.mono().since(params.arrival.at);

@@ -42,7 +42,8 @@ impl ClientService {
             Ok(get) => get,
             Err(failure) => return reply_to.fail(failure),
         };
-        let kind = ReadKind::key(&get.target.keyspace);
+        let Target { view, keyspace, .. } = &get.target;
+        let kind = self.read_at(ReadKind::key(keyspace), view, keyspace, get.level);
         reply_to.memory = reply_to.memory.take().or_else(|| reply_to.reader().try_reserve(kind));
         if reply_to.memory.is_none() {
             return self.clone().get_later(read, kind, reply_to);

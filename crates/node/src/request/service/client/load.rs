@@ -2,6 +2,7 @@
 
 use atoll_protocol::admission::{Priority, cost};
 use atoll_protocol::ids::{DcIndex, Name};
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::cache::CacheAction;
 use atoll_protocol::redis::{Operation, Step as RedisStep};
@@ -14,6 +15,7 @@ use super::ClientService;
 use crate::cluster::state::View;
 use crate::request::accounts::{AccessKind, Load, RequestClass};
 use crate::request::coordinator::needs_other_dcs;
+use crate::runtime::read_memory::ReadKind;
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 
@@ -67,6 +69,18 @@ impl ClientService {
         let is_remote = needs_other_dcs(view, keyspace, level, own);
         let class = RequestClass { level, access, is_remote };
         Some(Load { class, cost, deadline, priority, then })
+    }
+
+    /// `kind`, as a remote read if `level` needs another datacenter.
+    pub(super) fn read_at(
+        &self,
+        kind: ReadKind,
+        view: &View,
+        keyspace: &Keyspace,
+        level: Level,
+    ) -> ReadKind {
+        let own = self.parts.deps.cluster.own_dc();
+        if needs_other_dcs(view, keyspace, level, own) { kind.remote() } else { kind }
     }
 
     #[cold]

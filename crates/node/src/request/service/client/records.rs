@@ -35,7 +35,14 @@ impl ClientService {
             let read = || service.read_records(request.clone(), form, params);
             let size = |(_, values, _): &(_, Bytes, _)| values.len();
             match service
-                .read_page(&request.keyspace, params.deadline, &mut reply_to, read, size)
+                .read_page(
+                    &request.keyspace,
+                    request.level,
+                    params.deadline,
+                    &mut reply_to,
+                    read,
+                    size,
+                )
                 .await
             {
                 Ok((reply, values, version_max)) => {

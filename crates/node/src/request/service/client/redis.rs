@@ -10,6 +10,7 @@ use atoll_protocol::codec;
 use atoll_protocol::dispatch::Window;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
+use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Operation, ScanOptions, Step};
 use atoll_protocol::time::MonoTime;
@@ -263,11 +264,17 @@ impl RedisService {
         let requirements = Requirements::data(&request.keyspace, Right::Read, None);
         let (params, _slot) = self.admit(client, &requirements, &[], deadline).await?;
         let reader = self.0.parts.coordinator.read_memory().client(&client.role);
-        let kind = ReadKind::page(open.keyspace.id);
-        let _memory = reader.reserve(&self.0.parts.deps.env, kind, deadline).await?;
+        let (deps, page) = (&self.0.parts.deps, ReadKind::page(open.keyspace.id));
+        let kind = self.0.read_at(page, &deps.cluster.view(), &open.keyspace, request.level);
+        // The result does not show the size of the values that the scan has held.
+        let kind = if needs_values { kind.at_least(RECORD_BYTES_MAX_CEILING) } else { kind };
+        let mut memory = reader.reserve(&deps.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
-        self.0.parts.coordinator.redis_scan(scan, options).await
+        let found = self.0.parts.coordinator.redis_scan(scan, options).await?;
+        // This only updates the estimate. From here on, the gateway's own budget applies.
+        memory.settle(found.keys.iter().map(Bytes::len).sum());
+        Ok(found)
     }
 
     /// The node's Lua engine and script cache.
@@ -485,7 +492,7 @@ impl ClientService {
 
     /// The database's default consistency level for a read or write. If this datacenter has no replicas, a local level is
     /// replaced by its cluster-wide equivalent.
-    fn default_level(
+    pub(super) fn default_level(
         &self,
         view: &View,
         keyspace: &Keyspace,

@@ -34,13 +34,17 @@ impl RedisService {
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + Send + use<'a> {
         let (parts, expected) = (&self.0.parts, Some(ExpectedKeyspace::of(&open.keyspace)));
         let is_read = operations.iter().any(Operation::may_return_value);
+        let RedisRequest { level, right, .. } = request;
         let begin =
             move |memory| self.begin(client, expected, request, operations, deadline, memory);
         if !is_read {
             return Either::Left(begin(None));
         }
         let reader = parts.coordinator.read_memory().client(&client.role);
-        let kind = ReadKind::key(&open.keyspace);
+        let view = parts.deps.cluster.view();
+        let default = || self.0.default_level(&view, &open.keyspace, open.database, right);
+        let level = level.unwrap_or_else(default);
+        let kind = self.0.read_at(ReadKind::key(&open.keyspace), &view, &open.keyspace, level);
         match reader.try_reserve(kind) {
             Some(memory) => Either::Left(begin(Some(memory))),
             None => Either::Right(Box::pin(async move {

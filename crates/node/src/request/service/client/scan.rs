@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{PIECE_BYTES_MAX, TAG_BYTES};
 use atoll_protocol::scan::{Cursor, Order};
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -40,7 +41,14 @@ impl ClientService {
             let read = || service.page(request.clone(), form, order, params);
             let size = |(_, values): &(Reply, Bytes)| values.len();
             match service
-                .read_page(&request.keyspace, params.deadline, &mut reply_to, read, size)
+                .read_page(
+                    &request.keyspace,
+                    request.level,
+                    params.deadline,
+                    &mut reply_to,
+                    read,
+                    size,
+                )
                 .await
             {
                 Ok((reply, values)) => reply_to.send(&reply, values),
@@ -53,6 +61,7 @@ impl ClientService {
     pub(super) async fn read_page<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         keyspace: &Name,
+        level: Level,
         deadline: MonoTime,
         reply_to: &mut ReplyTo,
         read: impl Fn() -> F,
@@ -60,9 +69,13 @@ impl ClientService {
     ) -> Result<T, Failure> {
         let deps = &self.parts.deps;
         // `read` reports an unknown keyspace.
-        let id = deps.cluster.view().keyspace(keyspace).map_or(KeyspaceId(0), |found| found.id);
-        let (page, memory) =
-            reply_to.reader().read(&deps.env, ReadKind::page(id), deadline, read, size).await?;
+        let kind = {
+            let view = deps.cluster.view();
+            view.keyspace(keyspace).map_or(ReadKind::page(KeyspaceId(0)), |found| {
+                self.read_at(ReadKind::page(found.id), &view, found, level)
+            })
+        };
+        let (page, memory) = reply_to.reader().read(&deps.env, kind, deadline, read, size).await?;
         reply_to.memory = Some(memory);
         Ok(page)
     }

@@ -31,7 +31,9 @@ impl PeerService {
         let (env, read) = (&self.parts.deps.env, || futures_util::FutureExt::map(read(), Ok));
         match reader.read(env, kind, asked.params.deadline, read, |(_, reply)| reply.len()).await {
             Ok(((reply, payload), memory)) => (reply, attach(asked.from, memory, payload)),
-            Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
+            Err(failure) => {
+                (PeerReply::Failed(failure.to_released().unwrap_or(failure)), Bytes::new())
+            }
         }
     }
 
@@ -60,7 +62,12 @@ impl PeerService {
         keys: Bytes,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        let has_room = self.parts.coordinator.read_memory().peer(from.peer).has_room();
+        let has_room = self
+            .parts
+            .coordinator
+            .read_memory()
+            .peer(from.peer)
+            .has_room(ReadKind::page(KeyspaceId(0)));
         let bytes_max = if has_room { RECORD_BYTES_MAX } else { SMALL_BYTES };
         let (reply, payload) = self.read_batch(keys, planned, bytes_max);
         (reply, self.count_unsent(from, payload))
