@@ -98,6 +98,9 @@ async fn every_reader_has_the_sums_of_both_sides_of_a_partition() {
         assert_eq!(scan(&client, keyspace).await, expected, "{keyspace}");
         assert_eq!(client.keyspace(keyspace).add("views", 1).await.unwrap().sum(), 12);
     }
+    let again = run(&cli, "backup restore -k shop --only-missing").await;
+    let again = again.expect_code(0).expect_words(&["kept: key `views`"]);
+    assert!(!again.stderr.contains("`scores`"), "it has the value of the backup");
     for options in ["--as default", "--as default --only-missing"] {
         let refused = run(&cli, &format!("backup restore -k shop {options}")).await;
         refused.expect_code(2).expect_words(&["kind merged"]);

@@ -27,7 +27,8 @@ async fn only_missing_keys_return_to_a_keyspace_in_use() {
         let restored =
             run(&cli, &format!("backup restore -k {mode} --prefix a/ --only-missing -o json"))
                 .await;
-        let report = restored.expect_code(8).expect_words(&["refused: key `a/3`"]).json();
+        let report =
+            restored.expect_code(8).expect_words(&["refused: key `a/3`", "kept: key `a/2`"]).json();
         assert_eq!(
             ["keys", "existing_keys", "refused_keys"].map(|count| &report["keyspaces"][0][count]),
             [1; 3]

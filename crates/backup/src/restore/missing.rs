@@ -12,6 +12,7 @@ use futures_util::future::try_join_all;
 
 use super::source::Source;
 use super::target::{RESTORE_ELSEWHERE, Target};
+use super::write::Held;
 use super::{Job, RestoredCounts};
 use crate::cluster::SendError;
 use crate::error::Error;
@@ -79,9 +80,14 @@ impl Job<'_> {
     async fn add_key(&self, target: &Target<'_>, entry: &Entry) -> Result<Outcome, Error> {
         let mut attempt = 1;
         let reason = loop {
-            let (context, 0) = self.get(target, &entry.key).await? else {
+            let (context, held) = self.get(target, entry).await?;
+            if held == Held::Other {
+                let (key, keyspace) = (entry.key.escape_ascii(), &target.name);
+                self.notify(&format!("kept: key `{key}` of keyspace `{keyspace}` has another value than in the backup"));
+            }
+            if held != Held::Nothing {
                 return Ok(Outcome::Existing);
-            };
+            }
             match self.backfill(target, entry, &decode(&context)?).await {
                 Ok(()) => return Ok(Outcome::Written),
                 Err(SendError::Failed(Failure::Invalid(Invalid::Context { .. })))

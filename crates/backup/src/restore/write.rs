@@ -39,6 +39,14 @@ struct Batches<'a> {
     is_resuming: bool,
 }
 
+/// What a key holds, compared with the backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Held {
+    Nothing,
+    Saved,
+    Other,
+}
+
 impl Job<'_> {
     /// Writes all values of `target`, and checks the counts.
     pub(super) async fn fill(&self, target: &Target<'_>) -> Result<RestoredCounts, Error> {
@@ -132,7 +140,7 @@ impl Job<'_> {
             Err(SendError::Failed(Failure::Invalid(Invalid::TooManySiblings { .. }))) => {}
             result => return Ok(result?),
         }
-        let (context, _) = self.get(target, &entry.key).await?;
+        let (context, _) = self.get(target, &entry).await?;
         Ok(self.put_values(target, &entry, Some(context)).await?)
     }
 
@@ -182,22 +190,32 @@ impl Job<'_> {
         }
     }
 
-    /// The context of a key, and its number of values.
+    /// The context of the key of `entry`, and what the key holds now.
     pub(super) async fn get(
         &self,
         target: &Target<'_>,
-        key: &Bytes,
-    ) -> Result<(Bytes, usize), Error> {
+        entry: &Entry,
+    ) -> Result<(Bytes, Held), Error> {
         let get = GetRequest {
             keyspace: target.keyspace.name.clone(),
-            key: key.clone(),
+            key: entry.key.clone(),
             level: self.cluster.level,
             at_least: None,
         };
-        match self.cluster.read(get, Request::Get, TypedRead::Get).await? {
-            (Reply::Get { context, cells, .. }, ..) => Ok((context, cells.len())),
-            _ => Err(Error::bad_reply()),
-        }
+        let (Reply::Get { context, cells, .. }, payload, is_tagged) =
+            self.cluster.read(get, Request::Get, TypedRead::Get).await?
+        else {
+            return Err(Error::bad_reply());
+        };
+        let saved = entry.values.iter().flat_map(|value| {
+            if is_tagged { value.value_type.tagged(&value.bytes) } else { value.bytes.clone() }
+        });
+        let held = match cells.len() {
+            0 => Held::Nothing,
+            count if count == entry.values.len() && saved.eq(payload) => Held::Saved,
+            _ => Held::Other,
+        };
+        Ok((context, held))
     }
 
     /// Waits until the rate limit allows `batch`, and returns its size.
