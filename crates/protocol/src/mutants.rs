@@ -68,6 +68,26 @@ atoll_seeded_bug::mutants! {
     UnseenStringReplaced = "unseen-string-replaced", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
         "concurrent updates lose changes in a healthy datacenter";
 
+    /// With data types, a touch is accepted whatever it has read (`protocol/types/touches`).
+/// Circumstance: another write and then a touch, between a client's read and its put.
+TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
+        "an update erases a write that it has not seen";
+
+    /// With data types, the removal of a field counts as a touch (`protocol/types/round`).
+    /// Circumstance: a removal between a client's read and its put.
+    RemovalIsTouch = "removal-is-touch", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
+        "a stale put brings back a removed member";
+
+    /// Expired contents are dropped before all owners have the write that replaced them (`protocol/record/ledger`).
+    /// Circumstance: a cut-off region renews a key, and another writes it twice after its old expiry.
+    ExpiredDroppedUnsettled = "expired-dropped-unsettled", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
+        "a renewed cart loses its items";
+
+    /// Expired contents are dropped once the settled time has passed their expiry (`protocol/record/ledger`).
+    /// Circumstance: a node whose clock has gone back renews the key.
+    ExpiredDroppedByClock = "expired-dropped-by-clock", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
+        "a cart that a slow node renewed loses its items";
+
     /// With data types, a read of a missing key returns an empty context (`protocol/version`).
     /// Circumstance: another client creates the key between that read and the put.
     MissingKeyContextEmpty = "missing-key-context-empty", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),

@@ -7,6 +7,7 @@
 //! ```
 
 mod round;
+mod touches;
 mod merge;
 mod tallied;
 mod inherit;

@@ -11,19 +11,21 @@ use bytes::Bytes;
 use super::fields::MergedFields;
 use super::inherit::CARRY_TIME_MAX;
 use super::journal::{Journal, LEDGER_BYTES_MAX, Start};
+use super::key::Written;
 use super::tallied::{Bases, Tallied, type_of};
+use super::touches::{contents_of, misses_a_value};
 use super::value::Value;
 use super::{Key, Kind, RequestHorizon, RequestId, Rules, Update};
 use crate::collections::{VecSet, tree_of};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{ErrorCode, Failure};
 use crate::record::{
-    Account, AccountEntry, Cell, CellBody, ExpiredFields, Field, FieldOrigins, Ledger,
-    LedgerVersion, Lineage, Record, StoredRequest, ValueType,
+    Account, AccountEntry, CellBody, ExpiredFields, Field, FieldOrigins, Ledger, LedgerVersion,
+    Lineage, Record, StoredRequest, ValueType,
 };
 use crate::time::WallTime;
 use crate::topology::{ClusterVersion, IfAbsent};
-use crate::version::{Context, Timestamp};
+use crate::version::{Context, Dot, Timestamp};
 
 /// The longest string that a cell keeps beside the newer one that hides it. This is enough for a HyperLogLog.
 const HIDDEN_STRING_BYTES_MAX: usize = 16 << 10;
@@ -48,6 +50,9 @@ pub struct Round {
     stored_type: Option<ValueType>,
     /// The writes whose effects were read.
     seen: Context,
+    /// The writes that a touch leaves as they are.
+    contents: Vec<Dot>,
+    version: ClusterVersion,
     settled: Timestamp,
     /// Whether the record has only deletions. An expired value counts as a value, because another region may have renewed it.
     is_deleted: bool,
@@ -86,7 +91,8 @@ impl Round {
             dots.for_each(|dot| seen.observe(dot.incarnation, dot.counter));
         }
         let is_deleted = is_bare && record.cells().all(|(_, cell)| cell.body.is_deletion());
-        Self { key, fields, stored_type, seen, settled, is_deleted }
+        let (contents, version) = (contents_of(record), ClusterVersion::V5);
+        Self { key, fields, stored_type, seen, contents, version, settled, is_deleted }
     }
 
     /// Uses the cell format and rules of cluster version 6. A key that has such a cell uses them anyway.
@@ -96,6 +102,13 @@ impl Round {
             Arc::make_mut(&mut journal.ledger).version = LedgerVersion::V2;
         }
         self
+    }
+
+    /// Uses the newest cell format and rules that a cluster at `version` supports.
+    #[must_use]
+    pub fn in_version(mut self, version: ClusterVersion) -> Self {
+        self.version = version;
+        if version >= ClusterVersion::V6 { self.with_version_6() } else { self }
     }
 
     /// Judges request IDs by the `horizon` of the replica that will mint the write.
@@ -120,9 +133,11 @@ impl Round {
         context
     }
 
-    /// Whether the record has per-writer counter totals, which can be compacted only after further purge rounds.
+    /// Whether the record has per-writer counter totals or expired contents, which can be compacted only after further purge rounds.
     pub fn awaits_settling(&self) -> bool {
-        self.journal().ledger.has_tallies()
+        let ledger = &self.journal().ledger;
+        let has_expired = || !self.fields.expired.is_empty() || ledger.expired_before_era.is_some();
+        ledger.has_tallies() || self.version >= ClusterVersion::V7 && has_expired()
     }
 
     /// What must be stored: a new cell or nothing, never just a TTL extension.
@@ -130,8 +145,9 @@ impl Round {
         let journal: &Journal = self.journal();
         let stays_deleted = self.is_deleted && !self.key.exists() && journal.known.is_none();
         // Write even if every operation was refused, or counter metadata at its size limit would never be compacted.
-        let must_fold =
-            journal.is_full() && journal.ledger.is_era_over(self.settled) && self.awaits_settling();
+        let must_fold = journal.is_full()
+            && journal.ledger.is_era_over(self.settled)
+            && journal.ledger.has_tallies();
         if must_fold || (journal.is_changed && !stays_deleted) {
             let expires_at: Option<WallTime> = self.key.expires_at();
             return Update::Put(self.into_body(expires_at), expires_at);
@@ -147,6 +163,8 @@ impl Round {
     fn next_ledger(&self, journal: &mut Journal, expires_at: Option<WallTime>) -> Ledger {
         let mut ledger: Ledger = Arc::unwrap_or_clone(std::mem::take(&mut journal.ledger));
         let (now, lifetime, old_expiry) = (journal.now, journal.lifetime, self.fields.expires_at);
+        // After a renewal or under a slow clock, this lifetime can end before the mark.
+        ledger.expired_before_era = ledger.expired_before_era.map(|at| at.min(ledger.created));
         if ledger.is_era_over(self.settled) {
             ledger.open_era();
         }
@@ -172,6 +190,15 @@ impl Round {
         ledger
     }
 
+    /// Whether the operations have changed nothing but the expiry.
+    fn is_touch(&self, journal: &Journal) -> bool {
+        let is_unwritten = *self.key.written() == Written::Nothing && journal.changes.is_empty();
+        let only_removes =
+            || journal.changes.values().all(|change| change.is_reset && change.value.is_none());
+        !journal.lifetime.is_new
+            && (is_unwritten || seeded_bug(Mutant::RemovalIsTouch) && only_removes())
+    }
+
     /// Whether the earlier contents of this type may outlast the round, as current or as expired ones.
     fn keeps(&self, value_type: ValueType, journal: &Journal) -> bool {
         !journal.lifetime.is_cleared
@@ -179,8 +206,13 @@ impl Round {
     }
 
     /// Returns the expired fields that the new cell keeps for a concurrent renewal, and applies the same limits to the expired
-    /// additions in `ledger`.
-    fn carry(&self, ledger: &mut Ledger, journal: &Journal) -> Vec<ExpiredFields> {
+    /// additions in `ledger`. Those that expired up to `final_expiry` are dropped.
+    fn carry(
+        &self,
+        ledger: &mut Ledger,
+        journal: &Journal,
+        final_expiry: Option<WallTime>,
+    ) -> Vec<ExpiredFields> {
         let mut fields: Vec<ExpiredFields> = Vec::new();
         if let Some(value_type) =
             self.stored_type.filter(|value_type| self.keeps(*value_type, journal))
@@ -192,7 +224,10 @@ impl Round {
         times.extend(fields.iter().map(|expired| expired.expired_at));
         let has_room = ledger.is_v2() && journal.ledger_bytes < LEDGER_BYTES_MAX;
         let is_kept = |at: &WallTime| {
-            has_room && *at <= ledger.created && journal.now < at.after(CARRY_TIME_MAX)
+            has_room
+                && Some(*at) > final_expiry
+                && *at <= ledger.created
+                && journal.now < at.after(CARRY_TIME_MAX)
         };
         let latest = times.iter().rev().copied().filter(is_kept);
         let kept: Vec<WallTime> = latest.take(CARRIED_EXPIRIES_MAX).collect();
@@ -200,15 +235,28 @@ impl Round {
             ledger.retain_expired(&kept);
             fields.retain(|expired| kept.contains(&expired.expired_at));
         }
+
+        let mark = if ledger.own.opens_era {
+            Some(ledger.created)
+        } else {
+            ledger.expired_before_era.map(|at| at.min(ledger.created))
+        };
+        ledger.expired_before_era =
+            mark.filter(|_| self.version >= ClusterVersion::V7 && !kept.is_empty());
         fields
     }
 
     fn into_body(mut self, expires_at: Option<WallTime>) -> CellBody {
         let mut journal: Journal = *self.key.journal.take().expect("a round has a journal");
+        let has_v7 = self.version >= ClusterVersion::V7;
+        let final_expiry = journal.ledger.final_expiry(self.settled).filter(|_| has_v7);
         let mut ledger: Ledger = self.next_ledger(&mut journal, expires_at);
+        let is_touch = has_v7 && self.is_touch(&journal);
+        ledger.unchanged_since =
+            if is_touch { std::mem::take(&mut self.contents) } else { Vec::new() };
         reset_accounts(&mut ledger, &mut journal);
         let mut lineage = Lineage::after(&self.seen);
-        lineage.history.expired = self.carry(&mut ledger, &journal);
+        lineage.history.expired = self.carry(&mut ledger, &journal, final_expiry);
 
         let mut value: Option<Value> = self.key.into_value();
         let value_type: ValueType = value.as_ref().map(Value::value_type).unwrap_or_default();
@@ -276,10 +324,7 @@ pub fn replacement_in(
         let detail = "the key was written after it was read; read it again, or write without a context to replace all of it";
         return Err(Failure::coded(ErrorCode::StaleContext, detail));
     }
-    let mut round = Round::new(record, UNLIMITED, now, Timestamp::default());
-    if version >= ClusterVersion::V6 {
-        round = round.with_version_6();
-    }
+    let mut round = Round::new(record, UNLIMITED, now, Timestamp::default()).in_version(version);
     if let Some((value_type, data)) = body.typed_value() {
         let value = Value::decode(value_type, data).filter(|_| value_type != ValueType::List);
         value.and_then(|value| round.key.replace(value).ok()).ok_or_else(|| {
@@ -298,19 +343,6 @@ pub fn replacement_in(
         seen = seen.backfill(context.timestamp());
     }
     Ok((round.into_body(expires_at), seen))
-}
-
-/// Whether `context` comes from a read that missed a value of `record`. An unseen deletion does not count, because it would lose
-/// to a concurrent put anyway.
-fn misses_a_value(record: &Record, context: &Context) -> bool {
-    let is_value = |cell: &Cell| {
-        cell.body.typed_value().is_some_and(|(value_type, _)| {
-            value_type.is_collection() || !seeded_bug(Mutant::UnseenStringReplaced)
-        })
-    };
-    !context.is_empty()
-        && !context.is_backfill()
-        && record.cells().any(|(dot, cell)| !context.covers(dot) && is_value(cell))
 }
 
 /// Cancels the earlier additions to every field that the round has assigned or removed.

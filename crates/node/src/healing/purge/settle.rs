@@ -1,7 +1,7 @@
 //! Settling: establishes the *settled time* of a partition, up to which this node may compact counters. A counter holds
 //! *tallies*, each the running total of one writer. Compacting *folds* the old tallies into one sum.
 //!
-//! 1. A write that finds tallies to fold requests a settled time from its own node, which need not be the purge leader.
+//! 1. A write that finds tallies to fold, or expired contents to drop, requests a settled time from its own node, which need not be the purge leader.
 //! 2. The node runs a purge round. Every owner then has all writes up to the frontier's timestamp, and mints only later ones.
 //! 3. It waits for `purge_after`. Every write that read its key before the end of the round has then been minted, or has timed out.
 //! 4. It fetches these late writes from all owners. The frontier's timestamp is now its settled time.

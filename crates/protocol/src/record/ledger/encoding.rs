@@ -45,12 +45,23 @@ impl Ledger {
                 self.is_v2(),
                 is_renewed,
                 corrected.is_some(),
+                self.expired_before_era.is_some(),
+                !self.unchanged_since.is_empty(),
             ],
         );
         let Eras { line, previous, era } = self.eras;
         deadline.into_iter().chain([line, previous, era]).for_each(|time| out.put_u64_le(time.0));
         out.put_u64_le(self.created.as_micros());
-        corrected.into_iter().for_each(|at| out.put_u64_le(at.as_micros()));
+        corrected
+            .into_iter()
+            .chain(self.expired_before_era)
+            .for_each(|at| out.put_u64_le(at.as_micros()));
+        if !self.unchanged_since.is_empty() {
+            put_number(&mut out, self.unchanged_since.len() as u128);
+            let words =
+                self.unchanged_since.iter().flat_map(|dot| [dot.incarnation.0, dot.counter]);
+            words.for_each(|word| out.put_u64_le(word));
+        }
         put_number(&mut out, self.expiries.len() as u128);
         for (dot, at) in &self.expiries {
             let words: [u64; 3] = [dot.incarnation.0, dot.counter, at.as_micros()];
@@ -76,13 +87,23 @@ impl Ledger {
 
     /// Decodes everything before the accounts.
     pub(in crate::record) fn decode_head(bytes: &mut &[u8]) -> Option<Self> {
-        let [opens_era, sets_expiry, has_deadline, is_v2, is_renewed, is_corrected] =
-            take_flags(bytes)?;
+        let [
+            opens_era,
+            sets_expiry,
+            has_deadline,
+            is_v2,
+            is_renewed,
+            is_corrected,
+            has_expired,
+            is_touch,
+        ] = take_flags(bytes)?;
         let deadline = if has_deadline { Some(bytes.try_get_u64_le().ok()?) } else { None };
         let [line, previous, era] =
             take_words(bytes).filter(|words| words.is_sorted())?.map(Timestamp);
         let created: WallTime = take_time(bytes)?;
         let corrected = if is_corrected { Some(take_time(bytes)?) } else { None };
+        let expired_before_era = if has_expired { Some(take_time(bytes)?) } else { None };
+        let unchanged_since = if is_touch { take_dots(bytes)? } else { Vec::new() };
         let expiries = (0..take_number(bytes)?).map(|_| {
             let [incarnation, counter] = take_words(bytes)?;
             Some((Dot { incarnation: Incarnation(incarnation), counter }, take_time(bytes)?))
@@ -95,6 +116,8 @@ impl Ledger {
             corrected,
             is_renewed,
             expiries,
+            expired_before_era,
+            unchanged_since,
             own: OwnWrite { opens_era, sets_expiry, deadline: deadline.map(Timestamp) },
             ..Self::default()
         })
@@ -223,7 +246,7 @@ fn put_flags<const N: usize>(out: &mut Vec<u8>, flags: [bool; N]) {
 }
 
 fn take_flags<const N: usize>(bytes: &mut &[u8]) -> Option<[bool; N]> {
-    let byte = bytes.try_get_u8().ok().filter(|byte| byte >> N == 0)?;
+    let byte = bytes.try_get_u8().ok().filter(|byte| u16::from(*byte) >> N == 0)?;
     Some(std::array::from_fn(|bit| byte >> bit & 1 == 1))
 }
 
@@ -283,6 +306,16 @@ fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 fn take_words<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     (bytes.len() >= size_of::<[u64; N]>()).then(|| std::array::from_fn(|_| bytes.get_u64_le()))
+}
+
+/// Takes a sorted list of dots that is not empty.
+fn take_dots(bytes: &mut &[u8]) -> Option<Vec<Dot>> {
+    let dots = (0..take_number(bytes)?).map(|_| {
+        let [incarnation, counter] = take_words(bytes)?;
+        Some(Dot { incarnation: Incarnation(incarnation), counter })
+    });
+    dots.collect::<Option<Vec<_>>>()
+        .filter(|dots| !dots.is_empty() && dots.is_sorted_by(|left, right| left < right))
 }
 
 fn take_time(bytes: &mut &[u8]) -> Option<WallTime> {

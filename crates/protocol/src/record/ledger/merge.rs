@@ -37,6 +37,9 @@ impl Ledger {
             merged.version = merged.version.max(ledger.version);
         }
         merged.merge_lifetimes(siblings, lineages);
+        let openers = siblings.iter().filter(|(_, ledger)| ledger.eras.era == merged.eras.era);
+        merged.expired_before_era =
+            openers.map(|(_, ledger)| ledger.expired_before_era).min().flatten();
         Self { accounts: merged.merge_accounts(siblings, lineages), ..merged }
     }
 

@@ -54,6 +54,10 @@ pub(crate) struct Ledger {
     pub(crate) is_renewed: bool,
     /// The concurrent writes of the expiry, sorted. [`WallTime::MAX`] means never.
     pub(crate) expiries: Vec<(Dot, WallTime)>,
+    /// The contents that expired up to this time were already carried by the write that opened the era.
+    pub(crate) expired_before_era: Option<WallTime>,
+    /// If the cell has changed only the expiry: the writes whose contents it shows, with the last one of each incarnation, sorted.
+    pub(crate) unchanged_since: Vec<Dot>,
     pub(crate) accounts: Accounts,
     pub(crate) own: OwnWrite,
 }
@@ -72,7 +76,7 @@ pub(crate) struct Eras {
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent effects of a write")]
 pub(crate) struct OwnWrite {
-    opens_era: bool,
+    pub(crate) opens_era: bool,
     pub(crate) sets_expiry: bool,
     /// The earliest deadline of the request IDs that the cell adds.
     pub(crate) deadline: Option<Timestamp>,
@@ -169,6 +173,18 @@ impl Ledger {
     /// all writes, has reached the previous compaction.
     pub(crate) fn is_era_over(&self, settled: Timestamp) -> bool {
         self.eras.era <= settled && !seeded_bug(Mutant::NeverFolds)
+    }
+
+    /// The time up to which no renewal can restore expired contents any more, whatever the clocks show.
+    ///
+    /// A renewal must not have read the write that began the next lifetime. Once that write is `settled`, all such rounds have ended,
+    /// and their cells are in the record.
+    pub(crate) fn final_expiry(&self, settled: Timestamp) -> Option<WallTime> {
+        if seeded_bug(Mutant::ExpiredDroppedByClock) {
+            return Some(WallTime::from_micros(settled.0));
+        }
+        let is_settled = self.is_era_over(settled) || seeded_bug(Mutant::ExpiredDroppedUnsettled);
+        self.expired_before_era.filter(|_| is_settled).map(|at| at.min(self.created))
     }
 
     /// Compacts the per-writer totals whose final values every concurrent writer has seen into one sum per field. This begins a

@@ -64,7 +64,7 @@ impl ClusterVersion {
     pub const V5: Self = Self(5);
     /// Recovery from several failures: votes go to serving nodes, and compaction continues around damage.
     pub const V6: Self = Self(6);
-    /// Partial purge frontiers, which survive the repair of a damaged file.
+    /// Partial purge frontiers, which survive the repair of a damaged file; merged keys that mark touches and drop expired contents.
     pub const V7: Self = Self(7);
     /// The newest version that this build supports.
     pub const LATEST: Self = Self::V7;

@@ -16,10 +16,10 @@ use super::*;
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::purge::{PurgeFrontier, Trimmed};
-use crate::record::{Cell, CellBody, LedgerVersion, Record, ValueType};
+use crate::record::{Cell, CellBody, Record, ValueType};
 use crate::redis::{NoScripts, Operation, Script, ScriptEngine, Step};
 use crate::time::WallTime;
-use crate::topology::IfAbsent;
+use crate::topology::{ClusterVersion, IfAbsent};
 use crate::version::{Context, Dot, Timestamp};
 
 const AVAILABLE: Rules =
@@ -31,7 +31,8 @@ struct Replicas {
     /// The time in milliseconds, which also serves as the counter of the last dot.
     clock: u64,
     version: LineageVersion,
-    ledger: LedgerVersion,
+    /// The version in which keys with data types are written.
+    cluster: ClusterVersion,
 }
 
 fn words(line: &str) -> Vec<Bytes> {
@@ -64,7 +65,7 @@ impl Replicas {
             frontier: PurgeFrontier::default(),
             clock: 0,
             version: LineageVersion::V2,
-            ledger: LedgerVersion::V2,
+            cluster: ClusterVersion::LATEST,
         }
     }
 

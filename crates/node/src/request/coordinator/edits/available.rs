@@ -11,7 +11,7 @@ use atoll_protocol::record::Record;
 use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operations};
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::{ClusterVersion, IfAbsent};
+use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{
     Key, Kind, LineageVersion, Merged, Reply, RequestHorizon, Round, Rules, Update,
 };
@@ -184,10 +184,9 @@ impl Edits<'_> {
         let (frontiers, partitions) = (self.replica.frontiers(), self.replica.partitions());
         let (frontier, age) =
             frontiers.timestamp_and_age(&target.stored, partitions, self.env.mono());
-        let round = Round::new(record, rules, self.env.wall(), settled)
-            .with_horizon(RequestHorizon::new(frontier, age));
-        let is_version_6 = target.view.topology.cluster_version() >= ClusterVersion::V6;
-        if is_version_6 { round.with_version_6() } else { round }
+        Round::new(record, rules, self.env.wall(), settled)
+            .with_horizon(RequestHorizon::new(frontier, age))
+            .in_version(target.view.topology.cluster_version())
     }
 
     fn settled_time(&self, target: &Target) -> Option<Timestamp> {

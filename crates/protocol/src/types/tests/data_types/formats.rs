@@ -10,8 +10,8 @@ pub(super) fn assert_hex(bytes: &[u8], golden: &str) {
 }
 
 /// Two siblings with an assigned value, a compacted sum, active and cancelled per-writer totals, a request ID and an expiry.
-fn history(ledger: LedgerVersion) -> Replicas {
-    let mut replicas = Replicas { ledger, ..Replicas::new() };
+fn history(cluster: ClusterVersion) -> Replicas {
+    let mut replicas = Replicas { cluster, ..Replicas::new() };
     replicas.write(0, "hset k f 100; pexpireat k 50");
     for _ in 0..4 {
         replicas.agree_on_frontier();
@@ -26,12 +26,12 @@ fn history(ledger: LedgerVersion) -> Replicas {
 }
 
 fn sample() -> Record {
-    history(LedgerVersion::V1).stored[0].clone()
+    history(ClusterVersion::V5).stored[0].clone()
 }
 
 /// The same in ledger version 2, followed by a renewal and a concurrent write that carries the expired contents.
 fn renewed_sample() -> Record {
-    let mut replicas: Replicas = history(LedgerVersion::V2);
+    let mut replicas: Replicas = history(ClusterVersion::V6);
     replicas.write(0, "persist k");
     replicas.clock = 60;
     let action: EditAction = edit_of(ValueType::Hash, "h+0.5").action;
@@ -46,11 +46,28 @@ fn golden_bytes_of_a_renewed_record() {
     assert_hex(&renewed_sample().encode(), include_str!("ledger-2.hex"));
 }
 
+/// A key that carries expired contents since its era began, and was then touched.
+fn touched_sample() -> Record {
+    let mut replicas = history(ClusterVersion::V7);
+    replicas.agree_on_frontier();
+    replicas.clock = 60;
+    replicas.write(0, "hset k i 1");
+    replicas.write(0, "pexpireat k 900");
+    replicas.stored[0].clone()
+}
+
+// format: ledger v3
+#[test]
+fn golden_bytes_of_a_touched_record() {
+    assert_hex(&touched_sample().encode(), include_str!("ledger-3.hex"));
+    assert_eq!(Record::decode(touched_sample().encode()).unwrap(), touched_sample());
+}
+
 #[test]
 fn old_cells_keep_their_values_beside_new_ones() {
-    let mut replicas: Replicas = history(LedgerVersion::V1);
+    let mut replicas: Replicas = history(ClusterVersion::V5);
     replicas.write(0, "hincrby k f 1; hincrby k g 1");
-    replicas.ledger = LedgerVersion::V2;
+    replicas.cluster = ClusterVersion::V6;
     replicas.write(1, "hincrby k f 2");
     let action: EditAction = edit_of(ValueType::Hash, "h+7").action;
     assert!(replicas.edit(1, KeyEdit { action, ..addition(0, 9) }).unwrap().is_repeat);
@@ -68,6 +85,7 @@ fn golden_bytes_of_a_mergeable_record() {
 fn a_damaged_record_is_refused_or_usable() {
     damage(&sample().encode());
     damage(&renewed_sample().encode());
+    damage(&touched_sample().encode());
 }
 
 fn damage(bytes: &Bytes) {

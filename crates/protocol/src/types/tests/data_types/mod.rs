@@ -7,6 +7,7 @@ mod model;
 mod oracle;
 mod renewals;
 mod version_6;
+mod version_7;
 
 use std::time::Duration;
 
@@ -49,10 +50,8 @@ impl Replicas {
     /// Runs `operations` and stores them as one write. The purge frontier's timestamp decides whether counters are compacted.
     fn round(&mut self, replica: usize, operations: &[Operation]) -> Vec<Reply> {
         let settled: Timestamp = self.frontier.timestamp();
-        let mut round = Round::new(&self.stored[replica], TYPES, at(self.clock), settled);
-        if self.ledger == LedgerVersion::V2 {
-            round = round.with_version_6();
-        }
+        let mut round = Round::new(&self.stored[replica], TYPES, at(self.clock), settled)
+            .in_version(self.cluster);
         let replies: Vec<Reply> = round.run(operations, TYPES, &Lines);
         let context: Context = round.context(0);
         self.store(replica, round.finish(), &context);

@@ -7,9 +7,10 @@
 
 use atoll_prng::Prng;
 
-use super::oracle::{Bits, EXPIRY, FIELDS, Oracle, Write};
+use super::oracle::{Bits, EXPIRY, FIELDS, Oracle, Write, union};
 use super::*;
 use crate::types::tallied::Tallied;
+use crate::types::touches::misses_a_value;
 
 const NODES: usize = 3;
 
@@ -52,6 +53,8 @@ struct Node {
     frontier: PurgeFrontier,
     life: Incarnation,
     skew: u64,
+    /// How far its clock is behind, in milliseconds. This can exceed the duration of several purge rounds.
+    lag: u64,
     settled: Timestamp,
     get: Option<Get>,
     /// A purge in progress: the frontier for which this node has fetched the other replicas' writes, and whether it is still
@@ -74,10 +77,14 @@ struct World {
     stale: Option<usize>,
     actions: [(Action, u32); 8],
     delivered_per_mille: u32,
-    /// When each node learns of cluster version 6.
+    /// When each node learns of cluster version 6. It learns of version 7 after the same time again.
     upgrades: [u64; NODES],
     /// How far each node's timestamps are ahead of its clock, as after a correction, in milliseconds.
     leads: [u64; NODES],
+    /// The contexts of the last reads, with the writes that they have seen.
+    reads: Vec<(Context, Bits)>,
+    /// The writes that have changed only the expiry.
+    touches: Bits,
 }
 
 /// Randomly multiplies `weight` by 0, 1 or 3, so that different actions dominate in different histories.
@@ -108,6 +115,7 @@ impl World {
                 frontier: PurgeFrontier::default(),
                 life: Incarnation(random.bits()),
                 skew: random.below(SKEW_MAX + 1),
+                lag: if seed % 4 == 3 { [0, 40, 150][random.index(3)] } else { 0 },
                 settled: Timestamp(0),
                 get: None,
                 sweep: None,
@@ -127,14 +135,21 @@ impl World {
                 1_000_000 + random.below(400) * u64::from(seed % 4 == 1)
             }),
             leads: std::array::from_fn(|_| random.below(60) * u64::from(seed % 4 == 2)),
+            reads: Vec::new(),
+            touches: 0,
             random,
         }
     }
 
     /// Reads the node's synced record. The read therefore misses a write that this node has made but not yet synced.
     fn get(&self, node: usize) -> Get {
-        let Node { ref synced, settled, skew, .. } = self.nodes[node];
-        Get { record: synced.clone(), settled, clock: self.now + skew, is_before_agreement: false }
+        let Node { ref synced, settled, skew, lag, .. } = self.nodes[node];
+        Get {
+            record: synced.clone(),
+            settled,
+            clock: self.now + skew - lag,
+            is_before_agreement: false,
+        }
     }
 
     fn has_room(&self) -> bool {
@@ -185,9 +200,12 @@ impl World {
         let created: WallTime = if is_new { at(get.clock) } else { read.ledger.created };
         let mut round = Round::new(&get.record, TYPES, at(get.clock), get.settled);
         let is_v2 = read.ledger.is_v2() || self.now >= self.upgrades[index];
-        if is_v2 {
+        if self.now - 1_000_000 >= 2 * (self.upgrades[index] - 1_000_000) {
+            round = round.in_version(ClusterVersion::V7);
+        } else if is_v2 {
             round = round.with_version_6();
         }
+        self.check_contexts(&get.record);
         let (operation, mut effects, mut removed) = self.plan(action);
         round.run(&[operation], TYPES, &NoScripts);
         if action == if is_new { Action::Limit } else { Action::Expire } {
@@ -208,9 +226,10 @@ impl World {
         let node: &mut Node = &mut self.nodes[index];
         let seen =
             node.record.timestamp_max().max(context.timestamp()).max(node.frontier.timestamp());
-        let timestamp = Timestamp::next(at(self.now + node.skew + self.leads[index]), seen);
+        let clock = self.now + node.skew - node.lag;
+        let timestamp = Timestamp::next(at(clock + self.leads[index]), seen);
         let horizon = RequestHorizon::new(node.frontier.timestamp(), Duration::ZERO);
-        if !horizon.admits(&body, timestamp, at(self.now + node.skew)) {
+        if !horizon.admits(&body, timestamp, at(clock)) {
             return;
         }
         let (number, history) = (self.oracle.writes.len(), self.oracle.history(&get.record));
@@ -237,9 +256,28 @@ impl World {
             carried: read.cell.expires_at.filter(|_| is_new).map(|end| (end, shown)),
             erased,
             renewal: expires_at.filter(is_longer),
-        });
+});
+        // A recognized retry changes nothing either.
+        self.touches |= Bits::from(
+            action == Action::Expire || is_idle || action == Action::Retry && known & effects != 0,
+        ) << number;
         self.oracle.writes[number].shown = self.oracle.shown(&Tallied::new(&node.record.only(dot)));
         self.replicate(index);
+    }
+
+    /// Checks that an earlier read may replace `record` only if it has missed nothing but touches. Then adds a read of `record`.
+    fn check_contexts(&mut self, record: &Record) {
+        for (context, history) in self.reads.iter().rev().take(4) {
+            let covered = self.oracle.writes.iter().filter(|write| context.covers(write.dot));
+            let seen = history | union(covered.map(|write| write.history));
+            let values = record.cells().filter(|(_, cell)| !cell.body.is_deletion());
+            let missed = union(values.map(|(dot, _)| self.oracle.write(dot).history)) & !seen;
+            assert!(
+                missed & !self.touches == 0 || misses_a_value(record, context),
+                "a stale context is accepted"
+            );
+        }
+        self.reads.push((record.context(0).into_read(), self.oracle.history(record)));
     }
 
     fn replicate(&mut self, index: usize) {
@@ -350,21 +388,26 @@ impl World {
         record
     }
 
-    fn is_whole(&self) -> bool {
+    /// A time that no clock is behind. Purge frontiers have the earliest time of all owners.
+fn earliest(&self) -> u64 {
+self.now - self.nodes.iter().map(|node| node.lag).max().unwrap()
+}
+
+fn is_whole(&self) -> bool {
         self.cut_off.is_none() && self.stale.is_none()
     }
 
     fn agree(&mut self, _: usize) {
         let is_waiting = |time: Timestamp| {
             self.nodes.iter().all(|node| node.settled != time)
-                && at(self.now - 40).as_micros() < time.0
+                && at(self.earliest() - 40).as_micros() < time.0
         };
         if !self.is_whole()
             || self.agreed.as_ref().is_some_and(|agreed| is_waiting(agreed.timestamp()))
         {
             return;
         }
-        let (record, mut frontier) = (self.gather(), PurgeFrontier::at(at(self.now)));
+        let (record, mut frontier) = (self.gather(), PurgeFrontier::at(at(self.earliest())));
         record.counters().for_each(|(actor, counter)| frontier.raise(actor, counter));
         for node in 0..NODES {
             self.receive(node, record.clone());
@@ -384,7 +427,7 @@ impl World {
             }
         } else if let Some(frontier) = self.agreed.clone()
             && self.is_whole()
-            && at(self.now - PURGE_AFTER).as_micros() >= frontier.timestamp().0
+            && at(self.earliest() - PURGE_AFTER).as_micros() >= frontier.timestamp().0
             && !self.nodes.iter().flat_map(|node| &node.get).any(|get| get.is_before_agreement)
         {
             let record: Record = self.gather();
@@ -494,7 +537,7 @@ impl World {
 
     /// Completes a purge round on all nodes, after the deadlines of all requests.
     fn settle(&mut self) {
-        (self.now, self.agreed) = (self.now + 210, None);
+        (self.now, self.agreed) = (2 * self.now - self.earliest() + 210, None);
         self.nodes.iter_mut().for_each(|node| (node.get, node.sweep) = (None, None));
         self.agree(0);
         self.now += PURGE_AFTER;

@@ -195,7 +195,7 @@ impl Oracle {
             & !(erased | self.purged | self.of_field(EXPIRY))
     }
 
-    fn write(&self, dot: Dot) -> &Write {
+    pub(super) fn write(&self, dot: Dot) -> &Write {
         &self.writes[usize::try_from(dot.counter - 1).unwrap()]
     }
 

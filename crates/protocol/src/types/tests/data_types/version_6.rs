@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::record::ValueType::{Hash, SortedSet};
-use crate::topology::ClusterVersion;
 
 const HOUR: u64 = 3_600_000;
 
@@ -198,10 +197,10 @@ fn an_expiry_elsewhere_spares_additions_to_a_living_sketch() {
 
 #[test]
 fn sketches_of_any_origin_and_version_are_united() {
-    let mut replicas = Replicas { ledger: LedgerVersion::V1, ..Replicas::new() };
+    let mut replicas = Replicas { cluster: ClusterVersion::V5, ..Replicas::new() };
     for step in 0..9 {
         if step == 4 {
-            replicas.ledger = LedgerVersion::V2;
+            replicas.cluster = ClusterVersion::V6;
         }
         replicas.write(step % 3, &format!("pfadd k {step}"));
         if step % 3 == 2 {
