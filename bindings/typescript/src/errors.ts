@@ -10,6 +10,8 @@ export interface Problem {
   version?: string;
 }
 
+export const UNKNOWN_DETAIL = "the write may or may not have been applied; read the key before you repeat it";
+
 /** A failed call. */
 export class AtollError extends Error {
   override name = "AtollError";
@@ -32,6 +34,12 @@ export class AtollError extends Error {
     this.retryAfterMs = problem.retry_after === undefined ? undefined : problem.retry_after * 1000;
     this.version = problem.version ? BigInt(problem.version) : null;
   }
+
+  /** For `JSON.stringify`, which refuses a bigint: versions and sums become decimal text. */
+  toJSON(): Record<string, unknown> {
+    const exact = (_name: string, value: unknown): unknown => (typeof value === "bigint" ? String(value) : value);
+    return JSON.parse(JSON.stringify({ ...this, message: this.message }, exact));
+  }
 }
 
 /** Some operations of a batch failed. The others were executed. */
@@ -52,7 +60,7 @@ export function invalid(detail: string): AtollError {
 
 export function unknownOutcome(cause: AtollError): AtollError {
   if (cause.code === "outcome-unknown") return cause;
-  const detail = `the write may or may not have been applied; read the key before you repeat it: ${cause.message}`;
+  const detail = `${UNKNOWN_DETAIL}: ${cause.message}`;
   return new AtollError({ code: "outcome-unknown", detail, may_have_applied: true }, cause);
 }
 
