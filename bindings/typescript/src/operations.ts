@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
 import { Entry, type Format } from "./entry.js";
 import { AtollError, invalid } from "./errors.js";
+import type { Request } from "./gateway.js";
 import { decimal, duration, refuseUnknown, type WireResult } from "./wire.js";
 
 type ByField<V> = Record<string, V> | ReadonlyMap<Data, V>;
@@ -124,18 +125,20 @@ export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
     if (name in options && options[name] === undefined)
       throw invalid(`\`${name}\` is undefined; pass that of a read, or omit the option to write unconditionally`);
   }
+  if (String(ifVersion) === "")
+    throw invalid("`ifVersion` is empty; pass the version of a read, or null if the key must have no value");
   const params = {
     context,
-    flags: flags || undefined,
+    flags: /^[1-9]\d*$/.test(String(flags)) ? Number(flags) : flags || undefined,
     ttl: optional(ttlMs, duration),
     renew_ttl: optional(renewTtlMs, duration),
-    by: optional(by, decimal),
+    by: op === "add" && "by" in operation ? decimal(amount(by)) : optional(by, decimal),
     min: optional(min, decimal),
     max: optional(max, decimal),
     request_id: once,
     if_version: optional(ifVersion ?? undefined, decimal),
-    if_absent: ifAbsent || ifVersion === null || undefined,
-    if_present: ifPresent || undefined,
+    if_absent: Boolean(ifAbsent) || ifVersion === null || undefined,
+    if_present: Boolean(ifPresent) || undefined,
   };
   const encoded = op === "set" ? encodeValue(value as T, codec) : undefined;
   const step = { op, key: toBuffer(key), value: encoded, edit: optional(edit, encodeEdit), params };
@@ -145,6 +148,12 @@ export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
 
 export function isSkipped({ op, isEmptyEdit = false }: Step): boolean {
   return isEmptyEdit && op === "edit";
+}
+
+export function effectOf(steps: Step[]): Request<unknown>["effect"] {
+  if (steps.every(({ op }) => op === "get")) return "read";
+  const isIdempotent = ({ op, params }: Step): boolean => op === "get" || op === "touch" || !!params.request_id;
+  return steps.every(isIdempotent) ? "idempotent" : "write";
 }
 
 export function resultOf<T>({ op, key, isEmptyEdit }: Step, result: WireResult, format: Format<T>): Result<T> {
@@ -166,6 +175,11 @@ function optional<A, B>(value: A | undefined, convert: (value: A) => B): B | und
   return value === undefined ? undefined : convert(value);
 }
 
+function amount<A>(value: A | null | undefined): A {
+  if (value === null || value === undefined) throw invalid(`an amount or score is ${value}; pass a number or a bigint`);
+  return value;
+}
+
 function encodeValue<T>(value: T, codec: Codec<T>): Buffer {
   try {
     return toBuffer(codec.encode(value));
@@ -176,14 +190,14 @@ function encodeValue<T>(value: T, codec: Codec<T>): Buffer {
 
 function encodeEdit({ type, remove = [], insert = [], set = {}, add = {}, ...unknown }: AnyEdit): object {
   refuseUnknown(unknown);
-  const score = (value: unknown): string => String(value).replace("Infinity", "inf");
+  const score = (value: unknown): string => String(amount(value)).replace("Infinity", "inf");
   return {
     type,
     base64: true,
     remove: encodeMembers(remove),
     insert: encodeMembers(insert),
     set: encodeFields(set, type === "zset" ? score : (value) => toBase64(value as Data)),
-    add: encodeFields(add, type === "zset" ? score : decimal),
+    add: encodeFields(add, type === "zset" ? score : (value) => decimal(amount(value))),
   };
 }
 
