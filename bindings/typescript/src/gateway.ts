@@ -4,18 +4,19 @@ import http from "node:http";
 import https from "node:https";
 import type { SecureContextOptions } from "node:tls";
 import { AtollError, invalid, type Problem } from "./errors.js";
+import { type AttemptHook, observe } from "./hook.js";
+import { Pool } from "./pool.js";
 import { duration, type Params, parse, percentEncode, queryOf } from "./wire.js";
-
-/** Below the gateway's 75 s, so that the client closes idle connections first. */
-const IDLE_MS = 60_000;
-
-/** A sixteenth of a gateway's default limit. Further requests wait. */
-const CONNECTIONS_MAX = 256;
 
 /** The gateway's share of the remaining time. The rest lets its error arrive. */
 const GATEWAY_SHARE = 0.9;
 
+/** With TLS 1.3, these alerts arrive after the request has left. The server has ended the handshake and read nothing. */
+const CERTIFICATE_REFUSED = /alert (\w+ certificate|certificate \w+|unknown ca|decrypt error|access denied)/;
+
 export interface Request<R> {
+  /** The name that the hook sees. The process may exit before the reply to a `probe`. */
+  operation: string;
   method: string;
   keyspace: string;
   /** Empty for the keyspace's settings. */
@@ -27,10 +28,33 @@ export interface Request<R> {
   effect: "read" | "idempotent" | "write";
   /** How long a long poll may wait. */
   waitMs?: number;
-  /** Whether the process may exit before the reply. */
-  isBackground?: boolean;
+  traceparent?: string;
+  /** Shared by the polls of one feed. */
+  feed?: FeedRoute;
+  parts?: Parts<R>;
   /** Converts a success. It may throw an `AtollError` to fail the attempt. */
   decode(reply: Reply): R;
+}
+
+/** Where a feed's cursor is valid. At a local level, that is only in one datacenter. */
+export interface FeedRoute {
+  accepting?: Gateway;
+  refusing: Set<Gateway>;
+}
+
+/** The rules for a result whose operations succeed or fail separately. */
+export interface Parts<R> {
+  /** Whether the result of another attempt could complete it. */
+  isIncomplete(result: R): boolean;
+  merge(first: R, later: R): R;
+  /** Reports its failed writes as unknown, because an attempt without a result may have applied them. */
+  doubt(result: R): R;
+}
+
+export interface GatewayOptions {
+  password: string | undefined;
+  tls: SecureContextOptions;
+  onAttempt: AttemptHook | undefined;
 }
 
 export interface Reply {
@@ -41,7 +65,7 @@ export interface Reply {
 
 export type Outcome<R> = { gateway: Gateway } & ({ value: R } | { error: AtollError });
 
-export interface Attempt<R> {
+export interface Sending<R> {
   outcome: Promise<Outcome<R>>;
   /** Ends the attempt, and returns whether the request may have been sent. */
   cancel(): boolean;
@@ -52,60 +76,94 @@ export class Gateway {
   answeredAt = -Infinity;
   /** The round trip of the latest probe that it answered. */
   probeMs = 0;
+  /** How many probes for a return to it have succeeded since its latest failure. */
+  stableProbes = 0;
+  /** Without any credentials or query. */
+  readonly url: string;
   readonly #url: URL;
-  readonly #agent: http.Agent;
+  readonly #pool: Pool;
   readonly #login: Record<string, string>;
+  readonly #onAttempt: AttemptHook | undefined;
 
-  constructor(url: string, password: string | undefined, tls: SecureContextOptions) {
+  constructor(url: string, { password, tls, onAttempt }: GatewayOptions) {
     if (!/^https?:\/\//.test(url) || !URL.canParse(url))
       throw invalid(`gateway \`${url}\` must be an http:// or https:// URL`);
     this.#url = new URL(url);
-    const pool = { keepAlive: true, timeout: IDLE_MS, maxSockets: CONNECTIONS_MAX };
-    this.#agent = this.#url.protocol === "https:" ? new https.Agent({ ...tls, ...pool }) : new http.Agent(pool);
+    this.url = this.#url.origin + this.#url.pathname.replace(/\/$/, "");
+    this.#pool = new Pool(this.#url, tls);
     this.#login = password ? { authorization: `Bearer ${password}` } : {};
+    this.#onAttempt = onAttempt;
   }
 
-  attempt<R>(request: Request<R>, timeoutMs: number): Attempt<R> {
-    const { method, route, effect } = request;
-    const query = queryOf({ ...request.params, timeout: duration(Math.max(1, timeoutMs * GATEWAY_SHARE)) });
-    const base = `${this.#url.pathname.replace(/\/$/, "")}/v1/keyspaces/${percentEncode(request.keyspace)}`;
-    const path = route ? `${base}/${route}?${query}` : base;
-    const isTls = this.#url.protocol === "https:";
-    const headers = { ...request.headers, ...this.#login };
-    const outgoing = (isTls ? https : http).request(this.#url, { method, path, headers, agent: this.#agent });
-    let wasSent = false;
-    const connected = (): void => {
-      wasSent = true;
-    };
-    outgoing.once("socket", (socket) =>
-      socket.pending ? socket.once(isTls ? "secureConnect" : "connect", connected) : connected(),
-    );
-    if (request.isBackground) outgoing.once("socket", (socket) => socket.unref());
+  /** Starts attempt `number` of a request. */
+  send<R>(request: Request<R>, number: number, timeoutMs: number): Sending<R> {
+    const { operation, keyspace, effect } = request;
+    const { outgoing, wasSent } = this.#open(request, this.#path(request, timeoutMs));
+    const attempt = { operation, keyspace, gateway: this.url, number, traceparent: request.traceparent };
+    const [traceparent, end] = observe(this.#onAttempt, attempt);
+    if (traceparent) outgoing.setHeader("traceparent", traceparent);
+    let status: number | undefined;
+    let isCancelled = false;
     const receive = async (): Promise<Outcome<R>> => {
-      let code = "unreachable";
       try {
         const reply = await exchange(outgoing, request.body);
-        code = "bad-response";
-        if (reply.status >= 300) this.#check(reply, effect);
+        status = reply.status;
+        // A stopping gateway answers like this, and closes its other connections soon.
+        if (reply.header("connection") === "close") this.#pool.closeIdle();
+        if (status >= 300) this.#check(reply, effect);
         return { gateway: this, value: request.decode(reply) };
       } catch (cause) {
         if (cause instanceof AtollError) return { gateway: this, error: cause };
-        const problem = { code, detail: `${this.#url.origin}: ${cause}`, retry_after: 0 };
-        return {
-          gateway: this,
-          error: new AtollError({ ...problem, may_have_applied: wasSent && effect !== "read" }, cause),
-        };
+        const code = status !== undefined ? "bad-response" : isCancelled ? "aborted" : "unreachable";
+        const detail = `${this.#url.origin}: ${code === "aborted" ? "the attempt was cancelled" : cause}`;
+        const isRefused = status === undefined && CERTIFICATE_REFUSED.test(detail);
+        const may_have_applied = wasSent() && effect !== "read" && !isRefused;
+        return { gateway: this, error: new AtollError({ code, detail, retry_after: 0, may_have_applied }, cause) };
       }
     };
+    const outcome = receive();
+    outcome.then((ended) => end({ status, error: "error" in ended ? ended.error : undefined }));
     const cancel = (): boolean => {
+      isCancelled = true;
       outgoing.destroy();
-      return wasSent;
+      return wasSent();
     };
-    return { outcome: receive(), cancel };
+    return { outcome, cancel };
+  }
+
+  /** Makes the next write probe it. Unless it has refused with a `status`, its other connections may be dead too. */
+  suspect(status?: number): void {
+    this.answeredAt = -Infinity;
+    this.stableProbes = 0;
+    if (status === undefined) this.#pool.renew();
   }
 
   close(): void {
-    this.#agent.destroy();
+    this.#pool.close();
+  }
+
+  #path({ keyspace, route, params }: Request<unknown>, timeoutMs: number): string {
+    const query = queryOf({ ...params, timeout: duration(Math.max(1, timeoutMs * GATEWAY_SHARE)) });
+    const base = `${this.#url.pathname.replace(/\/$/, "")}/v1/keyspaces/${percentEncode(keyspace)}`;
+    return route ? `${base}/${route}?${query}` : base;
+  }
+
+  #open(request: Request<unknown>, path: string): { outgoing: http.ClientRequest; wasSent(): boolean } {
+    const isTls = this.#url.protocol === "https:";
+    const headers = { ...request.headers, ...this.#login };
+    const agent = request.feed ? this.#pool.feeds : this.#pool.calls;
+    const outgoing = (isTls ? https : http).request(this.#url, { method: request.method, path, headers, agent });
+    let wasSent = false;
+    outgoing.once("socket", (socket) => {
+      // The pool can still hold a connection whose end it has seen.
+      const connected = (): void => {
+        wasSent = socket.writable;
+      };
+      if (socket.pending) socket.once(isTls ? "secureConnect" : "connect", connected);
+      else connected();
+      if (request.operation === "probe") socket.unref();
+    });
+    return { outgoing, wasSent: () => wasSent };
   }
 
   /** Throws the error in a response. A missing key and siblings are results. */

@@ -4,6 +4,7 @@ export { Client, type ClientOptions } from "./client.js";
 export { bytes, type Codec, type Data, json, text } from "./codecs.js";
 export type { Collection, Entry, SiblingRule } from "./entry.js";
 export { AtollError, BatchError } from "./errors.js";
+export type { Attempt, AttemptHook, AttemptResult } from "./hook.js";
 export type { FeedOptions, FeedPage, Keyspace, KeyspaceOptions, ScanOptions, ScanPage } from "./keyspace.js";
 export type {
   Added,

@@ -4,7 +4,7 @@ import { bytes, type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
 import { Deadline } from "./deadline.js";
 import { Entry, type Format, type SiblingRule } from "./entry.js";
 import { AtollError, BatchError, invalid } from "./errors.js";
-import type { Failover } from "./failover.js";
+import type { FeedRoute } from "./gateway.js";
 import type {
   Added,
   AddOptions,
@@ -19,6 +19,7 @@ import type {
 } from "./operations.js";
 import { isSkipped, resultOf, stepOf } from "./operations.js";
 import { type CallOptions, lookup, runBatch, runOne, type Scope, send } from "./scope.js";
+import type { Selector } from "./selector.js";
 import type { Session } from "./session.js";
 import { Update, type UpdateOptions, type Updater } from "./update.js";
 import {
@@ -38,7 +39,7 @@ const TIMEOUT_MS = 5000;
 /** How long a feed's poll waits for a change, and so how long a frozen gateway goes unnoticed. */
 const POLL_MS = 5000;
 
-export interface KeyspaceOptions<T> extends Omit<CallOptions, "signal"> {
+export interface KeyspaceOptions<T> extends Omit<CallOptions, "signal" | "traceparent"> {
   codec?: Codec<T>;
   /** How reads treat concurrent values. The default is `"error"`. */
   siblings?: SiblingRule<T>;
@@ -94,11 +95,11 @@ type Results<T, O extends readonly Operation<T>[]> = { -readonly [I in keyof O]:
 /** A handle for one keyspace, with values of type `T`. Handles are cheap, and share their client's connections. */
 export class Keyspace<T> {
   readonly name: string;
-  readonly #failover: Failover;
+  readonly #selector: Selector;
   readonly #format: Format<T>;
   readonly #defaults: KeyspaceOptions<T>;
 
-  constructor(failover: Failover, name: string, options: KeyspaceOptions<T>) {
+  constructor(selector: Selector, name: string, options: KeyspaceOptions<T>) {
     const {
       codec = bytes as Codec<unknown> as Codec<T>,
       siblings = "error",
@@ -112,7 +113,7 @@ export class Keyspace<T> {
       throw invalid(`siblings must be "error", "newest" or a function, not ${siblings}`);
     }
     this.name = name;
-    this.#failover = failover;
+    this.#selector = selector;
     this.#format = { codec, siblings };
     this.#defaults = { level, timeoutMs, session };
   }
@@ -144,7 +145,8 @@ export class Keyspace<T> {
 
   /** Adds to a counter in a merged or serial keyspace. */
   add(key: Data, by: number | bigint, options: AddOptions & CallOptions = {}): Promise<Added> {
-    return this.#run({ op: "add", key, by }, options);
+    // biome-ignore lint/complexity/noArguments: an omitted amount is 1, but an undefined one is refused.
+    return this.#run({ op: "add", key, by: arguments.length < 2 ? 1 : by }, options);
   }
 
   /** Changes a map, set or sorted set in a merged or serial keyspace. */
@@ -234,6 +236,7 @@ export class Keyspace<T> {
       segment: segment && `${segment.index}/${segment.of}`,
     };
     return send(scope, {
+      operation: "scan",
       method: "GET",
       route: "scan",
       params: { ...range, cursor, limit: pageSize, keys_only: keysOnly, types: true },
@@ -252,11 +255,13 @@ export class Keyspace<T> {
   async *changes(options: FeedOptions = {}): AsyncGenerator<FeedPage<T>, void> {
     const { key, prefix, cursor: first, fromStart, pageSize, segment, ...call } = options;
     const [key_base64, prefix_base64] = [key, prefix].map((data) => (data === undefined ? data : toBase64(data)));
+    const feed: FeedRoute = { refusing: new Set() };
     // The first poll does not wait: until there is a cursor, a retry would skip changes.
     for (let cursor = first, waitMs = 0; ; waitMs = POLL_MS) {
       const [scope, unknown] = this.#begin(call, waitMs);
       refuseUnknown(unknown);
       const page: FeedPage<T> | undefined = await send(scope, {
+        operation: "changes",
         method: "POST",
         route: "changes",
         params: { limit: pageSize },
@@ -270,6 +275,7 @@ export class Keyspace<T> {
         }),
         effect: "read",
         waitMs,
+        feed,
         decode: ({ body }) => {
           const { states, cursor, mark } = parse<FeedPage<T> & { states: WireResult[] }>(body);
           return { entries: this.#entries(states), cursor, mark };
@@ -291,15 +297,19 @@ export class Keyspace<T> {
       level = this.#defaults.level,
       timeoutMs = this.#defaults.timeoutMs ?? TIMEOUT_MS,
       signal,
+      traceparent,
       ...rest
     } = options;
-    const deadline = new Deadline(timeoutMs + 2 * waitMs, signal);
-    return [{ failover: this.#failover, keyspace: this.name, level, session: this.#defaults.session, deadline }, rest];
+    const deadline = new Deadline(timeoutMs, signal, 2 * waitMs);
+    const { session } = this.#defaults;
+    return [{ selector: this.#selector, keyspace: this.name, level, session, deadline, traceparent }, rest];
   }
 
   async #run<O extends Operation<T>>(operation: O, options: CallOptions): Promise<Result<T, O["op"]>> {
     const [scope, rest] = this.#begin(options);
     const step = stepOf({ ...rest, ...operation }, this.#format.codec);
+    // The gateway would take it for an unconditional write.
+    if (step.params.context === null) throw invalid("`context` is null; pass that of a read, or omit the option");
     return resultOf(step, await runOne(scope, step), this.#format) as Result<T, O["op"]>;
   }
 

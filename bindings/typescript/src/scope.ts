@@ -1,10 +1,12 @@
 // The requests of one call: they share its keyspace, level, session and deadline.
 
+import { batchOf, batchOfOne } from "./batch.js";
 import type { Deadline } from "./deadline.js";
-import { AtollError } from "./errors.js";
-import type { Failover } from "./failover.js";
+import { hasCode } from "./errors.js";
+import { Flight } from "./failover.js";
 import type { Reply, Request } from "./gateway.js";
-import { isSkipped, type Step } from "./operations.js";
+import { effectOf, isSkipped, type Step } from "./operations.js";
+import { type Selector, settingsOf } from "./selector.js";
 import { inTurn, type Session } from "./session.js";
 import { type Params, parse, type WireLookup, type WireResult } from "./wire.js";
 
@@ -17,14 +19,17 @@ export interface CallOptions {
   /** The time for the whole call, including retries. For scans and feeds, the time for each page. */
   timeoutMs?: number;
   signal?: AbortSignal;
+  /** A W3C `traceparent` header, which adds the gateway's work to that trace. An invalid one is not sent. */
+  traceparent?: string;
 }
 
 export interface Scope {
-  failover: Failover;
+  selector: Selector;
   keyspace: string;
   level: Level | undefined;
   session: Session | undefined;
   deadline: Deadline;
+  traceparent: string | undefined;
 }
 
 type Routed<R> = Omit<Request<R>, "keyspace">;
@@ -34,95 +39,72 @@ type InSession<R> = Routed<[R, token?: string]>;
 /** A gateway accepts a longer session token only in the body of a batch. */
 const HEADER_TOKEN_BYTES_MAX = 8000;
 
-const METHODS = { get: "GET", set: "PUT", delete: "DELETE", touch: "POST", add: "POST", edit: "POST" };
+export function send<R>({ selector, keyspace, level, deadline, traceparent }: Scope, request: Routed<R>): Promise<R> {
+  const params = { ...request.params, level };
+  return new Flight(selector, { ...request, keyspace, params, traceparent }, deadline).run();
+}
 
-export function send<R>({ failover, keyspace, level, deadline }: Scope, request: Routed<R>): Promise<R> {
-  return failover.send({ ...request, keyspace, params: { ...request.params, level } }, deadline);
+export function settings(scope: Scope): Promise<{ conflict: string }> {
+  return send(scope, settingsOf(scope.keyspace));
 }
 
 export async function runOne(scope: Scope, step: Step): Promise<WireResult> {
   if (isSkipped(step)) return {};
-  const [result = {}] = await sendInSession(scope, (token) =>
-    // A batch enforces or refuses an ID. The route of `add` may ignore it, and a retry would count twice.
-    step.params.request_id !== undefined || (token?.length ?? 0) > HEADER_TOKEN_BYTES_MAX
-      ? batchRequest([step], token, (error) => error !== undefined)
-      : withToken(token, singleRequest(step)),
-  );
+  const [result = {}] = await inSession(scope, async (token) => {
+    if (!needsBatch(step, token)) {
+      try {
+        return await send(scope, withToken(token, singleRequest(step)));
+      } catch (error) {
+        // Batches can grow a token beyond `gateway.session_bytes_max`, which limits only the header.
+        if (!hasCode(error, "session-too-large")) throw error;
+      }
+    }
+    return send(scope, batchOfOne(step, token));
+  });
   return result;
 }
 
 export async function runBatch(scope: Scope, steps: Step[]): Promise<WireResult[]> {
   const sent = steps.filter((step) => !isSkipped(step));
-  const results = await sendInSession(scope, (token) => batchRequest(sent, token, isRefusal));
+  const results = await inSession(scope, (token) => send(scope, batchOf(sent, token)));
   return steps.map((step) => (isSkipped(step) ? {} : (results.shift() ?? {})));
 }
 
+export function lookup(scope: Scope, params: Params): Promise<WireLookup> {
+  const request: Routed<WireLookup> = {
+    operation: "lookup",
+    method: "GET",
+    route: "lookup",
+    params,
+    effect: "read",
+    decode: ({ body }) => parse(body),
+  };
+  return inSession(scope, (token) => send(scope, withToken(token, request)));
+}
+
+function needsBatch({ op, params }: Step, token = ""): boolean {
+  // A proxy repeats a PUT or DELETE whose reply is lost, but not a POST.
+  if (op === "set" || op === "delete") return true;
+  // The gateway refuses a condition on other operations, so it must see it.
+  if (params.if_version ?? params.if_absent ?? params.if_present) return true;
+  // A batch enforces or refuses an ID. The route of `add` may ignore it, and a retry would count twice.
+  return params.request_id !== undefined || token.length > HEADER_TOKEN_BYTES_MAX;
+}
+
 function singleRequest(step: Step): Routed<WireResult[]> {
-  const { op, key } = step;
-  const { if_version, if_absent, if_present, ...params } = step.params;
-  const method = METHODS[op];
+  const { op, key, params } = step;
   return {
-    method,
-    route: method === "POST" ? op : "keys",
+    operation: op,
+    method: op === "get" ? "GET" : "POST",
+    route: op === "get" ? "keys" : op,
     params: { ...params, key, types: op === "get" || op === "touch" || undefined },
-    headers: {
-      "if-match": [...(if_version ? [`"${if_version}"`] : []), ...(if_present ? ["*"] : [])],
-      "if-none-match": if_absent ? ["*"] : [],
-    },
-    body: step.edit ? JSON.stringify(step.edit) : step.value,
+    body: step.edit && JSON.stringify(step.edit),
     effect: effectOf([step]),
     decode: (reply) => [decodeOne(op, reply)],
   };
 }
 
-/** If `failsAttempt` holds for every result, the batch counts as one failed request, which may be retried. */
-function batchRequest(
-  steps: Step[],
-  session: string | undefined,
-  failsAttempt: typeof isRefusal,
-): InSession<WireResult[]> {
-  const operations = steps.map(({ op, key, value, edit, params }) => {
-    return { op, key_base64: key.toString("base64"), value_base64: value?.toString("base64"), edit, ...params };
-  });
-  return {
-    method: "POST",
-    route: "batch",
-    params: { types: true },
-    body: JSON.stringify({ operations, session }),
-    effect: effectOf(steps),
-    decode({ body }) {
-      const { results, session } = parse<{ results: WireResult[]; session?: string }>(body);
-      if (results.length !== steps.length) throw new Error(`${results.length} results for ${steps.length} operations`);
-      if (results[0]?.error && results.every(({ error }) => failsAttempt(error)))
-        throw new AtollError(results[0].error);
-      return [results, session];
-    },
-  };
-}
-
-export function lookup(scope: Scope, params: Params): Promise<WireLookup> {
-  return sendInSession(scope, (token) =>
-    withToken(token, {
-      method: "GET",
-      route: "lookup",
-      params,
-      effect: "read",
-      decode: ({ body }) => parse<WireLookup>(body),
-    }),
-  );
-}
-
-function isRefusal(error: WireResult["error"]): boolean {
-  return error?.retry_after !== undefined && !error.may_have_applied;
-}
-
-function effectOf(steps: Step[]): Request<unknown>["effect"] {
-  if (steps.every(({ op }) => op === "get")) return "read";
-  const isIdempotent = ({ op, params }: Step): boolean => op === "get" || op === "touch" || !!params.request_id;
-  return steps.every(isIdempotent) ? "idempotent" : "write";
-}
-
-function withToken<R>(token: string | undefined, request: Routed<R>): InSession<R> {
+function withToken<R>(token: string | undefined, request: Omit<Routed<R>, "parts">): InSession<R> {
   return {
     ...request,
     headers: { ...request.headers, "atoll-session": token ?? [] },
@@ -130,11 +112,12 @@ function withToken<R>(token: string | undefined, request: Routed<R>): InSession<
   };
 }
 
-async function sendInSession<R>(scope: Scope, build: (token?: string) => InSession<R>): Promise<R> {
+/** Calls `exchange` with the session's token, if there is one, and stores the token that it returns. */
+async function inSession<R>(scope: Scope, exchange: (token?: string) => Promise<[R, token?: string]>): Promise<R> {
   const { session } = scope;
-  if (!session) return (await send(scope, build()))[0];
+  if (!session) return (await exchange())[0];
   return inTurn(session, scope.deadline, async () => {
-    const [result, token] = await send(scope, build(session.token));
+    const [result, token] = await exchange(session.token);
     session.token = token ?? session.token;
     return result;
   });
@@ -146,7 +129,6 @@ function decodeOne(op: Step["op"], { status, header, body }: Reply): WireResult 
   if (op === "edit") return { edit: parse(body) };
   const result = { context: header("atoll-context"), version: header("etag")?.match(/\d+/)?.[0] };
   if (!result.context) throw new Error("the response has no Atoll-Context header; check the URL and any proxy");
-  if (op === "set" || op === "delete") return { ...result, siblings: Number(header("atoll-siblings") ?? 0) };
   if (status !== 200) return { ...result, values: parse<WireResult>(body).values ?? [] };
   if (header("atoll-type")) return { ...result, values: [parse(body)] };
   return {

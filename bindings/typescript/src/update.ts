@@ -5,7 +5,7 @@
 import { Entry, type Format } from "./entry.js";
 import { AtollError, hasCode, invalid } from "./errors.js";
 import { type Condition, type Step, stepOf } from "./operations.js";
-import { runOne, type Scope } from "./scope.js";
+import { runOne, type Scope, settings } from "./scope.js";
 import { bytesOf, refuseUnknown } from "./wire.js";
 
 /** Return it from an update to leave the key as it is. */
@@ -50,11 +50,8 @@ export class Update<T> {
 
   /** Returns whether it has written. */
   async run(): Promise<boolean> {
-    const { failover, keyspace, deadline } = this.scope;
     const found = await this.#read();
-    const isSerial = found.exists
-      ? found.version !== null
-      : (await failover.settings(keyspace, deadline)).conflict === "serial";
+    const isSerial = found.exists ? found.version !== null : (await settings(this.scope)).conflict === "serial";
     if (isSerial) return this.#compareAndSet(found);
     try {
       await this.#merge(found);

@@ -1,51 +1,14 @@
 // Retry rules and argument checks, against scripted gateways. tests/conformance covers a real cluster.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
 import { test } from "node:test";
-import { Client, DELETE, json, requestId, Session, text } from "atoll";
+import { DELETE, json, requestId, Session, text } from "atoll";
+import { gateways, hangUp, ok, problem, silence, written } from "./gateways.js";
 
-/** @typedef {(response: import("node:http").ServerResponse) => unknown} Answer */
-
-/** @type {(body: string, headers?: Record<string, string>) => Answer} */
-const ok = (body, headers) => (response) => response.writeHead(200, { "atoll-context": "A", ...headers }).end(body);
-/** @type {(status: number, code: string, more?: object) => Answer} */
-const problem = (status, code, more) => (response) => {
-  response.writeHead(status, { "content-type": "application/problem+json" });
-  response.end(JSON.stringify({ status, code, detail: code, may_have_applied: false, retry_after: 0, ...more }));
-};
-/** @type {Answer} */
-const hangUp = (response) => response.destroy();
-/** @type {Answer} */
-const silence = () => {};
-
-/**
- * Two gateways, `a` and `b`, which answer probes and otherwise follow the script.
- * @param {import("node:test").TestContext} t
- * @param {Answer[]} script
- */
-async function gateways(t, ...script) {
-  let asked = "";
-  const probes = { asked: "", answer: ok("{}") };
-  const server = createServer((request, response) => {
-    if (request.url?.endsWith("/k")) {
-      probes.asked += request.url[1];
-      return probes.answer(response);
-    }
-    asked += request.url?.[1];
-    return request.resume().on("end", () => (script.shift() ?? hangUp)(response));
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-  const urls = ["a", "b"].map((name) => `http://127.0.0.1:${port}/${name}`);
-  const client = new Client({ gateways: urls, password: "secret", timeoutMs: 30_000 });
-  t.after(() => server.close().closeAllConnections());
-  return { client, urls, probes, keys: client.keyspace("k", { codec: text }), asked: () => asked };
-}
+/** @import { Answer } from "./gateways.js" */
 
 test("a refused write moves on, and a rate-limited one stays", async (t) => {
-  const { keys, asked } = await gateways(t, problem(503, "unavailable"), problem(429, "rate-limited"), ok(""));
+  const { keys, asked } = await gateways(t, problem(503, "unavailable"), problem(429, "rate-limited"), written);
   await keys.set("key", "value");
   assert.equal(asked(), "abb");
 });
@@ -133,17 +96,15 @@ test("arguments that would lose data are refused before anything is sent", async
   assert.equal(asked(), "");
 });
 
-test("a write does not spend its time on slow probes, and an only gateway gets none", async (t) => {
-  const { keys, urls, probes, asked } = await gateways(t, ok(""), ok(""));
+test("a write does not spend its time on slow probes", async (t) => {
+  const { keys, probes, asked } = await gateways(t, written);
   probes.answer = silence;
-  await new Client({ gateways: urls.slice(1), password: "secret", timeoutMs: 30_000 }).keyspace("k").delete("key");
-  assert.equal(probes.asked, "");
   await keys.delete("key", { timeoutMs: 10_000 });
-  assert.equal(asked(), "ba");
+  assert.equal(asked(), "a");
 });
 
 test("writes share a probe, but not its caller's abort or error", async (t) => {
-  const { keys, probes } = await gateways(t, ...Array(20).fill(ok("")));
+  const { keys, probes } = await gateways(t, ...Array(20).fill(written));
   const abort = new AbortController();
   probes.answer = (response) => {
     abort.abort();
@@ -201,6 +162,6 @@ test("a lookup asks each gateway for its route once", async (t) => {
 });
 
 test("an update that deletes a partial reply reads again", async (t) => {
-  const { keys, asked } = await gateways(t, ok("x".repeat(4 << 20)), ok(""), ok("rest"), ok(""));
+  const { keys, asked } = await gateways(t, ok("x".repeat(4 << 20)), written, ok("rest"), written);
   assert.deepEqual([await keys.update("key", () => DELETE), asked()], [true, "aaaa"]);
 });

@@ -1,0 +1,112 @@
+// A result is true of every attempt, and the hook sees each of them.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AtollError, BatchError, requestId, Session } from "atoll";
+import { batch, failed, gateways, hangUp, ok, problem, silence, written } from "./gateways.js";
+
+/** @import { Answer } from "./gateways.js" */
+
+const LIMITED = failed(429, "rate-limited");
+const TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+
+/** @type {(key: string) => import("atoll").Operation<never>} */
+const add = (key) => ({ op: "add", key, by: 1, once: requestId() });
+
+/** The sum, value or error code of each operation. @type {(call: Promise<any[]>) => Promise<unknown[]>} */
+async function outcomes(call) {
+  /** @type {any[]} */
+  const results = await call.catch((error) => (error instanceof BatchError ? error.results : Promise.reject(error)));
+  return results.map((result) => (result instanceof AtollError ? result.code : (result.sum ?? result.value())));
+}
+
+test("sets and deletes are POSTs, which a proxy does not repeat", async (t) => {
+  const conflict = failed(412, "condition-failed", { retry_after: undefined, version: 8 });
+  const { keys, received } = await gateways(t, batch({ context: "A", version: 7, siblings: 1 }), batch(conflict));
+  assert.deepEqual(await keys.set("key", "value"), { context: "A", version: 7n, siblings: 1 });
+  await assert.rejects(keys.delete("key", { ifVersion: 7n }), { code: "condition-failed", status: 412, version: 8n });
+  assert.deepEqual(
+    received.map(({ request }) => request.method),
+    ["POST", "POST"],
+  );
+  assert.match(received[1]?.body ?? "", /"if_version":"7"/);
+});
+
+test("a condition that a gateway lacks goes to the next one, and is never dropped", async (t) => {
+  const detail = "operations[0]: unknown field `if_absent`, expected one of `op`, `key`";
+  const old = problem(400, "invalid-request", { detail, retry_after: undefined });
+  const { keys, received, asked } = await gateways(t, old, old, old, written);
+  const claim = () => keys.set("key", "value", { ifAbsent: true });
+  await assert.rejects(claim(), { code: "invalid-request", mayHaveApplied: false, message: /upgrade its node/ });
+  await claim();
+  assert.equal(asked(), "abab");
+  for (const { body } of received) assert.match(body, /"if_absent":true/);
+});
+
+test("after a lost reply, a retried batch calls no write unapplied", async (t) => {
+  const { keys } = await gateways(t, hangUp, batch({ sum: "1" }, LIMITED, LIMITED));
+  const results = await outcomes(keys.batch([add("x"), add("y"), { op: "get", key: "z" }]));
+  assert.deepEqual(results, [1n, "outcome-unknown", "rate-limited"]);
+});
+
+test("after a refusal, a retried batch keeps its errors", async (t) => {
+  const { keys } = await gateways(t, batch(LIMITED, LIMITED), batch({ sum: "1" }, LIMITED));
+  assert.deepEqual(await outcomes(keys.batch([add("x"), add("y")])), [1n, "rate-limited"]);
+});
+
+test("the results of a hedged batch are merged", async (t) => {
+  /** @type {(value: string) => object} */
+  const found = (value) => ({ values: [{ value }] });
+  const unknown = failed(504, "outcome-unknown", { may_have_applied: true });
+  /** @type {import("node:http").ServerResponse[]} */
+  const held = [];
+  /** @type {Answer} */
+  const both = (response) => {
+    batch(LIMITED, found("old"), { sum: "2" }, found("2"), LIMITED, LIMITED)(response);
+    held.forEach(batch({ sum: "1" }, found("1"), LIMITED, found("old"), LIMITED, unknown));
+  };
+  const { keys } = await gateways(t, (response) => held.push(response), both);
+  /** @type {(key: string) => import("atoll").Operation<never>} */
+  const get = (key) => ({ op: "get", key });
+  const call = keys.batch([add("x"), get("x"), add("y"), get("y"), add("v"), add("w")], { timeoutMs: 5000 });
+  assert.deepEqual(await outcomes(call), [1n, "1", 2n, "2", "rate-limited", "outcome-unknown"]);
+});
+
+test("a batch in a session takes one attempt's results, and doubts its failures", async (t) => {
+  const { client } = await gateways(t, silence, batch({ sum: "1" }, LIMITED));
+  const keys = client.keyspace("k", { session: new Session(), timeoutMs: 5000 });
+  assert.deepEqual(await outcomes(keys.batch([add("x"), add("y")])), [1n, "outcome-unknown"]);
+});
+
+test("the hook sees each attempt, and may replace its traceparent", async (t) => {
+  const { connect, urls, received } = await gateways(t, problem(503, "unavailable"), written);
+  const child = TRACEPARENT.replace("00f0", "11f1");
+  /** @type {unknown[]} */
+  const seen = [];
+  const client = connect({
+    onAttempt(attempt) {
+      const { operation, keyspace, gateway, number } = attempt;
+      if (number === 2) attempt.traceparent = child;
+      return ({ status, error }) => seen.push([operation, keyspace, gateway, number, status, error?.code]);
+    },
+  });
+  await client.keyspace("k").delete("key", { traceparent: TRACEPARENT });
+  assert.deepEqual(seen, [
+    ["probe", "k", urls[0], 1, 200, undefined],
+    ["delete", "k", urls[0], 1, 503, "unavailable"],
+    ["probe", "k", urls[1], 1, 200, undefined],
+    ["delete", "k", urls[1], 2, 200, undefined],
+  ]);
+  assert.deepEqual(
+    received.map(({ request }) => request.headers.traceparent),
+    [TRACEPARENT, child],
+  );
+});
+
+test("a faulty hook or traceparent fails no call", async (t) => {
+  const { connect, received } = await gateways(t, ok("value"));
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const keys = connect({ onAttempt: () => assert.fail("faulty") }).keyspace("k");
+  await keys.get("key", { traceparent: "no\ntrace" });
+  assert.deepEqual([warn.mock.callCount(), received[0]?.request.headers.traceparent], [1, undefined]);
+});
