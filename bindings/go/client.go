@@ -78,7 +78,7 @@ func New(config Config) (*Client, error) {
 	if config.Gateways, err = gatewayURLs(config.Gateways); err != nil {
 		return nil, err
 	}
-	if config.TLS, err = withDefaultCA(config.TLS); err != nil {
+	if config.TLS, err = tlsConfig(config.TLS); err != nil {
 		return nil, err
 	}
 	if len(config.TLS.Certificates) == 0 && config.TLS.GetClientCertificate == nil {
@@ -132,8 +132,10 @@ func gatewayURLs(given []string) ([]string, error) {
 	return urls, nil
 }
 
-func withDefaultCA(given *tls.Config) (*tls.Config, error) {
+func tlsConfig(given *tls.Config) (*tls.Config, error) {
 	config, path := cmp.Or(given.Clone(), &tls.Config{}), os.Getenv("ATOLL_CA")
+	// net/http adds "h2" to a configuration that it has used, but this client speaks only HTTP/1.1.
+	config.NextProtos = nil
 	if config.RootCAs != nil || path == "" {
 		return config, nil
 	}
