@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -26,8 +27,12 @@ const (
 	writes
 )
 
+// With TLS 1.3, these alerts arrive after the request has left. The server has ended the handshake and read nothing.
+var certificateRefused = regexp.MustCompile(`remote error: tls: (.*certificate|error decrypting message|access denied)`)
+
 // request is a request whose response is decoded as R.
 type request[R any] struct {
+	name   string // for the hook
 	method string
 	route  string // empty for the keyspace's settings
 	query  url.Values
@@ -35,6 +40,8 @@ type request[R any] struct {
 	body   []byte
 	effect effect
 	wait   time.Duration // of a long poll
+	feed   *feedRoute    // shared by the polls of one feed
+	parts  parts[R]      // nil unless it is a batch
 	// decode converts a success. It may return an *Error to fail the attempt.
 	decode func(reply) (R, error)
 }
@@ -50,18 +57,20 @@ func decodeJSON[R any](received reply) (result R, err error) {
 	return result, err
 }
 
-// attempt sends the request once.
-func (r request[R]) attempt(ctx context.Context, s scope, gateway string) (result R, failure *Error) {
+// attempt sends the request once, and reports that to the hook.
+func (r request[R]) attempt(ctx context.Context, s scope, g *gateway, number int) (result R, failure *Error) {
+	traceparent, end := s.client.observe(ctx, Attempt{Operation: r.name, Keyspace: s.keyspace, Gateway: g.url, Number: number})
 	// The transport asks for a second connection only for a GET, or if it wrote nothing to the first.
 	var wasSent atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { wasSent.Store(false) },
 		GotConn: func(httptrace.GotConnInfo) { wasSent.Store(true) },
 	})
+	received, err := r.exchange(ctx, s, g, traceparent)
+	defer func() { end(received.status, failure) }()
 	code := ErrUnreachable
-	received, err := r.exchange(ctx, s, gateway)
 	if err == nil {
-		if failure = received.check(gateway, r.effect); failure != nil {
+		if failure = received.check(g.url, r.effect); failure != nil {
 			return result, failure
 		}
 		if result, err = r.decode(received); err == nil || errors.As(err, &failure) {
@@ -69,13 +78,14 @@ func (r request[R]) attempt(ctx context.Context, s scope, gateway string) (resul
 		}
 		code = ErrBadResponse
 	}
-	failure = code.with("%s", gateway).because(err)
-	failure.MayHaveApplied, failure.RetryAfter = wasSent.Load() && r.effect != reads, backoffMin
+	isRefused := received.status == 0 && certificateRefused.MatchString(err.Error())
+	failure = code.with("%s", g.url).because(err)
+	failure.MayHaveApplied, failure.RetryAfter = wasSent.Load() && r.effect != reads && !isRefused, backoffMin
 	return result, failure
 }
 
-func (r request[R]) exchange(ctx context.Context, s scope, gateway string) (reply, error) {
-	target := gateway + "/v1/keyspaces/" + url.PathEscape(s.keyspace)
+func (r request[R]) exchange(ctx context.Context, s scope, g *gateway, traceparent string) (reply, error) {
+	target := g.url + "/v1/keyspaces/" + url.PathEscape(s.keyspace)
 	if r.route != "" {
 		// The last tenth lets the gateway's own error arrive.
 		query := url.Values{"timeout": {duration(max(1, (timeLeft(ctx)-r.wait)/10*9))}}
@@ -91,12 +101,23 @@ func (r request[R]) exchange(ctx context.Context, s scope, gateway string) (repl
 	if password := s.client.config.Password; password != "" {
 		outgoing.Header.Set("Authorization", "Bearer "+password)
 	}
+	if traceparent != "" {
+		outgoing.Header.Set("Traceparent", traceparent)
+	}
+	transport := g.pool.calls
+	if r.feed != nil {
+		transport = g.pool.feeds
+	}
 	// Unlike http.Client, this follows no redirect, which could turn a write into a GET.
-	response, err := s.client.transport.RoundTrip(outgoing)
+	response, err := transport.RoundTrip(outgoing)
 	if err != nil {
 		return reply{}, err
 	}
 	defer response.Body.Close()
+	if response.Close {
+		// A stopping gateway answers like this, and closes its other connections soon.
+		g.pool.closeIdle()
+	}
 	body, err := io.ReadAll(response.Body)
 	return reply{response.StatusCode, response.Header, body}, err
 }

@@ -10,8 +10,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -19,16 +17,8 @@ import (
 	"time"
 )
 
-const (
-	// Enough for a hedge after 1 s, or several refusals with Retry-After: 1.
-	defaultTimeout = 5 * time.Second
-	// Below the gateway's 75 s, so that the client closes idle connections first.
-	idleTimeout = time.Minute
-	// A dial can outlive the call that started it.
-	dialTimeout = 10 * time.Second
-	// A sixteenth of a gateway's default limit. Further requests wait.
-	connectionsMax = 256
-)
+// Enough for a hedge after 1 s, or several refusals with Retry-After: 1.
+const defaultTimeout = 5 * time.Second
 
 // Level is a consistency level. LOCAL is the datacenter of the gateway that answers.
 type Level string
@@ -57,19 +47,20 @@ type Config struct {
 	Level Level
 	// Timeout limits each call or page, including retries; a context can shorten it. The default is 5 s.
 	Timeout time.Duration
+	// OnAttempt sees each attempt, including retries, hedges and probes.
+	OnAttempt AttemptHook
 }
 
 // Client is a client of one cluster. Create one and share it.
 type Client struct {
-	config    Config
-	transport *http.Transport
+	config       Config
+	gateways     []*gateway
+	recheckPause time.Duration // shorter in tests
 
 	mutex      sync.Mutex
-	current    int                        // index into config.Gateways
-	answeredAt []time.Time                // by gateway; zero if it has failed since
-	probes     map[int]context.CancelFunc // by gateway, while they run
-	probeTimes map[int]time.Duration      // by gateway: the round trip of the latest probe that it answered
-	probeEnded chan struct{}              // closed and replaced whenever a probe ends
+	current    *gateway
+	probes     map[*gateway]context.CancelFunc // the probes that writes wait for
+	probeEnded chan struct{}                   // closed and replaced whenever one of them ends
 }
 
 // New validates the configuration. The client connects on first use.
@@ -90,18 +81,15 @@ func New(config Config) (*Client, error) {
 	if config.Timeout = cmp.Or(config.Timeout, defaultTimeout); config.Timeout < 0 {
 		return nil, ErrInvalid.with("Config.Timeout must be positive, not %v", config.Timeout)
 	}
-	transport := &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
-		TLSClientConfig:     config.TLS,
-		TLSHandshakeTimeout: dialTimeout,
-		IdleConnTimeout:     idleTimeout,
-		MaxConnsPerHost:     connectionsMax,
-		MaxIdleConnsPerHost: connectionsMax,
-		DisableCompression:  true,
+	urls := config.Gateways
+	if len(urls) == 1 {
+		// One URL may lead to several nodes, so hedges and probes get a second pool of connections to it.
+		urls = []string{urls[0], urls[0]}
 	}
+	gateways := convert(urls, func(url string) *gateway { return &gateway{url: url, pool: newPool(config.TLS)} })
 	return &Client{
-		config: config, transport: transport, answeredAt: make([]time.Time, len(config.Gateways)),
-		probes: map[int]context.CancelFunc{}, probeTimes: map[int]time.Duration{}, probeEnded: make(chan struct{}),
+		config: config, gateways: gateways, recheckPause: recheckTime, current: gateways[0],
+		probes: map[*gateway]context.CancelFunc{}, probeEnded: make(chan struct{}),
 	}, nil
 }
 
@@ -110,7 +98,12 @@ func (c *Client) Close() {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.endProbes()
-	c.transport.CloseIdleConnections()
+	for _, g := range c.gateways {
+		if g.endWatch != nil {
+			g.endWatch()
+		}
+		g.pool.closeIdle()
+	}
 }
 
 func gatewayURLs(given []string) ([]string, error) {

@@ -4,15 +4,10 @@ package atoll_test
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
 	"math"
 	"net/http"
-	"net/http/httptest"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,70 +15,8 @@ import (
 	"atoll"
 )
 
-var ctx = context.Background()
-
-// gateways starts a and b, which answer probes and otherwise follow the script. They must be asked in this order.
-func gateways(t *testing.T, order string, script ...http.HandlerFunc) atoll.Keyspace[string] {
-	return probedGateways(t, 2, answer(200, "{}"), order, script...)
-}
-
-func probedGateways(t *testing.T, count int, probe http.HandlerFunc, order string, script ...http.HandlerFunc) atoll.Keyspace[string] {
-	var mutex sync.Mutex
-	var asked string
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler := probe
-		mutex.Lock()
-		if !strings.HasSuffix(r.URL.Path, "/k") {
-			handler, asked = script[len(asked)%len(script)], asked+r.URL.Path[1:2]
-		}
-		mutex.Unlock()
-		handler(w, r)
-	}))
-	t.Cleanup(func() {
-		server.Close()
-		expect(t, asked, order)
-	})
-	roots := x509.NewCertPool()
-	roots.AddCert(server.Certificate())
-	urls := []string{server.URL + "/a", server.URL + "/b"}
-	client, err := atoll.New(atoll.Config{Gateways: urls[:count], Password: "secret", TLS: &tls.Config{RootCAs: roots}, Timeout: 30 * time.Second})
-	expect(t, err, nil)
-	t.Cleanup(client.Close)
-	return atoll.Open(client, "k", atoll.Text())
-}
-
-func answer(status int, body string) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Atoll-Context", "A")
-		w.Header().Set("Atoll-Session", r.Header.Get("Atoll-Session")+"+")
-		w.WriteHeader(status)
-		fmt.Fprint(w, body)
-	}
-}
-
-func refusal(code string, seconds int) string {
-	return fmt.Sprintf(`{"code":%q,"may_have_applied":false,"retry_after":%d}`, code, seconds)
-}
-
-func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
-
-func expect[T comparable](t *testing.T, found, expected T) {
-	t.Helper()
-	if found != expected {
-		t.Fatalf("expected %v, found %v", expected, found)
-	}
-}
-
-func expectError(t *testing.T, err error, code atoll.Code) {
-	t.Helper()
-	if !errors.Is(err, code) {
-		t.Fatalf("expected %v, found %v", code, err)
-	}
-	expect(t, atoll.MayHaveApplied(err), code == atoll.ErrOutcomeUnknown || code == atoll.ErrBatch)
-}
-
 func TestRefusedWriteMovesOnAndRateLimitedOneStays(t *testing.T) {
-	keys := gateways(t, "abb", answer(503, refusal("unavailable", 1)), answer(429, ""), answer(204, ""))
+	keys := gateways(t, "abb", answer(503, refusal("unavailable", 1)), answer(429, ""), written)
 	expect(t, keys.Delete(ctx, "key"), nil)
 }
 
@@ -94,9 +27,9 @@ func TestRetryAfterBeyondTheDeadlineEndsTheCall(t *testing.T) {
 func TestWriteThatMayHaveBeenAppliedIsSentOnce(t *testing.T) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	abort := func(_ http.ResponseWriter, r *http.Request) {
+	abort := func(w http.ResponseWriter, r *http.Request) {
 		cancel()
-		<-r.Context().Done()
+		silence(w, r)
 	}
 	uncertain := answer(503, `{"code":"unavailable","may_have_applied":true,"retry_after":1}`)
 	for _, handler := range []http.HandlerFunc{hangUp, answer(502, ""), uncertain, abort} {
@@ -146,9 +79,9 @@ func TestBatchIsRepeatedOnlyIfAllOfItWasRefused(t *testing.T) {
 
 func TestConcurrentCallsOfSessionPassItsTokenOn(t *testing.T) {
 	var session atoll.Session
-	keys, ended := gateways(t, "aaa", answer(204, "")).WithSession(&session), make(chan error, 3)
+	keys, ended := gateways(t, "aaa", answer(200, "")).WithSession(&session), make(chan error, 3)
 	for range 3 {
-		go func() { ended <- keys.Delete(ctx, "key") }()
+		go func() { ended <- errorOf(keys.Get(ctx, "key")) }()
 	}
 	expect(t, errors.Join(<-ended, <-ended, <-ended), nil)
 	expect(t, session.Token(), "new+++")
@@ -169,10 +102,7 @@ func TestFeedWaitsOutAnOutage(t *testing.T) {
 }
 
 func TestWriteDoesNotSpendItsTimeOnSlowProbes(t *testing.T) {
-	unwanted := func(http.ResponseWriter, *http.Request) { t.Error("the only gateway was probed") }
-	expect(t, probedGateways(t, 1, unwanted, "a", answer(204, "")).Delete(ctx, "key"), nil)
-	silent := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
-	expect(t, probedGateways(t, 2, silent, "a", answer(204, "")).WithTimeout(10*time.Second).Delete(ctx, "key"), nil)
+	expect(t, probedGateways(t, nil, silence, "a", written).WithTimeout(10*time.Second).Delete(ctx, "key"), nil)
 }
 
 func TestWritesShareProbeButNotItsAbortOrError(t *testing.T) {
@@ -180,12 +110,12 @@ func TestWritesShareProbeButNotItsAbortOrError(t *testing.T) {
 	first, abort := context.WithCancel(ctx)
 	defer abort()
 	release := make(chan struct{})
-	keys := probedGateways(t, 2, func(w http.ResponseWriter, r *http.Request) {
+	keys := probedGateways(t, nil, func(w http.ResponseWriter, r *http.Request) {
 		probes.Add(1)
 		abort()
 		<-release
 		answer(403, refusal("forbidden", 0))(w, r)
-	}, "aaa", answer(204, "")).WithTimeout(time.Hour)
+	}, "aaa", written).WithTimeout(time.Hour)
 	aborted, ended := keys.Delete(first, "key"), make(chan error, 3)
 	for range 3 {
 		go func() { ended <- keys.Delete(ctx, "key") }()
@@ -243,7 +173,7 @@ func TestLookupAsksEachGatewayForItsRouteOnce(t *testing.T) {
 }
 
 func TestUpdateThatDeletesPartialReplyReadsAgain(t *testing.T) {
-	keys := gateways(t, "aaaa", answer(200, strings.Repeat("x", 4<<20)), answer(204, ""), answer(200, "rest"), answer(204, ""))
+	keys := gateways(t, "aaaa", answer(200, strings.Repeat("x", 4<<20)), written, answer(200, "rest"), written)
 	_, err := keys.Update(ctx, "key", func([]string) (string, error) { return "", atoll.Delete })
 	expect(t, err, nil)
 }

@@ -109,7 +109,9 @@ func (s scope) find(ctx context.Context, key string, what Option, options []Opti
 func editOperation(key string, edit Edit, options []Option) operation {
 	o := newOperation("edit", key, options)
 	var body editRequest
-	if body, o.err = edit.encode(); o.err == nil {
+	if edit == nil {
+		o.err = ErrInvalid.with("the edit of key %q is nil; pass a MapEdit, SetEdit or SortedSetEdit", key)
+	} else if body, o.err = edit.encode(); o.err == nil {
 		body.Base64, body.Remove, body.Insert = true, convert(body.Remove, toBase64), convert(body.Insert, toBase64)
 		o.body, o.err = json.Marshal(body)
 		o.isEmptyEdit = len(body.Remove)+len(body.Insert)+len(body.Set)+len(body.Add) == 0

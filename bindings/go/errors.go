@@ -36,6 +36,16 @@ const (
 	ErrBatch       Code = "batch"        // some operations of a batch failed
 )
 
+// The codes that only the client's own rules need.
+const (
+	errCursorNotLocal  Code = "cursor-not-local"
+	errRouteNotFound   Code = "route-not-found"
+	errSessionTooLarge Code = "session-too-large"
+	errDenied          Code = "denied"
+)
+
+const unknownDetail = "the write may or may not have been applied; read the key before you repeat it"
+
 // Error describes a failed call.
 type Error struct {
 	Code   Code

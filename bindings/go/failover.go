@@ -1,26 +1,32 @@
 package atoll
 
-// Retries, hedges and the choice of a gateway. bindings/typescript/src/failover.ts has the same rules.
+// The attempts of one request: retries and hedges. bindings/typescript/src/failover.ts has the same rules.
 //
-// Invariant: a write that is not idempotent is sent again only if its previous attempt is known to
-// have had no effect.
+// Invariants:
+//   - A write that is not idempotent is sent again only if its previous attempt is known to have had no effect.
+//   - An error says "not applied" only if that holds for every attempt.
 
 import (
 	"context"
 	"errors"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
+	"slices"
 	"time"
 )
 
 const (
-	// After this much silence, a gateway is probed before it gets a write, which could not fail over.
-	silenceMax = time.Second
 	// The next gateway is also asked after a fifth of the time.
-	hedgesMax  = 5
-	backoffMin = 50 * time.Millisecond
-	backoffMax = time.Second
+	hedgesMax = 5
+	// A batch with failed writes waits this many hedge delays for its other attempts, which may have started one later.
+	mergeHedges = 2
+	backoffMin  = 50 * time.Millisecond
+	backoffMax  = time.Second
 )
+
+// How a gateway of an earlier release refuses what its batches lack. It has run none of the operations.
+var unknownInBatch = regexp.MustCompile("^operations\\[\\d+\\]: unknown (field `(if_version|if_absent|if_present|by|edit)`|variant `(add|edit)`)")
 
 // scope is what the requests of a handle share.
 type scope struct {
@@ -33,10 +39,25 @@ type scope struct {
 
 type settings struct{ Conflict string }
 
-var settingsRequest = request[settings]{method: http.MethodGet, decode: decodeJSON[settings]}
+var settingsRequest = request[settings]{name: "settings", method: http.MethodGet, decode: decodeJSON[settings]}
+
+// feedRoute says where a feed's cursor is valid. At a local level, that is only in one datacenter.
+type feedRoute struct {
+	accepting *gateway
+	refusing  map[*gateway]bool
+}
+
+// parts has the rules for a result whose operations succeed or fail separately.
+type parts[R any] interface {
+	// isIncomplete reports whether the result of another attempt could complete it.
+	isIncomplete(result R) bool
+	merge(first, later R) R
+	// doubt reports its failed writes as unknown, because another attempt may have applied them.
+	doubt(result R) R
+}
 
 type outcome[R any] struct {
-	gateway int
+	gateway *gateway
 	value   R
 	failure *Error
 }
@@ -45,8 +66,14 @@ type outcome[R any] struct {
 type flight[R any] struct {
 	request[R]
 	scope
-	running        map[int]bool // by gateway
-	outcomes       chan outcome[R]
+	hedge    time.Duration
+	next     *gateway
+	running  []*gateway        // in the order of their start
+	unsuited map[*gateway]bool // cannot serve this request, although others may
+	outcomes chan outcome[R]
+	attempts int
+	last     *Error
+	// Whether an attempt without a result may have been applied.
 	mayHaveApplied bool
 }
 
@@ -54,131 +81,154 @@ type flight[R any] struct {
 func (r request[R]) send(ctx context.Context, s scope) (R, error) {
 	// A long poll may wait at two gateways.
 	ctx, cancel := context.WithTimeout(ctx, s.timeout+2*r.wait)
-	f := flight[R]{request: r, scope: s, running: map[int]bool{}, outcomes: make(chan outcome[R])}
+	f := flight[R]{request: r, scope: s, next: s.client.first(), unsuited: map[*gateway]bool{}, outcomes: make(chan outcome[R])}
+	f.hedge = r.wait + max(backoffMin, (timeLeft(ctx)-r.wait)/hedgesMax)
+	if r.feed != nil && r.feed.refusing[f.next] && r.feed.accepting != nil {
+		f.next = r.feed.accepting
+	}
+	s.recheck()
 	value, err := f.run(ctx)
+	if err == nil && r.parts != nil {
+		value = f.merged(ctx, value)
+	} else if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.client.suspect(f.running...)
+	}
 	cancel()
-	for range f.running {
-		if late := <-f.outcomes; late.failure != nil {
-			s.client.suspect(late.gateway)
-			f.mayHaveApplied = f.mayHaveApplied || late.failure.MayHaveApplied
-		} else if err != nil {
+	for len(f.running) > 0 {
+		late := <-f.outcomes
+		if f.finish(late); late.failure == nil && err != nil {
 			value, err = late.value, nil
+		} else if late.failure == nil && r.parts != nil {
+			value = r.parts.merge(value, late.value)
 		}
 	}
-	if err != nil && f.mayHaveApplied && !errors.Is(err, ErrOutcomeUnknown) {
-		const detail = "the write may or may not have been applied; read the key before you repeat it"
-		err = &Error{Code: ErrOutcomeUnknown, Detail: detail, MayHaveApplied: true, cause: err}
+	if f.mayHaveApplied && err == nil && r.parts != nil {
+		value = r.parts.doubt(value)
+	} else if f.mayHaveApplied && err != nil && !errors.Is(err, ErrOutcomeUnknown) {
+		err = &Error{Code: ErrOutcomeUnknown, Detail: unknownDetail, MayHaveApplied: true, cause: err}
 	}
 	return value, err
 }
 
+// run returns the first result.
 func (f *flight[R]) run(ctx context.Context) (none R, err error) {
-	c, hedge := f.client, f.wait+max(backoffMin, (timeLeft(ctx)-f.wait)/hedgesMax)
-	next, outdated := c.preferred(), map[int]bool{}
 	due := time.After(0)
-	var last *Error
 	for failures := 0; ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
 		case <-due:
 			if f.effect != writes {
-				due = time.After(hedge)
-			} else if next = f.responsive(ctx); ctx.Err() != nil {
+				due = time.After(f.hedge)
+			} else if f.next = f.responsive(ctx); ctx.Err() != nil {
 				continue
 			}
-			f.start(ctx, next)
-			next = c.after(next)
+			f.start(ctx)
 		case ended := <-f.outcomes:
-			delete(f.running, ended.gateway)
+			overtaken := f.finish(ended)
 			if ended.failure == nil {
-				c.answered(ended.gateway, f.running)
+				if f.feed != nil {
+					f.feed.accepting = ended.gateway
+				}
+				f.client.answered(ended.gateway, overtaken)
 				return ended.value, nil
 			}
-			f.mayHaveApplied = f.mayHaveApplied || ended.failure.MayHaveApplied
-			switch {
-			case ended.failure.Code == "route-not-found":
-				// During an upgrade, another gateway may have the route.
-				c.failed(ended.gateway)
-				if outdated[ended.gateway] = true; len(outdated) == len(c.config.Gateways) {
-					return none, ended.failure
+			if ctx.Err() != nil && ended.failure.RetryAfter > 0 {
+				if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					f.client.suspect(ended.gateway)
 				}
-			case ended.failure.RetryAfter == 0:
-				c.answered(ended.gateway, f.running)
-				return none, ended.failure
-			case ctx.Err() != nil:
-				c.suspect(ended.gateway)
 				continue
-			case ended.failure.Status == http.StatusTooManyRequests:
-				// A rate limit applies to the client, and is no reason to leave the gateway.
-				next = ended.gateway
-			default:
-				c.failed(ended.gateway)
 			}
-			last, failures = ended.failure, failures+1
-			pause := c.pause(last, failures)
+			if !f.mayRetry(ended, overtaken) {
+				return none, f.last
+			}
+			failures++
+			pause := f.client.pause(ended.failure, failures)
 			if len(f.running) == 0 && (pause >= timeLeft(ctx) || f.mayHaveApplied && f.effect == writes) {
-				return none, last
+				return none, orTimeout(f.last)
 			}
 			due = time.After(pause)
 		}
 	}
-	return none, interrupted(ctx, last)
+	return none, interrupted(ctx, f.last)
 }
 
-func (f *flight[R]) start(ctx context.Context, gateway int) {
-	if f.running[gateway] {
+// merged completes the result of a batch with those of the attempts that are still running.
+func (f *flight[R]) merged(ctx context.Context, result R) R {
+	end := time.After(mergeHedges * f.hedge)
+	for len(f.running) > 0 && f.parts.isIncomplete(result) {
+		select {
+		case ended := <-f.outcomes:
+			if f.finish(ended); ended.failure == nil {
+				result = f.parts.merge(result, ended.value)
+			}
+		case <-end:
+			return result
+		case <-ctx.Done():
+			return result
+		}
+	}
+	return result
+}
+
+func (f *flight[R]) start(ctx context.Context) {
+	g := f.next
+	if f.next = f.client.after(g); slices.Contains(f.running, g) {
 		return
 	}
-	f.running[gateway] = true
-	go func() {
-		value, failure := f.attempt(ctx, f.scope, f.client.config.Gateways[gateway])
-		f.outcomes <- outcome[R]{gateway, value, failure}
-	}()
+	f.running, f.attempts = append(f.running, g), f.attempts+1
+	go func(number int) {
+		value, failure := f.attempt(ctx, f.scope, g, number)
+		f.outcomes <- outcome[R]{g, value, failure}
+	}(f.attempts)
 }
 
-func (c *Client) preferred() int {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	return c.current
+// finish records the end of an attempt, and returns the gateways that were asked earlier and have not answered.
+func (f *flight[R]) finish(ended outcome[R]) (overtaken []*gateway) {
+	f.mayHaveApplied = f.mayHaveApplied || ended.failure != nil && ended.failure.MayHaveApplied
+	position := slices.Index(f.running, ended.gateway)
+	f.running = slices.Delete(f.running, position, position+1)
+	return f.running[:position]
 }
 
-func (c *Client) after(gateway int) int {
-	return (gateway + 1) % len(c.config.Gateways)
-}
-
-func (c *Client) answered(gateway int, overtaken map[int]bool) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.answeredAt[gateway] = time.Now()
-	if overtaken[c.current] || c.isSilent() {
-		c.current = gateway
+// mayRetry records a failed attempt, and reports whether another one may succeed.
+func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
+	c, g, failure := f.client, ended.gateway, ended.failure
+	hasOthers := func() bool {
+		f.unsuited[g] = true
+		return len(f.unsuited) < len(c.gateways)
 	}
-}
-
-// suspect makes the next write probe a gateway that may be frozen.
-func (c *Client) suspect(gateway int) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.answeredAt[gateway] = time.Time{}
-}
-
-func (c *Client) failed(gateway int) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.leave(gateway)
-}
-
-// leave moves on from a gateway that has failed. The caller holds the mutex.
-func (c *Client) leave(gateway int) {
-	c.answeredAt[gateway] = time.Time{}
-	if c.current == gateway {
-		c.current = c.after(gateway)
+	if failure.Code == errCursorNotLocal && f.feed != nil {
+		// The gateway still suits other calls. While any other may accept the cursor, the feed has only an outage.
+		if f.feed.refusing[g] = true; hasOthers() {
+			return true
+		}
 	}
+	isOldBatch := failure.Code == ErrInvalid && unknownInBatch.MatchString(failure.Detail)
+	if f.last = failure; isOldBatch {
+		const detail = "%s is too old for conditions, additions and edits in a batch, and wrote nothing; upgrade its node"
+		f.last = ErrInvalid.with(detail, g.url)
+		f.last.Status = failure.Status
+	}
+	switch {
+	case isOldBatch, failure.Code == errRouteNotFound:
+		// During an upgrade, another gateway may have the feature.
+		c.failed(g, failure)
+		return hasOthers()
+	case failure.RetryAfter == 0:
+		c.answered(g, overtaken)
+		return false
+	case failure.Status == http.StatusTooManyRequests:
+		// A rate limit applies to the client, and is no reason to leave the gateway.
+		f.next = g
+	default:
+		c.failed(g, failure)
+	}
+	return true
 }
 
 // pause is positive after a refusal for load, and whenever every gateway has had its turn.
 func (c *Client) pause(last *Error, failures int) time.Duration {
-	count := len(c.config.Gateways)
+	count := len(c.gateways)
 	if last.Status != http.StatusTooManyRequests && last.Code != ErrOverloaded && failures%count != 0 {
 		return 0
 	}
@@ -196,8 +246,14 @@ func interrupted(ctx context.Context, last *Error) *Error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ErrAborted.with("the call was aborted").because(ctx.Err())
 	}
+	// A copy, because the hook has seen the original.
+	failure := *orTimeout(last)
+	return failure.because(errors.Join(failure.cause, ctx.Err()))
+}
+
+func orTimeout(last *Error) *Error {
 	if last == nil {
-		last = &Error{Code: ErrTimeout, Detail: "the call did not finish in time", RetryAfter: backoffMin}
+		return &Error{Code: ErrTimeout, Detail: "the call did not finish in time", RetryAfter: backoffMin}
 	}
-	return last.because(errors.Join(last.cause, ctx.Err()))
+	return last
 }

@@ -41,15 +41,8 @@ type response struct {
 	session string
 }
 
-type batchResponse struct {
-	Results []response
-	Session string
-}
-
 var routes = map[string]struct{ method, route string }{
 	"get":    {http.MethodGet, "keys"},
-	"set":    {http.MethodPut, "keys"},
-	"delete": {http.MethodDelete, "keys"},
 	"touch":  {http.MethodPost, "touch"},
 	"add":    {http.MethodPost, "add"},
 	"edit":   {http.MethodPost, "edit"},
@@ -83,72 +76,33 @@ func (s scope) runOne(ctx context.Context, o operation) (result response, err er
 		return result, o.err
 	}
 	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
-		// A batch enforces or refuses an ID. The route of add may ignore it, and a retry would count twice.
-		if o.params["request_id"] != nil || len(token) > headerTokenBytesMax && o.op != "lookup" {
-			batch, err := s.sendBatch(ctx, []operation{o}, token, func(r response) bool { return r.Error == nil })
-			if err == nil {
-				result = batch.Results[0]
-				result.Key, result.KeyBase64 = o.key, nil
+		if !o.needsBatch(token) {
+			r := o.request()
+			if token != "" {
+				r.header.Set("Atoll-Session", token)
 			}
-			return batch.Session, err
+			// Batches can grow a token beyond gateway.session_bytes_max, which limits only the header.
+			if result, err = r.send(ctx, s); o.op == "lookup" || !errors.Is(err, errSessionTooLarge) {
+				return result.session, err
+			}
 		}
-		r := o.request()
-		if token != "" {
-			r.header.Set("Atoll-Session", token)
+		batch, err := s.sendBatchOfOne(ctx, o, token)
+		if err == nil {
+			result = batch.Results[0]
+			result.Key, result.KeyBase64 = o.key, nil
 		}
-		result, err = r.send(ctx, s)
-		return result.session, err
+		return batch.Session, err
 	})
 	return result, err
 }
 
-func (s scope) runBatch(ctx context.Context, operations []operation) (results []response, err error) {
-	sent := slices.DeleteFunc(slices.Clone(operations), operation.isSkipped)
-	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
-		batch, err := s.sendBatch(ctx, sent, token, func(r response) bool {
-			return r.Error == nil || r.Error.RetryAfterSeconds == 0 || r.Error.MayHaveApplied
-		})
-		results = batch.Results
-		return batch.Session, err
-	})
-	if err != nil {
-		return nil, err
+func (o operation) needsBatch(token string) bool {
+	// A proxy repeats a PUT or DELETE whose reply is lost, but not a POST.
+	if o.op == "set" || o.op == "delete" {
+		return true
 	}
-	for i, o := range operations {
-		if o.isSkipped() {
-			results = slices.Insert(results, i, response{})
-		}
-	}
-	return results, nil
-}
-
-// sendBatch treats a batch in which no result isDecided as one failed request, which may be retried.
-func (s scope) sendBatch(ctx context.Context, operations []operation, token string, isDecided func(response) bool) (none batchResponse, err error) {
-	r := request[batchResponse]{method: http.MethodPost, route: "batch", query: url.Values{"types": {"true"}}}
-	for _, o := range operations {
-		if o.err != nil {
-			return none, o.err
-		}
-		r.effect = max(r.effect, o.effect())
-	}
-	r.decode = func(received reply) (batchResponse, error) {
-		batch, err := decodeJSON[batchResponse](received)
-		if err == nil && len(batch.Results) != len(operations) {
-			err = fmt.Errorf("%d results for %d operations", len(batch.Results), len(operations))
-		}
-		if err == nil && len(operations) > 0 && !slices.ContainsFunc(batch.Results, isDecided) {
-			err = batch.Results[0].Error.failure()
-		}
-		return batch, err
-	}
-	body := map[string]any{"operations": convert(operations, operation.members)}
-	if token != "" {
-		body["session"] = token
-	}
-	if r.body, err = json.Marshal(body); err != nil {
-		return none, err
-	}
-	return r.send(ctx, s)
+	// A batch enforces or refuses an ID. The route of add may ignore it, and a retry would count twice.
+	return o.params["request_id"] != nil || len(token) > headerTokenBytesMax && o.op != "lookup"
 }
 
 // members returns the operation's JSON in a batch.
@@ -165,23 +119,15 @@ func (o operation) members() map[string]any {
 }
 
 func (o operation) request() request[response] {
-	query, header := url.Values{"key": {o.key}}, http.Header{}
+	query := url.Values{"key": {o.key}}
 	setUnlessZero(query, "types", o.op == "get" || o.op == "touch")
+	// The gateway refuses a parameter that the route does not take, such as a condition.
 	for name, value := range o.params {
-		switch name {
-		case "if_absent":
-			header.Add("If-None-Match", "*")
-		case "if_present":
-			header.Add("If-Match", "*")
-		case "if_version":
-			header.Add("If-Match", fmt.Sprintf("%q", value))
-		default:
-			query.Set(name, fmt.Sprint(value))
-		}
+		query.Set(name, fmt.Sprint(value))
 	}
 	return request[response]{
-		method: routes[o.op].method, route: routes[o.op].route,
-		query: query, header: header, body: o.body, effect: o.effect(), decode: o.decode,
+		name: o.op, method: routes[o.op].method, route: routes[o.op].route,
+		query: query, header: http.Header{}, body: o.body, effect: o.effect(), decode: o.decode,
 	}
 }
 
@@ -198,8 +144,6 @@ func (o operation) decode(received reply) (result response, err error) {
 		result.lookup, err = decodeJSON[lookupResponse](received)
 	case result.Context == "":
 		err = errors.New("the response has no Atoll-Context header; check the URL and any proxy")
-	case o.op == "set", o.op == "delete":
-		result.Siblings = int(received.number("Atoll-Siblings"))
 	case received.status != http.StatusOK:
 		result.Values = []storedValue{}
 		err = json.Unmarshal(received.body, &result)

@@ -1,0 +1,131 @@
+package atoll
+
+// The batch request, and how the results of its attempts combine.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+)
+
+type batchResponse struct {
+	Results []response
+	Session string
+}
+
+// batchParts implements [parts].
+type batchParts struct {
+	operations []operation
+	// Two tokens cannot be merged, and a session must cover every result that it returns.
+	hasSession bool
+}
+
+// runBatch treats a batch whose operations are all refused as one failed attempt, which may be retried.
+func (s scope) runBatch(ctx context.Context, operations []operation) (results []response, err error) {
+	sent := slices.DeleteFunc(slices.Clone(operations), operation.isSkipped)
+	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
+		r, err := batchRequest(sent, token, func(r response) bool {
+			return r.Error == nil || r.Error.RetryAfterSeconds == 0 || r.Error.MayHaveApplied
+		})
+		if err != nil {
+			return "", err
+		}
+		r.parts = batchParts{sent, token != ""}
+		batch, err := r.send(ctx, s)
+		results = batch.Results
+		return batch.Session, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range operations {
+		if o.isSkipped() {
+			results = slices.Insert(results, i, response{})
+		}
+	}
+	return results, nil
+}
+
+// sendBatchOfOne lets the operation's error fail the attempt, as on a route of its own.
+func (s scope) sendBatchOfOne(ctx context.Context, o operation, token string) (batchResponse, error) {
+	r, err := batchRequest([]operation{o}, token, func(r response) bool { return r.Error == nil })
+	if err != nil {
+		return batchResponse{}, err
+	}
+	r.name = o.op
+	return r.send(ctx, s)
+}
+
+// batchRequest returns a request whose attempt fails if no result isDecided.
+func batchRequest(operations []operation, token string, isDecided func(response) bool) (r request[batchResponse], err error) {
+	r = request[batchResponse]{name: "batch", method: http.MethodPost, route: "batch", query: url.Values{"types": {"true"}}}
+	for _, o := range operations {
+		if o.err != nil {
+			return r, o.err
+		}
+		r.effect = max(r.effect, o.effect())
+	}
+	r.decode = func(received reply) (batchResponse, error) {
+		batch, err := decodeJSON[batchResponse](received)
+		if err == nil && len(batch.Results) != len(operations) {
+			err = fmt.Errorf("%d results for %d operations", len(batch.Results), len(operations))
+		}
+		if err == nil && len(operations) > 0 && !slices.ContainsFunc(batch.Results, isDecided) {
+			err = batch.Results[0].Error.failure()
+		}
+		return batch, err
+	}
+	body := map[string]any{"operations": convert(operations, operation.members)}
+	if token != "" {
+		body["session"] = token
+	}
+	r.body, err = json.Marshal(body)
+	return r, err
+}
+
+func (p batchParts) isIncomplete(batch batchResponse) bool {
+	for i, o := range p.operations {
+		if !p.hasSession && o.effect() != reads && batch.Results[i].Error != nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (p batchParts) merge(first, later batchResponse) batchResponse {
+	if p.hasSession {
+		return p.doubt(first)
+	}
+	// A read must see the earlier writes of its key, so it comes from the attempt that alone applied the latest.
+	merged, sources := slices.Clone(first.Results), map[string][]response{}
+	for i, o := range p.operations {
+		result, other := first.Results[i], later.Results[i]
+		switch isRead := o.effect() == reads; {
+		case isRead && sources[o.key] != nil:
+			merged[i] = sources[o.key][i]
+		case isRead && result.Error != nil:
+			merged[i] = other
+		case isRead:
+		case result.Error == nil && other.Error != nil:
+			sources[o.key] = first.Results
+		case result.Error != nil && other.Error == nil:
+			merged[i], sources[o.key] = other, later.Results
+		case result.Error != nil && other.Error.MayHaveApplied:
+			merged[i] = other
+		}
+	}
+	return batchResponse{Results: merged}
+}
+
+func (p batchParts) doubt(batch batchResponse) batchResponse {
+	for i, o := range p.operations {
+		if found := batch.Results[i].Error; found != nil && !found.MayHaveApplied && o.effect() != reads {
+			unknown := Error{Code: ErrOutcomeUnknown, Detail: unknownDetail, MayHaveApplied: true, cause: found.failure()}
+			batch.Results[i].Error = &problem{Error: unknown}
+		}
+	}
+	return batch
+}
