@@ -38,6 +38,8 @@ class Operation:
         _expires_at: float | None = None,
     ) -> None:
         version = None if if_version is ... else if_version
+        if isinstance(version, (str, bytes)):
+            raise TypeError(f"if_version is an int, or None for a missing key, not {version!r}")
         check_range("flags", flags, 0, FLAGS_MAX)
         check_range("if_version", version, 0, VERSION_MAX)
         self.key = to_bytes(key)
@@ -196,6 +198,8 @@ class Add(Change[Added]):
         renew_ttl: Duration | None = None,
         once: RequestId | None = None,
     ) -> None:
+        if amount is None:
+            raise TypeError("amount is an int, not None; omit it to add 1")
         for name, number in (("amount", amount), ("at_least", at_least), ("at_most", at_most)):
             check_range(name, number, -(2**63), 2**63 - 1)
         super().__init__("add", key, (amount, at_least, at_most), ttl, renew_ttl, once)

@@ -26,6 +26,17 @@ def test_a_failed_condition_has_the_current_version(keys):
     assert keys.get("name") is None
 
 
+def test_a_missing_amount_and_an_empty_version_write_nothing(keys):
+    for wrong in [lambda: keys.add("unset", None), lambda: atoll.Add("unset", None)]:
+        with pytest.raises(TypeError, match="amount is an int"):
+            wrong()
+    with pytest.raises(TypeError, match="amounts and scores"):
+        keys.edit_map("unset", add={"n": None})
+    with pytest.raises(TypeError, match="if_version is an int"):
+        keys.set("unset", "x", if_version="")
+    assert keys.get("unset") is None
+
+
 def test_additions_and_updates_are_atomic(keys):
     def work(_):
         keys.add("count")
