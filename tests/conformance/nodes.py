@@ -72,10 +72,15 @@ class Node:
         config.write_text(CONFIG.format(**vars(self)))
         for bound in self.reserved:
             bound.close()
-        command = [atoll, "node", "--config", config, "--new-cluster", "--watch-stdin"]
-        with config.with_suffix(".log").open("w") as log:
+        self.command = [atoll, "node", "--config", config, "--watch-stdin"]
+        self.log, self.cleanup = config.with_suffix(".log"), cleanup
+        self.spawn("--new-cluster")
+
+    def spawn(self, *options: str) -> None:
+        command = [*self.command, *options]
+        with self.log.open("a") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log)
-        cleanup.callback(cleanup.enter_context(self.process).kill)
+        self.cleanup.callback(self.cleanup.enter_context(self.process).kill)
 
 
 class Cluster:
@@ -103,6 +108,19 @@ class Cluster:
 
     def wait_until_healthy(self) -> None:
         eventually(lambda: self.cli("status --check"))
+
+    def restart(self, node: Node) -> None:
+        """Stop the node gracefully, start it, and wait until the cluster is healthy."""
+
+        def start() -> None:
+            # It ends at once if a client has taken its port meanwhile.
+            if node.process.poll() is not None:
+                node.spawn()
+            self.cli("status --check")
+
+        node.process.terminate()
+        assert node.process.wait(PATIENCE_SECONDS) == 0, node.log.read_text()
+        eventually(start)
 
     def cli(self, arguments: str) -> str:
         ended = subprocess.run(

@@ -2,9 +2,13 @@
 
 import json
 import signal
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 
+import nginx
 from nodes import KINDS, Cluster, eventually
 from relays import MARK
 from sdks import Failure, Sdk, at_once
@@ -251,19 +255,26 @@ def a_session_continues_in_every_sdk(_: Cluster, sdks: list[Sdk]) -> None:
             assert len(continued) > len(fresh), f"{reader.name} has dropped the token"
 
 
+@contextmanager
+def losing_a_reply(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
+    cluster.loss.is_armed = True
+    try:
+        yield
+    finally:
+        victim, cluster.loss.victim, cluster.loss.is_armed = cluster.loss.victim, None, False
+        assert victim, f"{sdk.name}: no reply was lost"
+
+
 def add_without_reply(cluster: Cluster, sdk: Sdk, kind: str, key: str, once: str = "") -> str:
     """Return the sum, or the kind of the error."""
     sdk.connect(cluster, [node.relayed_url for node in cluster.nodes])
     sdk("add", kind, key, value=10)
-    cluster.loss.is_armed = True
     try:
-        return sdk("add", kind, key, value=1, once=once, timeout=3)[0]
+        with losing_a_reply(cluster, sdk):
+            return sdk("add", kind, key, value=1, once=once, timeout=3)[0]
     except Failure as failure:
         assert failure.may_have_applied, failure
         return failure.kind
-    finally:
-        victim, cluster.loss.victim, cluster.loss.is_armed = cluster.loss.victim, None, False
-        assert victim, f"{sdk.name}: no reply was lost"
 
 
 def expect_sum(sdk: Sdk, kind: str, key: str, total: int) -> None:
@@ -288,6 +299,76 @@ def a_lost_reply_with_a_request_id_counts_once(cluster: Cluster, sdks: list[Sdk]
         assert outcome in permitted, f"{sdk.name}: {outcome}"
         eventually(partial(sdk, "add", "merged", key, value=1, once=once))
         expect_sum(sdk, "merged", key, 11)
+
+
+@contextmanager
+def losing_a_reply_behind_nginx(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
+    """Each loss gets a new nginx, because it avoids a node for 10 s after a failure."""
+    try:
+        with nginx.running([node.relayed_url for node in cluster.nodes]) as url:
+            sdk.connect(cluster, [url])
+            with losing_a_reply(cluster, sdk):
+                yield
+    finally:
+        sdk.connect(cluster)
+
+
+@together
+def nginx_repeats_no_write_whose_reply_is_lost(cluster: Cluster, sdks: list[Sdk]) -> None:
+    over_http = [sdk for sdk in sdks if sdk.name in ("typescript", "go")]
+    if not over_http or not nginx.is_available():
+        return
+    for sdk in over_http:
+        lossy, key = partial(losing_a_reply_behind_nginx, cluster, sdk), f"{sdk.name}:nginx"
+        # A repeated write would fail its own condition, and the update would then run again.
+        with lossy():
+            sdk.fails("unknown", "update", "serial", key, value=MARK)
+        sdk.expect(sdk("get", "serial", key), [json.dumps([MARK])])
+        key += MARK
+        with lossy():
+            sdk.fails("unknown", "set", "serial", key, value="claim", condition="absent")
+        sdk.expect(sdk("get", "serial", key), ["claim"])
+        with lossy():
+            sdk.fails("unknown", "delete", "serial", key, condition="present")
+        sdk.expect(sdk("get", "serial", key), [])
+        with lossy():
+            sdk.fails("unknown", "add", "serial", key, value=1)
+        with lossy():
+            sdk.expect(sdk("get", "serial", key), ["1"])
+        [once] = sdk("new-id", "merged")
+        with lossy():
+            sdk.expect(sdk("add", "merged", key, value=1, once=once), ["1", "true"])
+
+
+@together
+def a_rolling_restart_fails_no_call(cluster: Cluster, sdks: list[Sdk]) -> None:
+    is_over = threading.Event()
+
+    def work(sdk: Sdk) -> None:
+        key, token, rounds = f"{sdk.name}:rolling", "new", 0
+        sdk("set", "siblings", key, value=rounds)
+        cursor, *_ = sdk("changes", "siblings", key)
+        while not is_over.is_set():
+            rounds += 1
+            for kind in ("merged", "serial"):
+                sdk("add", kind, key, value=1)
+            [token] = sdk("set", "siblings", key, value=rounds, session=token)
+            value, token = sdk("get", "siblings", key, level="ONE", session=token)
+            sdk.expect(value, str(rounds))
+            cursor, *_ = sdk("changes", "siblings", key, cursor=cursor)
+        for kind in ("merged", "serial"):
+            sdk.expect(sdk("get", kind, key), [str(rounds)])
+
+    cluster.wait_until_healthy()
+    at_once(sdks, lambda sdk: sdk.connect(cluster))
+    with ThreadPoolExecutor(1) as thread:
+        working = thread.submit(at_once, sdks, work)
+        try:
+            for node in cluster.nodes:
+                cluster.restart(node)
+        finally:
+            is_over.set()
+        working.result()
 
 
 def survive(cluster: Cluster, sdks: list[Sdk], fault: signal.Signals) -> None:
