@@ -59,6 +59,11 @@ func decodeJSON[R any](received reply) (result R, err error) {
 
 // attempt sends the request once, and reports that to the hook.
 func (r request[R]) attempt(ctx context.Context, s scope, g *gateway, number int) (result R, failure *Error) {
+	// A write could miss the alert, and have an unknown outcome. The probe before it shows whether the refusal holds.
+	if refusal := g.refusal.Load(); refusal != nil && r.effect == writes {
+		copied := *refusal
+		return result, &copied
+	}
 	traceparent, end := s.client.observe(ctx, Attempt{Operation: r.name, Keyspace: s.keyspace, Gateway: g.url, Number: number})
 	// The transport asks for a second connection only for a GET, or if it wrote nothing to the first.
 	var wasSent atomic.Bool
@@ -70,6 +75,7 @@ func (r request[R]) attempt(ctx context.Context, s scope, g *gateway, number int
 	defer func() { end(received.status, failure) }()
 	code := ErrUnreachable
 	if err == nil {
+		g.refusal.Store(nil)
 		if failure = received.check(g.url, r.effect); failure != nil {
 			return result, failure
 		}
@@ -81,6 +87,9 @@ func (r request[R]) attempt(ctx context.Context, s scope, g *gateway, number int
 	isRefused := received.status == 0 && certificateRefused.MatchString(err.Error())
 	failure = code.with("%s", g.url).because(err)
 	failure.MayHaveApplied, failure.RetryAfter = wasSent.Load() && r.effect != reads && !isRefused, backoffMin
+	if isRefused {
+		g.refusal.Store(failure)
+	}
 	return result, failure
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -141,4 +142,22 @@ func TestTLSConfigMayOfferHTTP2(t *testing.T) {
 	config.TLS.NextProtos = protocols
 	expect(t, errorOf(open(t, atoll.New, config).Get(ctx, "key")), nil)
 	expect(t, len(config.TLS.NextProtos), 2)
+}
+
+func TestRefusedClientCertificateIsNoUnknownOutcome(t *testing.T) {
+	config := serve(t, &tls.Config{ClientAuth: tls.RequireAnyClientCert, NextProtos: []string{"http/1.1"}}, written)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var probes atomic.Int32
+	config.Timeout = time.Hour
+	config.OnAttempt = func(_ context.Context, attempt *atoll.Attempt) func(atoll.AttemptResult) {
+		if attempt.Operation != "probe" {
+			t.Error("the write was sent")
+			cancel()
+		} else if probes.Add(1) == 6 {
+			cancel()
+		}
+		return nil
+	}
+	expectError(t, open(t, atoll.New, config).Delete(ctx, "key"), atoll.ErrAborted)
 }

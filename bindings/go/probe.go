@@ -1,7 +1,7 @@
 package atoll
 
 // Probes keep writes away from a frozen gateway, and bring calls back to a preferred one.
-// Only calls start probes, so an idle client falls silent. A probe's result fails no call.
+// Only calls start probes, so an idle client falls silent.
 
 import (
 	"context"

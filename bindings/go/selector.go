@@ -8,6 +8,7 @@ package atoll
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,6 +18,8 @@ const renewPauseMin = time.Second
 type gateway struct {
 	url  string
 	pool pool
+	// Its refusal of the client's certificate, unless it has answered since.
+	refusal atomic.Pointer[Error]
 
 	// The client's mutex guards the rest.
 	answeredAt   time.Time     // zero if it has failed since

@@ -84,6 +84,8 @@ export class Gateway {
   readonly #pool: Pool;
   readonly #login: Record<string, string>;
   readonly #onAttempt: AttemptHook | undefined;
+  /** Its refusal of the client's certificate, unless it has answered since. */
+  #refusal: AtollError | undefined;
 
   constructor(url: string, { password, tls, onAttempt }: GatewayOptions) {
     if (!/^https?:\/\//.test(url) || !URL.canParse(url))
@@ -98,6 +100,9 @@ export class Gateway {
   /** Starts attempt `number` of a request. */
   send<R>(request: Request<R>, number: number, timeoutMs: number): Sending<R> {
     const { operation, keyspace, effect } = request;
+    // A write could miss the alert, and have an unknown outcome. The probe before it shows whether the refusal holds.
+    if (effect === "write" && this.#refusal)
+      return { outcome: Promise.resolve({ gateway: this, error: this.#refusal }), cancel: () => false };
     const { outgoing, wasSent } = this.#open(request, this.#path(request, timeoutMs));
     const attempt = { operation, keyspace, gateway: this.url, number, traceparent: request.traceparent };
     const [traceparent, end] = observe(this.#onAttempt, attempt);
@@ -108,6 +113,7 @@ export class Gateway {
       try {
         const reply = await exchange(outgoing, request.body);
         status = reply.status;
+        this.#refusal = undefined;
         // A stopping gateway answers like this, and closes its other connections soon.
         if (reply.header("connection") === "close") this.#pool.closeIdle();
         if (status >= 300) this.#check(reply, effect);
@@ -118,7 +124,9 @@ export class Gateway {
         const detail = `${this.#url.origin}: ${code === "aborted" ? "the attempt was cancelled" : cause}`;
         const isRefused = status === undefined && CERTIFICATE_REFUSED.test(detail);
         const may_have_applied = wasSent() && effect !== "read" && !isRefused;
-        return { gateway: this, error: new AtollError({ code, detail, retry_after: 0, may_have_applied }, cause) };
+        const error = new AtollError({ code, detail, retry_after: 0, may_have_applied }, cause);
+        if (isRefused) this.#refusal = error;
+        return { gateway: this, error };
       }
     };
     const outcome = receive();

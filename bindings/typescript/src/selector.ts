@@ -1,7 +1,7 @@
 // The choice of a gateway. bindings/go/selector.go has the same rules.
 //
 // Calls start at the current gateway. It changes when it fails, when another one overtakes it, and when an earlier one
-// of the list has become stable. Only calls start probes, so an idle client falls silent. A probe's result fails no call.
+// of the list has become stable. Only calls start probes, so an idle client falls silent.
 
 import type { Deadline } from "./deadline.js";
 import { type AtollError, invalid } from "./errors.js";

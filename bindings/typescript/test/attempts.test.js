@@ -1,6 +1,7 @@
 // A result is true of every attempt, and the hook sees each of them.
 
 import assert from "node:assert/strict";
+import http from "node:http";
 import { test } from "node:test";
 import { AtollError, BatchError, requestId, Session } from "atoll";
 import { batch, failed, gateways, hangUp, ok, problem, silence, written } from "./gateways.js";
@@ -109,4 +110,28 @@ test("a faulty hook or traceparent fails no call", async (t) => {
   const keys = connect({ onAttempt: () => assert.fail("faulty") }).keyspace("k");
   await keys.get("key", { traceparent: "no\ntrace" });
   assert.deepEqual([warn.mock.callCount(), received[0]?.request.headers.traceparent], [1, undefined]);
+});
+
+test("after its certificate is refused, a client sends no write until a probe succeeds", async (t) => {
+  const { keys, probes, asked } = await gateways(t, written);
+  const { request } = http;
+  let refusals = 0;
+  t.mock.method(http, "request", (/** @type {URL} */ url, /** @type {http.RequestOptions} */ options) => {
+    const outgoing = request(url, options);
+    if (++refusals <= 4) outgoing.once("socket", (socket) => socket.destroy(new Error("tlsv1 alert unknown ca")));
+    if (refusals <= 5) assert.equal(options.method, "GET");
+    return outgoing;
+  });
+  await keys.delete("key");
+  assert.deepEqual([probes.asked.length, asked().length], [1, 1]);
+});
+
+test("a token beyond the gateway's limit for headers travels in a batch", async (t) => {
+  const { client, received } = await gateways(
+    t,
+    problem(400, "session-too-large", { retry_after: undefined }),
+    written,
+  );
+  await client.keyspace("k", { session: new Session("long") }).read("key");
+  assert.match(received[1]?.body ?? "", /"session":"long"/);
 });
