@@ -135,6 +135,9 @@ impl Invocation<'_> {
     }
 
     /// The reply with its extensions and size.
+    ///
+    /// A bulk call between datacenters waits as long as bulk data moves, because it may be queued behind that. It does not wait for
+    /// the data of later calls, which steady traffic never lets end.
     pub(crate) async fn in_full(self) -> Result<Answered, CallError> {
         let Self { peers, mut deadline, .. } = self;
         let (to, class) = (self.link().ok_or(CallError::NotSent)?, self.priority().class);
@@ -143,11 +146,17 @@ impl Invocation<'_> {
         let now = peers.env.mono();
         let timeout = deadline.since(now);
         let sent_bytes = self.send(&to, id, now).map_err(|_| CallError::NotSent)?;
+        let mut delivered_by = None;
         loop {
             if let Some(frame) = peers.env.until(deadline, &mut reply).await {
                 return Answered::decode(frame.ok(), sent_bytes);
             }
             let path = peers.wan.path_to(to.peer).filter(|_| class == Class::Bulk);
+            let idle = path.as_ref().and_then(|path| path.bulk_idle(to.id)).filter(|at| *at > now);
+            delivered_by = delivered_by.or(idle);
+            if delivered_by.is_some_and(|at: MonoTime| idle >= Some(at.after(timeout))) {
+                return Err(CallError::Deadline);
+            }
             let extended =
                 path.and_then(|path| path.bulk_progress(to.id)).map(|at| at.after(timeout));
             deadline = extended.filter(|at| *at > peers.env.mono()).ok_or(CallError::Deadline)?;

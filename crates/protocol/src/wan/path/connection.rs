@@ -11,6 +11,9 @@ use crate::collections::VecMap;
 use crate::time::MonoTime;
 use crate::wan::{BODY_BYTES_MAX, Bundle, Channel, Class};
 
+/// After this time without bulk data in either direction, no bulk message is still on its way: about two round trips.
+const BULK_PAUSE: Duration = Duration::from_millis(500);
+
 /// How many congestion windows of data a channel may have unconfirmed: one on the wire, one held up behind a lost packet, and one
 /// that lets the window grow.
 const WINDOWS_IN_FLIGHT: usize = 3;
@@ -46,6 +49,8 @@ pub(super) struct Connection {
     pub(super) last_sent: MonoTime,
     /// When bulk data last moved in either direction, or the peer had some queued.
     pub(super) bulk_progress: MonoTime,
+    /// When the connection last worked although no bulk data had moved for [`BULK_PAUSE`].
+    pub(super) bulk_idle: MonoTime,
     in_flight: VecMap<Channel, Window>,
     receipts: VecMap<Channel, u64>,
     receipts_due: Option<MonoTime>,
@@ -189,6 +194,10 @@ impl Connection {
         }
         if bundle.header.has_bulk {
             self.bulk_progress = now;
+        } else if now.since(self.bulk_progress) >= BULK_PAUSE
+            && self.undelivered_since(Class::Bulk).is_none()
+        {
+            self.bulk_idle = now;
         }
         let Some(channel) = bundle.header.channel else { return };
         let highest = self.receipts.entry(channel).or_default();

@@ -325,6 +325,11 @@ impl Path {
         Some(if is_throttled { now } else { connection.bulk_progress })
     }
 
+    /// When a working connection last had no bulk data to carry in either direction.
+    pub fn bulk_idle(&self, connection: u64) -> Option<MonoTime> {
+        Some(self.connections.get(&connection)?.bulk_idle)
+    }
+
     /// When anything was last sent on a connection.
     pub fn last_sent(&self, connection: u64) -> Option<MonoTime> {
         Some(self.connections.get(&connection)?.last_sent)

@@ -227,6 +227,10 @@ impl WanPath {
         self.state.lock().path.bulk_progress(self.env.mono(), id.0)
     }
 
+    pub(in crate::cluster::net) fn bulk_idle(&self, id: LinkId) -> Option<MonoTime> {
+        self.state.lock().path.bulk_idle(id.0)
+    }
+
     pub(in crate::cluster::net) fn is_overloaded(&self, id: LinkId) -> bool {
         self.state.lock().path.is_overloaded(self.env.mono(), id.0)
     }
