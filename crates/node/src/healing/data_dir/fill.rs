@@ -265,8 +265,17 @@ impl Directory {
         if self.has_rival() {
             "another process runs as this node; stop it".to_owned()
         } else if !self.is_known_everywhere() {
-            "a node is not connected; the refill continues without it a minute after the start"
-                .to_owned()
+            let unmet: Vec<_> = self
+                .inner
+                .others
+                .unmet()
+                .into_iter()
+                .map(|node| view.label(node).to_string())
+                .collect();
+            format!(
+                "it waits for {}, which it has not reached since its start; check that these nodes run",
+                unmet.join(", ")
+            )
         } else {
             let waiting = || "it waits for a peer that is starting or slow to answer".to_owned();
             progress.describe_failures(view).unwrap_or_else(waiting)

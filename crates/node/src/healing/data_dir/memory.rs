@@ -131,11 +131,16 @@ impl Others {
 
     /// Whether every peer that can coordinate puts or touches has registered this process's directory.
     pub(super) fn have_met(&self) -> bool {
+        self.unmet().is_empty()
+    }
+
+    /// The nodes that [`have_met`](Self::have_met) waits for.
+    pub(super) fn unmet(&self) -> Vec<NodeIndex> {
         let (topology, own) = (&self.cluster.view().topology, self.cluster.own());
-        let mut others = topology.node_indices().filter(|node| {
+        let others = topology.node_indices().filter(|node| {
             *node != own && topology.is_participant(*node) && !topology.is_lost(*node)
         });
-        others.all(|node| self.nodes[node].lock().has_met)
+        others.filter(|node| !self.nodes[*node].lock().has_met).collect()
     }
 
     /// Records the serving state of `from`, and its verdict on this node's data directory.

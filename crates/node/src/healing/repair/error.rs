@@ -22,9 +22,12 @@ pub(super) enum RepairError {
     Failed(String),
 }
 
+/// Marks an error of the local replica, because status lists every error under the peer of its repair.
+const LOCAL: &str = "on this node, ";
+
 impl From<ReplicaError> for RepairError {
     fn from(error: ReplicaError) -> Self {
-        Self::Failed(error.to_string())
+        Self::Failed(format!("{LOCAL}{error}"))
     }
 }
 
@@ -40,7 +43,9 @@ impl From<CallError> for RepairError {
 /// Converts an error into the failure that is sent to the peer.
 pub(super) fn failure(trouble: RepairError) -> Failure {
     match trouble {
-        RepairError::Failed(detail) | RepairError::Refused(detail) => Failure::Storage { detail },
+        RepairError::Failed(detail) | RepairError::Refused(detail) => {
+            Failure::Storage { detail: detail.trim_start_matches(LOCAL).to_owned() }
+        }
         RepairError::Busy | RepairError::Gone => Failure::Internal { detail: trouble.to_string() },
     }
 }
