@@ -256,7 +256,7 @@ impl World {
             carried: read.cell.expires_at.filter(|_| is_new).map(|end| (end, shown)),
             erased,
             renewal: expires_at.filter(is_longer),
-});
+        });
         // A recognized retry changes nothing either.
         self.touches |= Bits::from(
             action == Action::Expire || is_idle || action == Action::Retry && known & effects != 0,
@@ -389,11 +389,11 @@ impl World {
     }
 
     /// A time that no clock is behind. Purge frontiers have the earliest time of all owners.
-fn earliest(&self) -> u64 {
-self.now - self.nodes.iter().map(|node| node.lag).max().unwrap()
-}
+    fn earliest(&self) -> u64 {
+        self.now - self.nodes.iter().map(|node| node.lag).max().unwrap()
+    }
 
-fn is_whole(&self) -> bool {
+    fn is_whole(&self) -> bool {
         self.cut_off.is_none() && self.stale.is_none()
     }
 
