@@ -931,4 +931,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: partitions move while the disk of a gateway is full.
     UnstoredTopologyUnused = "unstored-topology-unused", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_full_gateway"),
         "gets fail although all replicas are healthy";
+
+    /// A table with bad sectors is rewritten although some of its keys have no other replica (`healing/scrub/repair`).
+    /// Circumstance: one member of a volume is away for half a minute.
+    UnreadableOnlyCopyDropped = "unreadable-only-copy-dropped", "Atoll 2027-01", "P1", Tests("scenarios", "steady::a_sector_that"),
+        "keys with one replica are lost to a passing I/O error";
 }

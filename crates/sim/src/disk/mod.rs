@@ -170,6 +170,14 @@ impl SimDisk {
         self.state.lock().damage_table(damage)
     }
 
+    /// Makes all bad sectors readable again, with their old contents.
+    pub(crate) fn heal_sectors(&self) {
+        let volume = &mut self.state.lock().volume;
+        for (file, _) in std::mem::take(&mut volume.bad_sectors) {
+            volume.damaged_tables.remove(&file);
+        }
+    }
+
     /// The names of the files that `damage_table` has hit, and that still exist.
     pub(crate) fn damaged_tables(&self) -> Vec<String> {
         self.state.lock().damaged_tables()

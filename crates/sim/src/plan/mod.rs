@@ -422,7 +422,8 @@ pub enum FaultKind {
         /// The node.
         node: u16,
     },
-    /// Reads of one sector of a table or value file fail with `EIO`, until the node has replaced the file.
+    /// Reads of one sector of a table or value file fail with `EIO`, until the node has replaced the file, or the fault
+    /// ends if it has a duration.
     BadSector {
         /// The node.
         node: u16,

@@ -32,6 +32,12 @@ const OVERDUE_LAG: Duration = Duration::from_secs(30);
 /// The largest client value size that cannot saturate the bandwidth left by the background load.
 const SMALL_VALUE_BYTES: u32 = 300;
 
+/// What a put of the steady traffic takes on a link. That traffic is part of the plan's load.
+const STEADY_PUT_BYTES: u64 = 200;
+
+/// The background load that remains beside the heaviest steady traffic.
+const LOAD_PERCENT_MIN: u64 = 5;
+
 /// A flag that stops the background load.
 pub(super) type Load = Arc<AtomicBool>;
 
@@ -50,7 +56,9 @@ pub(super) fn start_load(world: &World) -> Option<Load> {
         let net = world.net.clone();
         world.exec.after(Duration::from_millis(at_ms), None, move || net.set_wan_rate(Some(rate)));
     }
-    let spacing = Duration::from_micros(VALUE_BYTES * 100_000_000 / (rate * links.load_percent));
+    let steady = u64::from(world.plan().knobs.steady_puts.unwrap_or(0)) * STEADY_PUT_BYTES * 100;
+    let load = (rate * links.load_percent).saturating_sub(steady).max(rate * LOAD_PERCENT_MIN);
+    let spacing = Duration::from_micros(VALUE_BYTES * 100_000_000 / load);
     let nodes = usize::from(world.plan().shape.dcs.first()?.nodes);
     let stop = Load::default();
     for (node, writer) in (0..nodes).cycle().zip(0..WRITERS) {

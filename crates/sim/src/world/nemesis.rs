@@ -282,6 +282,12 @@ impl World {
             FaultKind::DiskErrors { node, .. } | FaultKind::DiskFull { node } => {
                 self.on_disk(node, |world, member| world.set_faults(member, DiskFaults::default()));
             }
+            FaultKind::BadSector { node } if fault.for_ms > 0 => {
+                self.nodes
+                    .get(usize::from(node))
+                    .into_iter()
+                    .for_each(|member| member.disk.heal_sectors());
+            }
             FaultKind::Restore { node, .. } => self.restore_copy(usize::from(node), number),
             FaultKind::Clone { node } => self.end_clones_of(usize::from(node)),
             _ => {}

@@ -359,6 +359,11 @@ impl Engine {
         self.sectors.suspects()
     }
 
+    /// The files in which [`recheck_reads`](Engine::recheck_reads) has found a bad sector, until they are removed.
+    pub fn files_with_bad_sectors(&self) -> Vec<String> {
+        self.sectors.confirmed()
+    }
+
     /// Reads the [failing files](Engine::failing_files) again. Call it every [`RECHECK_INTERVAL`](crate::RECHECK_INTERVAL). A range that keeps
     /// failing while other reads succeed is a bad sector, and reads of it then return [`Error::Corrupt`]. Returns the files
     /// in which this call has found one.

@@ -97,6 +97,11 @@ impl Sectors {
         self.state.lock().suspects.keys().cloned().collect()
     }
 
+    /// The files with confirmed pages.
+    pub(crate) fn confirmed(&self) -> Vec<String> {
+        self.state.lock().confirmed.keys().cloned().collect()
+    }
+
     /// Reads the suspect files again, and returns those with newly confirmed pages. Blocks on disk.
     pub(crate) fn recheck(&self) -> Vec<String> {
         let mut damaged = Vec::new();

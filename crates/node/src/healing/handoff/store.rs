@@ -20,7 +20,8 @@ use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
 use atoll_storage::{
-    Batch, Disk, Durability, Engine, Error, MergeError, MergeOperator, Options, Purpose, ScanLimit,
+    Batch, Disk, Durability, Engine, Error, MergeError, MergeOperator, Options, Purpose, Salvaged,
+    ScanLimit, Survey,
 };
 use bytes::{Buf, BufMut, Bytes};
 
@@ -224,6 +225,19 @@ impl HintStore {
         for file in self.engine.recheck_reads() {
             tracing::error!(file, "a file of the hints has a bad sector");
         }
+    }
+
+    /// The files with a confirmed bad sector.
+    pub(super) fn damaged_files(&self) -> Vec<String> {
+        self.engine.files_with_bad_sectors()
+    }
+
+    /// Replaces the damaged `file`, without its unreadable entries. All hints must have been dropped. Blocks on disk.
+    pub(super) fn salvage(&self, file: &str) -> Result<(), Error> {
+        while let Survey::Lost(lost) = self.engine.survey(file, &mut drop)?
+            && self.engine.salvage(file, &lost)? == Salvaged::More
+        {}
+        Ok(())
     }
 
     /// Does one unit of flush or compaction, if there is one. Blocks on disk.

@@ -235,6 +235,7 @@ impl Handoff {
             }
         }
         self.write(draft);
+        self.remove_damaged_files();
         if let Err(error) = self.inner.store.maintain() {
             self.on_failure("maintain hints", &error);
         }
@@ -479,6 +480,23 @@ impl Handoff {
                 self.inner.counters.add(Counter::HintsDropped, dropped);
             }
             Err(error) => self.on_failure("drop hints", &error),
+        }
+    }
+
+    /// Drops all hints if a file has a bad sector, and replaces that file. It would stop compactions, and the next start.
+    fn remove_damaged_files(&self) {
+        for file in self.inner.store.damaged_files() {
+            let targets: Vec<_> = self
+                .inner
+                .backlogs
+                .all()
+                .filter(|(_, backlog)| backlog.waiting().hints > 0)
+                .map(|(target, _)| target)
+                .collect();
+            targets.into_iter().for_each(|target| self.drop_stored(target));
+            if let Err(error) = self.inner.store.salvage(&file) {
+                self.on_failure("replace a damaged file of the hints", &error);
+            }
         }
     }
 

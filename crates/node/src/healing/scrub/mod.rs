@@ -87,6 +87,8 @@ struct State {
 /// A damaged file that is in use or in quarantine.
 struct DamagedFile {
     evidence: Evidence,
+    /// When it was first reported.
+    found_at: MonoTime,
     /// When the next repair attempt is due.
     due: MonoTime,
     /// The number of repair attempts so far.
@@ -265,6 +267,7 @@ impl Scrub {
         }
         let new = DamagedFile {
             evidence: Evidence::Read,
+            found_at: self.inner.deps.env.mono(),
             due,
             attempts: 0,
             alone: BTreeSet::new(),

@@ -20,8 +20,9 @@ use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
-use super::{Evidence, Inner, Scrub};
+use super::{DamagedFile, Evidence, Inner, Scrub};
 use crate::healing::repair::{Gathered, Recovery, Selection, Witnesses};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 use crate::store::replica::StoredKey;
@@ -30,6 +31,10 @@ use crate::telemetry::conditions::ConditionKind;
 /// The retry delays. At first, a peer may be busy or not yet connected. They grow because each search for unreadable keys reads
 /// tables, and a replica may stay unavailable for days.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
+
+/// How long a table with bad sectors and the only copy of some keys is kept even if it blocks compaction. Unlike a wrong checksum,
+/// an I/O error can end: a member of a volume may come back.
+const ONLY_COPY_KEPT: Duration = Duration::from_mins(10);
 
 /// The outcome of a repair attempt.
 #[derive(Debug, PartialEq, Eq)]
@@ -151,6 +156,9 @@ impl Scrub {
         mut selection: Selection,
     ) -> Result<Outcome, Outcome> {
         let (repair, may_quarantine) = (&self.inner.repair, self.may_quarantine());
+        if let Some(outcome) = self.keep_only_copy(file, &lost, &selection) {
+            return Ok(outcome);
+        }
         let known = self
             .inner
             .engine
@@ -204,6 +212,28 @@ impl Scrub {
         } else {
             unfinished
         })
+    }
+
+    /// Returns an outcome if the table must stay as it is, because its bad sectors may hold the only copy of some keys.
+    fn keep_only_copy(
+        &self,
+        file: &str,
+        lost: &[KeyRange],
+        selection: &Selection,
+    ) -> Option<Outcome> {
+        let Inner { engine, repair, deps, .. } = &*self.inner;
+        let is_overdue = |damaged: &mut DamagedFile| {
+            damaged.is_blocking && deps.env.mono().since(damaged.found_at) >= ONLY_COPY_KEPT
+        };
+        if !engine.files_with_bad_sectors().iter().any(|name| name == file)
+            || self.with_file(file, is_overdue)?
+            || seeded_bug(Mutant::UnreadableOnlyCopyDropped)
+        {
+            return None;
+        }
+        let recovery = repair.assess(lost, selection);
+        self.note_alone(file, &recovery);
+        (!recovery.alone.is_subset(&selection.accepted)).then_some(Outcome::Alone)
     }
 
     /// Replaces the table `file`, and leaves its `lost` ranges unreadable for the `waiting` keyspaces only.

@@ -119,7 +119,12 @@ impl Data {
         };
         places.root.create_dir(HINTS).map_err(|error| unusable(error.to_string()))?;
         let folder: Arc<dyn Disk> = Arc::new(DiskFolder::new(places.root.clone(), HINTS));
-        let hints = HintStore::open(&folder, &options)?;
+        let hints = HintStore::open(&folder, &options).map_err(|error| match error {
+error if error.is_failed_read() => unusable(format!(
+"in its folder `{HINTS}`, {error}. If the volume works and this error stays, delete that folder: anti-entropy replaces the hints"
+)),
+error => error.into(),
+})?;
         Ok(Self {
             engine,
             syncs,
