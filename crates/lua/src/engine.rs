@@ -87,12 +87,21 @@ impl ScriptEngine for LuaEngine {
         script: &Script,
         call: &mut dyn FnMut(&[Bytes]) -> Reply,
     ) -> Result<Reply, Reply> {
+        self.run_with_keys(script, script.key.as_slice(), call)
+    }
+
+    fn run_with_keys(
+        &self,
+        script: &Script,
+        keys: &[Bytes],
+        call: &mut dyn FnMut(&[Bytes]) -> Reply,
+    ) -> Result<Reply, Reply> {
         let (lua, function) = match self.load(&script.source) {
             // A syntax error is the script's own, as in Redis.
             Err(error) if script.source.len() <= SOURCE_BYTES_MAX => return Ok(error),
             loaded => loaded?,
         };
-        execute(&lua, function, script, call).map_err(|error| {
+        execute(&lua, function, script, keys, call).map_err(|error| {
             let reason = match Fuel::left(&lua) {
                 0 => format!("it exceeds the limit of {STEPS_MAX} instructions, {TIME_MAX:?} or {} MiB of memory", MEMORY_BYTES_MAX >> 20),
                 _ => message(&error),
@@ -110,11 +119,12 @@ fn execute(
     lua: &Lua,
     function: Function,
     script: &Script,
+    keys: &[Bytes],
     call: &mut dyn FnMut(&[Bytes]) -> Reply,
 ) -> mlua::Result<Reply> {
     let sandbox = lua.load(&**SANDBOX).set_mode(ChunkMode::Binary).into_function()?;
     let host = host_functions(lua)?;
-    for (name, values) in [("KEYS", script.key.as_slice()), ("ARGV", &script.args)] {
+    for (name, values) in [("KEYS", keys), ("ARGV", &script.args)] {
         lua.globals().raw_set(
             name,
             ForScript(Reply::Array(values.iter().cloned().map(Reply::Bulk).collect())),

@@ -16,6 +16,7 @@ pub mod pubsub;
 pub mod wan;
 pub mod mirror;
 pub mod feed;
+pub mod transaction;
 pub mod quota;
 pub mod wire;
 pub mod serial;

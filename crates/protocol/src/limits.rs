@@ -68,6 +68,9 @@ pub const RATE_LIMITS_MAX: usize = 4_096;
 /// Most passwords of one client name: the old and the new one during a rotation.
 pub const PASSWORDS_PER_NAME: usize = 2;
 
+/// The most keys in one transaction.
+pub const TRANSACTION_KEYS_MAX: usize = 100;
+
 /// Maximum requests in flight per client connection. Their replies take three quarters of the connection's 4,096 outbox slots,
 /// leaving the rest for rejections. A node serves this many in about 0.1 s.
 pub const CONNECTION_REQUESTS_MAX: usize = 3_072;

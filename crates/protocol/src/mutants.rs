@@ -819,4 +819,129 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: a node is down, so nothing is purged.
     DeadRecordsFillQuota = "dead-records-fill-quota", "Atoll 2027-01", "P11", Tests("scenarios", "quotas::a_flood"),
         "a keyspace without live data refuses puts";
+
+    /// A change of a locked key runs at once (`protocol/serial/batch`).
+    /// Circumstance: a single write beside a transaction.
+    WriteIgnoresLock = "write-ignores-lock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "the transaction overwrites a write that it has not seen";
+
+    /// A get returns the value under a lock (`protocol/serial`).
+    /// Circumstance: a get between a commit and its finish.
+    GetIgnoresLock = "get-ignores-lock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a read misses an acknowledged transaction";
+
+    /// A locked value expires, together with its lock (`protocol/serial/batch`).
+    /// Circumstance: a TTL ends during a transaction.
+    ExpiryDropsLock = "expiry-drops-lock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed transaction misses a key";
+
+    /// A purge removes the lock of a missing key (`protocol/purge/serial`).
+    /// Circumstance: a driver dies, and the lock outlasts a purge.
+    PurgeDropsLock = "purge-drops-lock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed transaction misses a key";
+
+    /// A purge removes a decision that still has cells (`protocol/purge/serial`).
+    /// Circumstance: a driver dies after its commit.
+    PurgeDropsWrites = "purge-drops-writes", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed transaction misses a key";
+
+    /// A purge removes a decision before its request ID expires (`protocol/purge/serial`).
+    /// Circumstance: a retry after a purge.
+    PurgeDropsResult = "purge-drops-result", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A finish removes the lock of another attempt (`protocol/serial/step`).
+    /// Circumstance: a late finish of a lost attempt.
+    FinishIgnoresAttempt = "finish-ignores-attempt", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed transaction misses a key";
+
+    /// A finish removes the lock of another transaction with the same term (`protocol/serial/step`).
+    /// Circumstance: two transactions begin in the same microsecond.
+    FinishIgnoresId = "finish-ignores-id", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed transaction misses a key";
+
+    /// The driver writes the cells before it has committed (`protocol/transaction/driver`).
+    /// Circumstance: a resolver overtakes the driver.
+    FinishBeforeDecide = "finish-before-decide", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "an aborted value is read";
+
+    /// The winner's cells are written under the lock of another attempt (`protocol/transaction/driver`).
+    /// Circumstance: a retry while the winner is being finished.
+    OtherAttemptApplied = "other-attempt-applied", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A resolver acts before a majority has accepted its round (`protocol/serial/proposal`).
+    /// Circumstance: a decision that only one replica has accepted.
+    ResolverOnlyPrepares = "resolver-only-prepares", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction is torn";
+
+    /// A resolver's term may be below the attempt (`protocol/serial/proposal`).
+    /// Circumstance: a resolver with a slow clock.
+    ResolverBelowAttempt = "resolver-below-attempt", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "an attempt commits after it has lost a lock";
+
+    /// An overtaken driver commits under a new term (`protocol/serial/proposal`).
+    /// Circumstance: a resolver overtakes the driver.
+    DecideUnderNewTerm = "decide-under-new-term", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "an attempt commits after it has lost a lock";
+
+    /// The driver ignores the decision that its prepare phase has found (`protocol/serial/proposal`).
+    /// Circumstance: a retry at a replica that has missed the decision.
+    DecideForgetsVotes = "decide-forgets-votes", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// The driver unlocks when its commit gets no majority (`protocol/transaction/driver`).
+    /// Circumstance: lost votes.
+    UnknownDecideIsAbort = "unknown-decide-is-abort", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction is torn";
+
+    /// A failed condition is answered without a decision (`protocol/transaction/driver`).
+    /// Circumstance: a retry of a transaction that has committed.
+    FailureNotDecided = "failure-not-decided", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a retry gets another result";
+
+    /// A locking read does not check that it still held all locks (`protocol/transaction/driver`).
+    /// Circumstance: a resolver removes one of its locks.
+    ReadNotVerified = "read-not-verified", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a read shows half of a transaction";
+
+    /// A decision loses its cells before they are written (`protocol/transaction/driver`).
+    /// Circumstance: a finish is lost.
+    ForgetBeforeFinish = "forget-before-finish", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed transaction misses a key";
+
+    /// A lock with an unknown outcome is sent again (`protocol/transaction/driver`).
+    /// Circumstance: a late copy of a lock.
+    LockResent = "lock-resent", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// The key of a check is unlocked before the commit (`protocol/transaction/driver`).
+    /// Circumstance: a write of the checked key during the transaction.
+    CheckTakesNoLock = "check-takes-no-lock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction commits although its check no longer holds";
+
+    /// An expired request ID is accepted (`protocol/types/request_id`).
+    /// Circumstance: a retry after the decision was purged.
+    ForgottenIdAccepted = "forgotten-id-accepted", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A request ID is judged by the driver's own purge frontier (`protocol/types/request_id`).
+    /// Circumstance: a driver that has lost its frontier.
+    IdJudgedByOwnFrontier = "id-judged-by-own-frontier", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// An atomic read does not compare its two reads (`protocol/transaction/waiting`).
+    /// Circumstance: a transaction between the gets.
+    OneCollect = "one-collect", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a read shows half of a transaction";
+
+    /// An atomic read takes all missing keys as equal (`protocol/transaction/waiting`).
+    /// Circumstance: a key is created and deleted between its gets.
+    CollectIgnoresDeletions = "collect-ignores-deletions", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a read shows a state that never existed";
+
+    /// An atomic read compares only versions (`protocol/transaction/waiting`).
+    /// Circumstance: a value expires between its gets.
+    CollectIgnoresExpiry = "collect-ignores-expiry", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a read shows a state that never existed";
 }

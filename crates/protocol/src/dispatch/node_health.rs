@@ -50,6 +50,8 @@ impl NodeHealth {
     pub fn on_result(&mut self, failure: Option<&Failure>) {
         match failure {
             None => self.avoidance.on_success(),
+            // A lock says nothing about the node.
+            Some(Failure::Deadline { needed: 0, .. }) => {}
             Some(
                 Failure::Unavailable { .. }
                 | Failure::Unknown { .. }

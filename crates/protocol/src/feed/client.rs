@@ -80,6 +80,9 @@ pub struct FeedPage {
     pub now: WallTime,
     /// The most keys of this keyspace that one node examined for the page.
     pub examined: u64,
+    /// Set for a feed of a whole serial keyspace if no transaction was decided among the keys of this page since the previous pass.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_quiet: bool,
 }
 
 /// The guarantee of a complete pass: the consumer has every write that was acknowledged before `time`, or a later state of its key,
@@ -167,7 +170,7 @@ impl Method for CancelFeed {
 impl FeedPage {
     /// Creates a page that has no states, and does not complete a pass over the keys.
     pub fn new(keyspace: KeyspaceId, cursor: Bytes, now: WallTime) -> Self {
-        Self { keyspace, states: Vec::new(), cursor, mark: None, now, examined: 0 }
+        Self { keyspace, states: Vec::new(), cursor, mark: None, now, examined: 0, is_quiet: false }
     }
 
     /// The JSON result and the payload of the reply.

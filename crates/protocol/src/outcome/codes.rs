@@ -8,6 +8,7 @@
 use super::{Failure, Invalid};
 use crate::keyspace::{ExpectedKeyspace, Keyspace};
 use crate::limits::Limit;
+use crate::quorum::Level;
 
 const TYPED_VALUE: &str = "the value has a type: ";
 const UNSUPPORTED: &str = "malformed message: ";
@@ -65,6 +66,8 @@ pub enum ErrorCode {
     NeedsDataTypes = 21,
     /// A read found no memory in time.
     NoReadMemory = 22,
+    /// A transaction has kept the key locked for half of the request's timeout. Nothing was written.
+    Locked = 23,
 }
 
 impl ErrorCode {
@@ -89,6 +92,7 @@ impl ErrorCode {
             Self::StaleContext,
             Self::NeedsDataTypes,
             Self::NoReadMemory,
+            Self::Locked,
         ]
         .into_iter()
         .find(|code| *code as u16 == number)
@@ -116,6 +120,11 @@ impl Failure {
     /// Refuses a request that the node cannot decode or does not support.
     pub fn unsupported(detail: impl Into<String>) -> Self {
         Self::from(Invalid::Message { detail: detail.into() }).with_code(ErrorCode::Unsupported)
+    }
+
+    /// Ends a request that has waited too long for the lock of a transaction.
+    pub fn locked(level: Level) -> Self {
+        Self::Deadline { level, dc: None, needed: 0, answered: 0 }
     }
 
     /// An invalid request with this code.
@@ -146,6 +155,7 @@ impl Failure {
             Self::Overloaded { what: Limit::ClientRate, .. } => Some(ErrorCode::RateLimited),
             Self::Overloaded { what: Limit::ClientShare, .. } => Some(ErrorCode::ShareExceeded),
             Self::Overloaded { what: Limit::ReadMemory, .. } => Some(ErrorCode::NoReadMemory),
+            Self::Deadline { needed: 0, .. } => Some(ErrorCode::Locked),
             Self::Invalid(Invalid::Message { detail }) => [
                 (UNSUPPORTED, ErrorCode::Unsupported),
                 (CURSOR_EXPIRED, ErrorCode::CursorExpired),
@@ -189,7 +199,8 @@ impl Failure {
             ErrorCode::BaseMissing
             | ErrorCode::RateLimited
             | ErrorCode::ShareExceeded
-            | ErrorCode::NoReadMemory => {
+            | ErrorCode::NoReadMemory
+            | ErrorCode::Locked => {
                 return self;
             }
             ErrorCode::TypedValue => keyspace(TYPED_VALUE),

@@ -54,10 +54,14 @@ pub enum Failure {
         /// Acknowledgements received.
         acked: u16,
     },
-    /// The read did not finish in time.
+    /// The read did not finish in time. If `needed` is 0, the request has waited for a transaction's lock instead.
     #[error(
-        "deadline passed: {answered} of {needed} answers{} for {level}",
-        in_dc(dc.as_ref())
+        "deadline passed: {}",
+        if *needed == 0 {
+            "a transaction keeps the key locked; retry, or use a longer timeout".to_owned()
+        } else {
+            format!("{answered} of {needed} answers{} for {level}", in_dc(dc.as_ref()))
+        }
     )]
     Deadline {
         /// The requested consistency level.

@@ -19,6 +19,7 @@
 //!   beats a tombstone that some replica has not purged yet.
 //! - The cells of a typed record are purged together, and its dead cells are accepted beside any other cell.
 //! - A cell is kept until the deadlines of its request IDs, so that a retry cannot count again.
+//! - Locks and unfinished decisions of transactions are kept, and other decisions until the deadlines of their request IDs.
 //! - Expiry is evaluated at the frontier's timestamp, which all owners share, and not by any node's clock.
 //!
 //! Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014, for causally
@@ -120,6 +121,9 @@ impl PurgeFrontier {
     pub fn trim(&self, record: &mut Record, dots: Option<&[Dot]>) -> Trimmed {
         let now = WallTime::from_micros(self.timestamp.0);
         if record.is_serial() {
+            if self.is_needed(record) {
+                return Trimmed::Nothing;
+            }
             return self.forget_serial(record, |dot, cell| {
                 !cell.is_visible(now)
                     && cell.timestamp <= self.timestamp
@@ -279,6 +283,15 @@ impl Dead {
     pub fn of(record: &Record, now: WallTime) -> Self {
         let since =
             |cell: &Cell| cell.expires_at.unwrap_or(WallTime::from_micros(cell.timestamp.0));
+        if let Some(until) = record.needed_until() {
+            // A lock or an unfinished decision is looked at again in the next count.
+            let next = if record.is_in_transaction() { now } else { until };
+            return if until > now {
+                Self::No { expires_at: Some(next) }
+            } else {
+                Self::Since(until)
+            };
+        }
         match record.merged_cell() {
             Some((_, cell)) if cell.is_visible(now) => {
                 return Self::No { expires_at: cell.expires_at };

@@ -14,6 +14,18 @@ impl PurgeFrontier {
         term.time <= self.timestamp
     }
 
+    /// Whether a transaction, or a retry of it, may still need `record`.
+    pub(super) fn is_needed(&self, record: &Record) -> bool {
+        let ignores = match record.verdict() {
+            None => Mutant::PurgeDropsLock,
+            Some(verdict) if verdict.cells.is_empty() => Mutant::PurgeDropsResult,
+            Some(_) => Mutant::PurgeDropsWrites,
+        };
+        record
+            .needed_until()
+            .is_some_and(|until| until.as_micros() > self.timestamp.0 && !seeded_bug(ignores))
+    }
+
     /// Purges the cell of a serial record if this frontier covers its Paxos ballot and `is_due` selects it. If no cell remains, a
     /// promise for a covered ballot is purged too.
     pub(super) fn forget_serial(

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! offset size                      all integers little-endian
-//!      0    1 version              1; 2 if a cell is typed; 3 if one is mergeable
+//!      0    1 version              1; 2 if a cell is typed; 3 if one is mergeable; 4 with a note
 //!      1    1 conflict mode        0 siblings, 1 lww, 2 serial
 //!      2    2 entry count
 //!   then per entry, in order of incarnation:
@@ -21,6 +21,7 @@
 //!          16 promise                    time and incarnation; zeros for none
 //!           1 round count
 //!      24 each round                     time, incarnation, counter
+//!   then, in version 4, the note (`note.rs`)
 //! ```
 //!
 //! Invariants
@@ -46,6 +47,9 @@ const TYPED_VERSION: u8 = 2;
 
 /// Version byte of a record with a mergeable cell.
 const MERGEABLE_VERSION: u8 = 3;
+
+/// Version byte of a serial record with a lock or a decision.
+const NOTE_VERSION: u8 = 4;
 
 /// The conflict mode byte of a serial record.
 const SERIAL_MODE: u8 = 2;
@@ -114,7 +118,9 @@ impl Record {
 
     /// The oldest version that can hold this record.
     fn format_version(&self) -> u8 {
-        if !self.has_typed_body() {
+        if self.note().is_some() {
+            NOTE_VERSION
+        } else if !self.has_typed_body() {
             RECORD_VERSION
         } else if self.is_mergeable() {
             MERGEABLE_VERSION
@@ -141,7 +147,7 @@ impl Record {
         let length = bytes.len();
         need(&bytes, HEAD_BYTES)?;
         let version = bytes.get_u8();
-        if !(RECORD_VERSION..=MERGEABLE_VERSION).contains(&version) {
+        if !(RECORD_VERSION..=NOTE_VERSION).contains(&version) {
             return Err(wrong("unknown version"));
         }
         let mode = bytes.get_u8();
@@ -171,7 +177,7 @@ impl Record {
         if record.format_version() != version {
             return Err(wrong("the version does not match the cells"));
         }
-        if version == MERGEABLE_VERSION && conflict != Conflict::Siblings {
+        if version >= MERGEABLE_VERSION && record.is_mergeable() && conflict != Conflict::Siblings {
             return Err(wrong("a mergeable cell in an lww or serial record"));
         }
         let lww_shape =
@@ -216,7 +222,7 @@ impl Cell {
     }
 }
 
-fn encode_cell(counter: u64, cell: &Cell, out: &mut impl FnMut(&[u8])) {
+pub(super) fn encode_cell(counter: u64, cell: &Cell, out: &mut impl FnMut(&[u8])) {
     debug_assert_ne!(cell.expires_at, Some(WallTime::from_micros(0)), "0 means never");
     let (kind, value) = match &cell.body {
         CellBody::Value(value) => (0, value.as_ref()),
@@ -260,7 +266,7 @@ fn decode_entry(bytes: &mut Bytes) -> Result<(Incarnation, Entry), RecordError> 
     Ok((incarnation, entry))
 }
 
-fn decode_cell(bytes: &mut Bytes) -> Result<(u64, Cell), RecordError> {
+pub(super) fn decode_cell(bytes: &mut Bytes) -> Result<(u64, Cell), RecordError> {
     need(bytes, CELL_HEAD_BYTES)?;
     let counter = bytes.get_u64_le();
     let timestamp = Timestamp(bytes.get_u64_le());

@@ -28,6 +28,7 @@ mod entries;
 mod entry;
 mod ledger;
 mod lineage;
+mod note;
 mod paxos;
 mod pieces;
 mod put;
@@ -59,6 +60,8 @@ pub(crate) use ledger::{
 pub(crate) use lineage::{
     ExpiredFields, ExpiryHistory, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin,
 };
+pub(crate) use note::Note;
+pub use note::{Lock, Verdict};
 pub use paxos::{ROUNDS_MAX, RoundId, Term};
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
 pub use typed::{TAG_BYTES, TypedBody, ValueType};

@@ -7,13 +7,17 @@
 //! - The cell's dot is of the incarnation of its term, and its timestamp is the version of the value.
 //! - A record with neither cell nor promise is the empty `lww` record.
 
+use std::sync::Arc;
+
 use bytes::{Buf, Bytes};
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::{Cell, Record, RecordError};
+use super::{Cell, Lock, Note, Record, RecordError, Verdict};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
 
 /// The maximum number of proposers whose last accept round is stored with a cell.
@@ -27,7 +31,7 @@ const HEAD_BYTES: usize = 3 * 8 + 1;
 const ROUND_BYTES: usize = 3 * 8;
 
 /// A Paxos ballot: the right of one incarnation to write one key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Term {
     /// The timestamp that orders terms; never zero.
     pub time: Timestamp,
@@ -50,6 +54,7 @@ pub(super) struct Paxos {
     accepted: Timestamp,
     promise: Option<Term>,
     rounds: SmallVec<[RoundId; 1]>,
+    note: Option<Note>,
 }
 
 impl Record {
@@ -68,10 +73,47 @@ impl Record {
     ) -> Self {
         assert!(round.term.time > Timestamp(0) && round.counter > 0, "zero means none");
         let rounds = history.into_iter().take(ROUNDS_MAX).collect();
-        let paxos = Paxos { accepted: round.term.time, promise: None, rounds };
+        let paxos = Paxos { accepted: round.term.time, promise: None, rounds, note: None };
         let mut record = Self { paxos: Some(Box::new(paxos)), ..Self::empty(Conflict::Lww) };
         record.entries.of(round.term.incarnation).cells.push((round.counter, cell));
         record
+    }
+
+    /// This record, whose round also stores `note`.
+    pub(crate) fn with_note(mut self, note: Option<Note>) -> Self {
+        assert!(self.accepted().is_some(), "a note belongs to a round");
+        self.paxos.get_or_insert_default().note = note;
+        self
+    }
+
+    pub(crate) fn note(&self) -> Option<&Note> {
+        self.paxos.as_ref()?.note.as_ref()
+    }
+
+    /// The lock of a transaction on this serial key.
+    #[inline]
+    pub fn lock(&self) -> Option<Lock> {
+        self.note()?.lock()
+    }
+
+    /// The decision that this record stores, if it is that of a transaction's decision key.
+    pub fn verdict(&self) -> Option<&Arc<Verdict>> {
+        self.note()?.verdict()
+    }
+
+    /// Whether a transaction still has to change this record: it has a lock, or a decision whose cells may not be written yet.
+    pub fn is_in_transaction(&self) -> bool {
+        self.note()
+            .is_some_and(|note| note.verdict().is_none_or(|verdict| !verdict.cells.is_empty()))
+    }
+
+    /// The time before which a transaction needs this record, so that it must not be purged.
+    pub fn needed_until(&self) -> Option<WallTime> {
+        if self.is_in_transaction() {
+            Some(WallTime::MAX)
+        } else {
+            Some(self.verdict()?.kept_until)
+        }
     }
 
     /// Whether the record holds the Paxos state of a serial key.
@@ -130,7 +172,7 @@ impl Record {
     /// The sort key that decides which of two serial records wins a merge. The later round wins. The cell's content breaks a tie,
     /// which occurs only if a copied data directory has used a round twice.
     fn rank(&self) -> impl Ord + '_ {
-        (self.is_serial(), self.accepted(), self.cells().next(), self.rounds())
+        (self.is_serial(), self.accepted(), self.cells().next(), self.rounds(), self.note())
     }
 
     /// Decodes the Paxos state, which follows the entries in the encoding of a serial record.
@@ -149,11 +191,14 @@ impl Record {
             .map(|_| RoundId { term: term(bytes), counter: bytes.get_u64_le() })
             .collect();
         let promise = Some(promised).filter(|term| term.time.0 > 0);
-        self.paxos = Some(Box::new(Paxos { accepted, promise, rounds }));
+        let malformed = RecordError { what: "malformed lock or decision" };
+        let note =
+            if bytes.is_empty() { None } else { Some(Note::decode(bytes).ok_or(malformed)?) };
+        self.paxos = Some(Box::new(Paxos { accepted, promise, rounds, note }));
         let is_canonical = match self.accepted() {
             Some(round) if promise.is_some() => accepted.0 > 0 && promised > round.term,
             Some(_) => accepted.0 > 0 && promised.incarnation.0 == 0,
-            None => accepted.0 == 0 && count == 0 && promise.is_some(),
+            None => accepted.0 == 0 && count == 0 && promise.is_some() && self.note().is_none(),
         };
         is_canonical.then_some(()).ok_or(RecordError { what: "inconsistent serial state" })
     }
@@ -161,7 +206,9 @@ impl Record {
 
 impl Paxos {
     pub(super) fn encoded_len(&self) -> usize {
-        HEAD_BYTES + self.rounds.len() * ROUND_BYTES
+        HEAD_BYTES
+            + self.rounds.len() * ROUND_BYTES
+            + self.note.as_ref().map_or(0, Note::encoded_len)
     }
 
     pub(super) fn encode(&self, out: &mut impl FnMut(&[u8])) {
@@ -172,6 +219,9 @@ impl Paxos {
         out(&[u8::try_from(self.rounds.len()).unwrap_or(u8::MAX)]);
         for RoundId { term, counter } in &self.rounds {
             out([term.time.0, term.incarnation.0, *counter].map(u64::to_le_bytes).as_flattened());
+        }
+        if let Some(note) = &self.note {
+            note.encode(out);
         }
     }
 }

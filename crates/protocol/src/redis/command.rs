@@ -55,6 +55,28 @@ pub fn accepts_count(arity: i8, words: usize) -> bool {
     words == needed || (arity < 0 && words > needed)
 }
 
+impl KeyArguments {
+    /// The keys among `words`, of which at least `others` are no keys if the count is given. The first key is always included.
+    pub(super) fn select(self, words: &[Bytes], others: usize) -> Vec<Bytes> {
+        let (first, step, count) = match self {
+            Self::Leading(count) => (1, 1, count),
+            Self::Every(step) | Self::Split(step) => (1, step, usize::MAX),
+            // An invalid key count is ignored here, so that the command itself reports the error.
+            Self::Counted => {
+                let count = words.get(1).and_then(|count| number::parse(count));
+                (
+                    2,
+                    1,
+                    count.filter(|count| *count <= words.len().saturating_sub(others)).unwrap_or(0),
+                )
+            }
+        };
+        let args = words.get(first..).unwrap_or_default();
+        let count = count.min(args.len() / step).max(1);
+        args.iter().step_by(step).take(count).cloned().collect()
+    }
+}
+
 impl Command {
     /// The command with this name, in any case.
     pub fn named(name: &[u8]) -> Option<&'static Self> {
@@ -85,19 +107,16 @@ impl Command {
     }
 
     pub(super) fn has_one_key(&self, words: &[Bytes]) -> bool {
-        let (step, count) = match self.key_arguments {
-            KeyArguments::Split(step) => return words.len() == 1 + step,
-            KeyArguments::Leading(count) => (1, count),
-            KeyArguments::Every(step) => (step, usize::MAX),
-            // An invalid key count is treated as 0 here, so that the command itself reports the error.
-            KeyArguments::Counted => {
-                let count = words.get(1).and_then(|count| number::parse(count));
-                let others = usize::from(self.arity.unsigned_abs()) - 1;
-                (1, count.filter(|count| *count <= words.len().saturating_sub(others)).unwrap_or(0))
-            }
-        };
-        let groups = words.get(self.key_index()..).unwrap_or_default().chunks_exact(step);
-        groups.take(count).skip(1).all(|group| group.first() == self.key(words))
+        match self.key_arguments {
+            KeyArguments::Leading(1) => true,
+            KeyArguments::Split(step) => words.len() == 1 + step,
+            _ => self.all_keys(words).iter().all(|key| Some(key) == self.key(words)),
+        }
+    }
+
+    /// Its keys in `words`, with repetitions.
+    pub(super) fn all_keys(&self, words: &[Bytes]) -> Vec<Bytes> {
+        self.key_arguments.select(words, usize::from(self.arity.unsigned_abs()) - 1)
     }
 
     /// The command in `words`, if it names one key and the database can run it.

@@ -6,8 +6,10 @@
 
 mod part;
 mod payload;
+mod commands;
 mod operation;
 mod script;
+mod across;
 mod command;
 mod table;
 pub mod cache;
@@ -24,7 +26,10 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
+pub use across::{ACROSS_COMMANDS, AcrossCommand, keys_of};
 pub use command::{Command, KeyPositions, accepts_count};
+pub(crate) use commands::Restrictions;
+pub use commands::{Call, Commands};
 pub use operation::{Operation, Step};
 pub use payload::{decode_operations, encode_operations};
 pub use scan::{ScanOptions, glob_matches};

@@ -1,11 +1,13 @@
-//! Lua scripts on one key. The interpreter is outside this crate, behind [`ScriptEngine`].
+//! Lua scripts on their declared keys. The interpreter is outside this crate, behind [`ScriptEngine`].
 //!
 //! Invariant: a script that Atoll stops has no effect. One that fails by itself keeps its earlier writes, as in Redis.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Key, Reply, accepts_count};
+use super::across::{Keys, arity_of, keys_of};
+use super::{Key, Reply, accepts_count};
+use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::reply::Outcome;
 
@@ -30,6 +32,22 @@ pub trait ScriptEngine: Send + Sync {
     /// The reply if the script was refused, or stopped at a limit.
     fn run(&self, script: &Script, call: &mut dyn FnMut(&[Bytes]) -> Reply)
     -> Result<Reply, Reply>;
+
+    /// Like [`run`](Self::run), with `keys` in place of the script's own key.
+    ///
+    /// # Errors
+    /// As for that method.
+    fn run_with_keys(
+        &self,
+        script: &Script,
+        keys: &[Bytes],
+        call: &mut dyn FnMut(&[Bytes]) -> Reply,
+    ) -> Result<Reply, Reply> {
+        match keys {
+            [] | [_] => self.run(&Script { key: keys.first().cloned(), ..script.clone() }, call),
+            _ => Err(NoScripts::refusal()),
+        }
+    }
 
     /// Checks the syntax of a script.
     ///
@@ -100,66 +118,83 @@ impl Script {
     }
 
     pub(super) fn run(&self, key: &mut Key, engine: &dyn ScriptEngine) -> Outcome {
-        let right = match Self::header(&self.source)? {
-            Some(declared) if declared > self.right => {
-                return Err(Reply::error(
-                    "Can not execute a script with write flag using *_ro command.",
-                ));
-            }
-            declared => declared.unwrap_or(self.right),
-        };
-        let mut draft = key.clone();
-        let mut refusal = None;
-        let result = engine.run(self, &mut |words| {
-            self.call(&mut draft, words, right)
-                .unwrap_or_else(|refused| refusal.get_or_insert(refused).clone())
-        });
-        // If Atoll refused a command that Redis would have run, discard all of the script's writes instead of applying only some.
-        let result = result.and_then(|reply| refusal.map_or(Ok(reply), Err));
+        let mut keys = Keys(self.key.iter().map(|name| (name.clone(), key.clone())).collect());
+        let result = self.run_on(&mut keys, self.key.as_slice(), key.now, engine);
         let reply = result.inspect_err(|refusal| key.refusal = Some(refusal.clone()))?;
-        assert!(
-            self.key.is_some() || draft.stamp() == key.stamp(),
-            "only a declared key is written"
-        );
-        *key = draft;
+        if let Some((_, draft)) = keys.0.pop() {
+            *key = draft;
+        }
         Ok(reply)
     }
 
-    /// Runs one command of the script. The error is a refusal by Atoll.
-    fn call(&self, key: &mut Key, words: &[Bytes], right: Right) -> Outcome {
-        let Some((name, args)) = words.split_first() else {
-            return Ok(Reply::error(
-                "Please specify at least one argument for this redis lib call",
-            ));
+    /// Runs the script on those of `keys` that it has `declared`. After an error, which is a refusal by Atoll, they must be discarded.
+    pub(super) fn run_on(
+        &self,
+        keys: &mut Keys,
+        declared: &[Bytes],
+        now: WallTime,
+        engine: &dyn ScriptEngine,
+    ) -> Outcome {
+        let right = match Self::header(&self.source) {
+            Ok(Some(flagged)) if flagged > self.right => {
+                return Ok(Reply::error(
+                    "Can not execute a script with write flag using *_ro command.",
+                ));
+            }
+            Ok(flagged) => flagged.unwrap_or(self.right),
+            Err(error) => return Ok(error),
         };
-        let Some(command) = Command::named(name) else {
-            return match (&*name.to_ascii_lowercase(), args) {
-                (b"time", []) => Ok(Reply::time(key.now)),
-                (b"ping", []) => Ok(Reply::status("PONG")),
-                (b"ping" | b"echo", [text]) => Ok(Reply::Bulk(text.clone())),
-                _ => Err(Reply::error(format_args!(
-                    "Unknown Redis command called from script: '{:.64}'; scripts can call the supported commands on their key, and TIME",
-                    String::from_utf8_lossy(name)
-                ))),
-            };
+        let mut refusal = None;
+        let reply = engine.run_with_keys(self, declared, &mut |words| {
+            call(keys, declared, words, right, now)
+                .unwrap_or_else(|refused| refusal.get_or_insert(refused).clone())
+        })?;
+        // If Atoll refused a command that Redis would have run, discard all of the script's writes instead of applying only some.
+        refusal.map_or(Ok(reply), Err)
+    }
+}
+
+/// Runs one command of a script. The error is a refusal by Atoll.
+fn call(
+    keys: &mut Keys,
+    declared: &[Bytes],
+    words: &[Bytes],
+    right: Right,
+    now: WallTime,
+) -> Outcome {
+    let Some((name, args)) = words.split_first() else {
+        return Ok(Reply::error("Please specify at least one argument for this redis lib call"));
+    };
+    let Some(((names, needed), arity)) = keys_of(words).zip(arity_of(name)) else {
+        return match (&*name.to_ascii_lowercase(), args) {
+            (b"time", []) => Ok(Reply::time(now)),
+            (b"ping", []) => Ok(Reply::status("PONG")),
+            (b"ping" | b"echo", [text]) => Ok(Reply::Bulk(text.clone())),
+            _ => Err(Reply::error(format_args!(
+                "Unknown Redis command called from script: '{:.64}'; scripts can call the supported commands on their keys, and TIME",
+                String::from_utf8_lossy(name)
+            ))),
         };
-        if !accepts_count(command.arity, words.len()) {
-            return Ok(Reply::error("Wrong number of args calling Redis command from script"));
-        }
-        if command.right > right {
-            return Ok(Reply::error("Write commands are not allowed from read-only scripts."));
-        }
-        if command.key(words) != self.key.as_ref() || !command.has_one_key(words) {
-            return Err(Reply::error(
-                "the script uses an undeclared key, and had no effect; keys are on different nodes, so a script can use only one, KEYS[1]",
-            ));
-        }
-        let existed = key.exists();
-        let reply = Command::run(key, words).unwrap_or_else(|error| error);
-        if !existed && key.exists() {
-            // A new key takes space even if its value is empty, so `Rules::without_growth` must refuse it.
+    };
+    if !accepts_count(arity, words.len()) {
+        return Ok(Reply::error("Wrong number of args calling Redis command from script"));
+    }
+    if needed > right {
+        return Ok(Reply::error("Write commands are not allowed from read-only scripts."));
+    }
+    if !names.iter().all(|name| declared.contains(name)) {
+        return Err(Reply::error(
+            "the script uses an undeclared key, and had no effect; keys are on different nodes, so pass every key in KEYS",
+        ));
+    }
+    let missing: Vec<_> = names.iter().filter(|name| !keys.key(name).exists()).collect();
+    let reply = keys.run(words).unwrap_or_else(|error| error);
+    for name in missing {
+        // A new key takes space even if its value is empty, so `Rules::without_growth` must refuse it.
+        let key = keys.key(name);
+        if key.exists() {
             key.check_size(1)?;
         }
-        key.refusal.take().map_or(Ok(reply), Err)
     }
+    keys.take_refusal().map_or(Ok(reply), Err)
 }

@@ -1,6 +1,6 @@
 //! The changes of a serial key that are decided in one Paxos round, and the result of applying them to the key's cell.
 //!
-//! Invariant: a [`Run`] is valid only for the cell that it started from.
+//! Invariant: a [`Run`] is valid only for the cell and note that it started from.
 
 use std::sync::Arc;
 
@@ -8,13 +8,27 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::change::tombstone;
-use super::{Action, Change, Outcome, Version, lease};
-use crate::record::Cell;
+use super::{Action, Change, Outcome, Step, Version, lease};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::record::{Cell, Note, Term};
 use crate::redis::{Key, Operation, Reply, ScriptEngine, decode_operations};
 use crate::time::WallTime;
 
 /// The largest combined size of a value and its Redis operations that a stripe processes inline, which takes about 50 µs.
 const LIGHT_BYTES: usize = 16 << 10;
+
+/// One request of a batch.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Work {
+    /// A change with its value.
+    Change(Change, Bytes),
+    /// A step of a transaction.
+    Step(Arc<Step>),
+}
+
+/// The cell of a key, and its note.
+pub(super) type State = (Cell, Option<Note>);
 
 /// Changes in their order. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -26,22 +40,28 @@ struct Entry {
     value: Bytes,
     /// Decoded from the value of an [`Action::Redis`].
     operations: Vec<Operation>,
+    /// It replaces the change.
+    step: Option<Arc<Step>>,
 }
 
 /// A batch of changes that is too slow to apply inline, where it would block the writes of other keys.
 #[derive(Debug)]
 pub struct Computation {
     pub(super) batch: Batch,
-    pub(super) base: Cell,
+    pub(super) base: State,
     pub(super) now: WallTime,
 }
 
 /// The result of all changes.
 #[derive(Debug)]
 pub struct Run {
-    pub(super) base: Cell,
+    pub(super) base: State,
     pub(super) now: WallTime,
     pub(super) cell: Cell,
+    pub(super) note: Option<Note>,
+    /// The indices of the changes that have met a lock. They did not run.
+    pub(super) blocked: Vec<usize>,
+    /// Whether running the changes again could have another effect or outcome.
     pub(super) has_changed: bool,
     /// For each change: its outcome, the cell after it, and the replies of its operations.
     pub(super) results: SmallVec<[(Outcome, Cell, Vec<Reply>); 1]>,
@@ -60,14 +80,19 @@ impl Computation {
 }
 
 impl Batch {
-    pub(super) fn new(changes: Vec<(Change, Bytes)>) -> Self {
-        assert!(!changes.is_empty(), "a proposal has a change");
-        let entry = |(change, value): (Change, Bytes)| {
+    pub(super) fn new(changes: impl Iterator<Item = Work>) -> Self {
+        let entry = |work| {
+            let (change, value, step) = match work {
+                Work::Change(change, value) => (change, value, None),
+                Work::Step(step) => (Change::always(Action::Read), Bytes::new(), Some(step)),
+            };
             let operations =
                 matches!(change.action, Action::Redis(_)).then(|| decode_operations(&value).ok());
-            Entry { change, operations: operations.flatten().unwrap_or_default(), value }
+            Entry { change, operations: operations.flatten().unwrap_or_default(), value, step }
         };
-        Self(changes.into_iter().map(entry).collect())
+        let batch = Self(changes.map(entry).collect());
+        assert!(batch.len() > 0, "a proposal has a change");
+        batch
     }
 
     pub(super) fn len(&self) -> usize {
@@ -78,6 +103,19 @@ impl Batch {
         self.0.iter().all(|entry| {
             matches!(entry.change.action, Action::Delete | Action::Read | Action::Redis(_))
         }) && self.operations().all(Operation::needs_no_space)
+            && self.steps().all(Step::needs_no_space)
+    }
+
+    /// Whether it has a step that ends a transaction. Such a step waits for no lock, and is never shed.
+    pub(super) fn ends_transaction(&self) -> bool {
+        self.steps().any(|step| step.taken_lock().is_none())
+    }
+
+    /// The latest attempt that it resolves.
+    pub(super) fn resolved_attempt(&self) -> Option<Term> {
+        self.steps()
+            .filter_map(|step| if let Step::Resolve(term) = step { Some(*term) } else { None })
+            .max()
     }
 
     pub(super) fn renews_lease(&self) -> bool {
@@ -92,40 +130,52 @@ impl Batch {
                 || self.operations().any(Operation::has_script))
     }
 
-    pub(super) fn run(&self, base: Cell, now: WallTime, engine: &dyn ScriptEngine) -> Run {
-        let (mut cell, mut has_changed, mut results) =
-            (base.clone(), false, SmallVec::with_capacity(self.len()));
+    pub(super) fn run(&self, base: State, now: WallTime, engine: &dyn ScriptEngine) -> Run {
+        let ((mut cell, mut note), mut has_changed) = (base.clone(), false);
+        let (mut results, mut blocked) = (SmallVec::with_capacity(self.len()), Vec::new());
+        let lock_of = |note: &Option<Note>| note.as_ref().and_then(Note::lock);
         // Consecutive Redis changes share one decoded key.
         for group in self.0.chunk_by(|a, b| {
             matches!((a.change.action, b.change.action), (Action::Redis(_), Action::Redis(_)))
         }) {
-            if !cell.is_visible(now) {
-                cell = tombstone(cell.timestamp);
+            if !cell.is_visible(now)
+                && (note.is_none()
+                    || cell.expires_at.is_some() && seeded_bug(Mutant::ExpiryDropsLock))
+            {
+                (cell, note) = (tombstone(cell.timestamp), None);
             }
-            let (before, mut key) = ((cell.timestamp, cell.expires_at), None);
-            for Entry { change, value, operations } in group {
-                let (outcome, replies) = match change.action {
-                    Action::Redis(rules) => {
+            let (before, mut key) = ((cell.timestamp, cell.expires_at, lock_of(&note)), None);
+            let is_locked = before.2.is_some() && !seeded_bug(Mutant::WriteIgnoresLock);
+            for Entry { change, value, operations, step } in group {
+                let version = Outcome::Applied(Version(cell.timestamp.0));
+                let result = match (step, change.action) {
+                    (Some(step), _) => step
+                        .apply(&mut cell, &mut note, now)
+                        .map(|(outcome, cell)| (outcome, cell, Vec::new())),
+                    _ if is_locked => None,
+                    (None, Action::Redis(rules)) => {
                         let key = key.get_or_insert_with(|| Key::new(&cell, rules, now));
-                        (
-                            Outcome::Applied(Version(cell.timestamp.0)),
-                            key.run(operations, rules, engine),
-                        )
+                        Some((version, cell.clone(), key.run(operations, rules, engine)))
                     }
-                    _ => (change.apply(value, &mut cell, now), Vec::new()),
+                    _ => Some((change.apply(value, &mut cell, now), cell.clone(), Vec::new())),
                 };
-                results.push((outcome, cell.clone(), replies));
+                blocked.extend(result.is_none().then_some(results.len()));
+                results.push(result.unwrap_or_else(|| (version, cell.clone(), Vec::new())));
             }
             debug_assert!(
-                key.is_some() || group.len() == 1,
+                key.is_some() || is_locked || group.len() == 1,
                 "an expiry is checked before each native change"
             );
             cell = key.map_or(cell, |key| key.to_cell());
-            has_changed |= before != (cell.timestamp, cell.expires_at);
+            has_changed |= before != (cell.timestamp, cell.expires_at, lock_of(&note));
         }
-        assert!(cell.timestamp >= base.timestamp, "versions only grow");
+        assert!(cell.timestamp >= base.0.timestamp, "versions only grow");
         assert_eq!(results.len(), self.len(), "each change has a result");
-        Run { base, now, cell, has_changed, results }
+        Run { base, now, cell, note, blocked, has_changed, results }
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.0.iter().filter_map(|entry| entry.step.as_deref())
     }
 
     fn operations(&self) -> impl Iterator<Item = &Operation> {

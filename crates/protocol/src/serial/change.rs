@@ -105,8 +105,8 @@ impl Change {
     }
 
     /// Applies the change to `cell`, which has not expired.
-    pub(super) fn apply(self, value: &Bytes, cell: &mut Cell, now: WallTime) -> Outcome {
-        let current = (!cell.body.is_deletion()).then_some(Version(cell.timestamp.0));
+    pub(crate) fn apply(self, value: &Bytes, cell: &mut Cell, now: WallTime) -> Outcome {
+        let current = cell.serial_version();
         if !self.condition.holds(current) {
             return Outcome::ConditionFailed(current);
         }
@@ -152,6 +152,13 @@ impl Change {
     }
 }
 
+impl Cell {
+    /// The version of a serial key's value; `None` for a deletion.
+    pub(crate) fn serial_version(&self) -> Option<Version> {
+        (!self.body.is_deletion()).then_some(Version(self.timestamp.0))
+    }
+}
+
 impl Precondition {
     /// Returns the condition that the key is still at version `read`, or still absent if `read` is
     /// `None`.
@@ -159,7 +166,7 @@ impl Precondition {
         read.map_or(Self::Absent, Self::Version)
     }
 
-    fn holds(self, current: Option<Version>) -> bool {
+    pub(super) fn holds(self, current: Option<Version>) -> bool {
         match self {
             Self::Always => true,
             Self::Absent => current.is_none(),

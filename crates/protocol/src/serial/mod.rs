@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Both phases are sent and counted like puts. A get reads a majority, and needs a proposer only if its result is not
-//! [settled](is_settled), that is, if it has a pending promise or an expired value.
+//! [settled](is_settled), that is, if it has a pending promise, a lock or an expired value.
 //!
 //! Invariants
 //! - The operations of one key are linearizable (I23), and a change takes effect at most once (I25).
@@ -18,14 +18,16 @@ pub mod lease;
 mod proposal;
 mod batch;
 mod acceptor;
+mod step;
 mod change;
 #[cfg(test)]
 mod tests;
 
 pub use acceptor::{Acceptor, Vote};
-pub use batch::{Computation, Run};
+pub use batch::{Computation, Run, Work};
 pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
-pub use proposal::{Decision, Next, Proposal, Proposer};
+pub use proposal::{Decision, Ending, Next, Proposal, Proposer};
+pub use step::{Needs, Step, StepReply, may_use_reserve};
 
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::Level;
@@ -44,8 +46,10 @@ pub fn read_level(level: Level) -> Level {
 
 /// Whether a get may return `record`, which a majority holds, without a Paxos round. A round is needed if the record has a
 /// pending promise, whose proposer may not have seen the value. It is also needed to agree that a value has expired, because
-/// clocks differ.
+/// clocks differ. A get of a locked key waits for the transaction, which may have committed.
 pub fn is_settled(record: &Record, now: WallTime) -> bool {
     let has_expired = record.cells().any(|(_, cell)| cell.expires_at.is_some_and(|at| at <= now));
-    (record.promise().is_none() || seeded_bug(Mutant::GetIgnoresPromise)) && !has_expired
+    (record.promise().is_none() || seeded_bug(Mutant::GetIgnoresPromise))
+        && !has_expired
+        && (record.lock().is_none() || seeded_bug(Mutant::GetIgnoresLock))
 }

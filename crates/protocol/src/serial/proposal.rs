@@ -7,22 +7,26 @@
 //! 4. A node that is no longer a replica cannot retry. [`Proposal::resolve`] determines the outcome from the record that the
 //!    new replicas have committed.
 //!
+//! The driver of a transaction has a proposal whose term is [fixed](Proposal::for_attempt). It pauses after its prepare phase, and gives
+//! up instead of taking another term.
+//!
 //! Invariants
 //! - A node runs one proposal for a key at a time, so a cell needs to list only the last round of each proposer.
 //! - No outcome is returned before a majority has accepted a cell, not even a failed condition.
 //! - The cells of one term form a chain: each is made from the one before.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::batch::{Batch, Computation, Run};
+use super::batch::{Batch, Computation, Run, State, Work};
 use super::change::tombstone;
-use super::{Change, Outcome, Vote};
+use super::{Change, Outcome, Step, Vote};
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, ROUNDS_MAX, Record, RoundId, Term};
+use crate::record::{Cell, Lock, Note, ROUNDS_MAX, Record, RoundId, Term, Verdict};
 use crate::redis::{NoScripts, Reply};
 use crate::time::{MonoTime, WallTime};
 use crate::version::{Dot, Timestamp};
@@ -53,6 +57,42 @@ pub struct Decision {
     pub round: RoundId,
     /// The replies of its Redis operations.
     pub replies: Vec<Reply>,
+}
+
+/// What a proposal has found out about transactions.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Ending {
+    /// The indices of the changes that have met a lock, in ascending order. They had no effect, and their decisions mean nothing.
+    pub blocked: Vec<usize>,
+    /// Whether another node's round had left the key locked.
+    pub is_contended: bool,
+    note: Option<Note>,
+}
+
+/// How far the proposal of a transaction's driver is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Locking,
+    Deciding,
+}
+
+impl Ending {
+    /// The lock that the key was left with.
+    pub fn lock(&self) -> Option<Lock> {
+        self.note.as_ref()?.lock()
+    }
+
+    /// The decision that the key was left with.
+    pub fn verdict(&self) -> Option<Arc<Verdict>> {
+        self.note.as_ref()?.verdict().cloned()
+    }
+
+    /// The record that answers a step with this `decision`.
+    pub fn record(&self, decision: Decision) -> Record {
+        let verdict = self.note.clone().filter(|note| note.verdict().is_some());
+        Record::proposing(decision.round, decision.cell, []).with_note(verdict)
+    }
 }
 
 /// What the driver does after counting the votes on a prepare or accept request.
@@ -88,6 +128,7 @@ struct Attempt {
     /// The attempt's round; `None` if the attempt changed nothing.
     round: Option<RoundId>,
     decisions: Vec<Decision>,
+    ending: Ending,
 }
 
 /// The changes of one key that are decided together.
@@ -106,23 +147,70 @@ pub struct Proposal {
     /// Writes get versions above this one.
     version_floor: Timestamp,
     stage: Stage,
+    /// The only term that it may use.
+    fixed: Option<(Term, Phase)>,
+    ending: Ending,
 }
 
 impl Proposal {
     /// A proposal of `changes`, each with its value, in this order.
     pub fn new(changes: Vec<(Change, Bytes)>) -> Self {
-        let (learned, never) = (Record::empty(Conflict::Lww), Timestamp::default());
+        Self::of(changes.into_iter().map(|(change, value)| Work::Change(change, value)).collect())
+    }
+
+    /// A proposal of changes and steps, in this order.
+    pub fn of(work: Vec<Work>) -> Self {
+        let (changes, never) = (Batch::new(work.into_iter()), Timestamp::default());
+        let resolved =
+            changes.resolved_attempt().filter(|_| !seeded_bug(Mutant::ResolverBelowAttempt));
         Self {
-            changes: Batch::new(changes),
+            changes,
             wanted: None,
             computed: None,
             attempts: SmallVec::new(),
-            learned,
-            refused: never,
+            learned: Record::empty(Conflict::Lww),
+            refused: resolved.map_or(never, |attempt| attempt.time),
             yielded_to: never,
             version_floor: never,
             stage: Stage::Idle,
+            fixed: None,
+            ending: Ending::default(),
         }
+    }
+
+    /// The proposal of a transaction's attempt for its decision key. After the prepare phase, [`advance`](Self::advance) returns no
+    /// decisions, and the proposal waits for [`decide`](Self::decide).
+    pub fn for_attempt(attempt: Term) -> Self {
+        let unfixed = Self::of(vec![Work::Step(Arc::new(Step::Resolve(attempt)))]);
+        Self { fixed: Some((attempt, Phase::Locking)), refused: Timestamp::default(), ..unfixed }
+    }
+
+    /// Continues an attempt with its accept phase. It stores `verdict` unless an earlier attempt has stored one.
+    pub fn decide(&mut self, verdict: Option<Arc<Verdict>>) {
+        let (attempt, _) = self.fixed.expect("it is the proposal of an attempt");
+        self.fixed =
+            Some((attempt, Phase::Deciding)).filter(|_| !seeded_bug(Mutant::DecideUnderNewTerm));
+        if seeded_bug(Mutant::DecideForgetsVotes) {
+            self.learned = Record::empty(Conflict::Lww);
+        }
+        if let Some(verdict) = verdict {
+            self.changes = Batch::new([Work::Step(Arc::new(Step::Decide(verdict)))].into_iter());
+        }
+    }
+
+    /// Whether the prepare phase has found the decision of an earlier attempt.
+    pub fn has_found_verdict(&self) -> bool {
+        self.learned.verdict().is_some()
+    }
+
+    /// The time that the term of a further attempt must exceed.
+    pub fn refused_until(&self) -> Timestamp {
+        self.refused
+    }
+
+    /// Takes what the proposal has found out, once it has been decided or has given up.
+    pub fn take_ending(&mut self) -> Ending {
+        std::mem::take(&mut self.ending)
     }
 
     /// Gives writes versions above `floor`. A cell with a lower version gets `floor` itself, as if it had been written again.
@@ -143,7 +231,12 @@ impl Proposal {
     /// Renewals are recognized by their content, because forwarded changes carry no priority.
     pub fn offer_deadline(&self, now: MonoTime, deadline: MonoTime) -> Option<MonoTime> {
         match self.stage {
-            _ if self.has_offered_change() || self.changes.renews_lease() => None,
+            _ if self.has_offered_change()
+                || self.changes.renews_lease()
+                || self.changes.ends_transaction() =>
+            {
+                None
+            }
             Stage::Prepared(_) => Some(deadline),
             _ => Some(now.after(deadline.since(now) / 2)),
         }
@@ -159,8 +252,14 @@ impl Proposal {
         if self.learned.is_serial() {
             known.to_mut().join(&self.learned);
         }
+        if self.must_wait(&known, own) {
+            return None;
+        }
         if let Some(term) = self.own_term(&known, own) {
             return self.accept(RoundId { term, counter: own.dot.counter }, &known, own);
+        }
+        if let Some((attempt, phase)) = self.fixed {
+            return self.prepare_attempt(attempt, phase, known.into_owned(), own);
         }
         let incarnation = own.dot.incarnation;
         if let Some(rival) = known
@@ -222,13 +321,17 @@ impl Proposal {
     /// The next step after the latest prepare or accept request.
     pub fn advance(&mut self) -> Next {
         match self.stage {
+            Stage::Prepared(_) if matches!(self.fixed, Some((_, Phase::Locking))) => {
+                Next::Decided(Vec::new())
+            }
             Stage::Prepared(_) => Next::Offer,
             Stage::Idle | Stage::Preparing(_) | Stage::Accepting(_) => Next::Retry,
             Stage::Contended => Next::Yield,
             Stage::Abandoned => Next::GiveUp,
             Stage::Accepted(attempt) => {
                 self.stage = Stage::Abandoned;
-                let Attempt { decisions, .. } = self.attempts.swap_remove(attempt);
+                let Attempt { decisions, ending, .. } = self.attempts.swap_remove(attempt);
+                self.ending = ending;
                 assert_eq!(decisions.len(), self.changes.len(), "each change is answered");
                 Next::Decided(decisions)
             }
@@ -267,6 +370,41 @@ impl Proposal {
         Next::GiveUp
     }
 
+    /// Gives up if this replica has a lock that all changes must wait for. A round would only take the term from the lock's proposer.
+    fn must_wait(&mut self, known: &Record, own: Proposer<'_>) -> bool {
+        let is_blocked = known.lock().is_some_and(|lock| own.stored.lock() == Some(lock))
+            && !self.has_offered_change()
+            && !self.changes.ends_transaction()
+            && !seeded_bug(Mutant::WriteIgnoresLock)
+            && !seeded_bug(Mutant::ExpiryDropsLock);
+        if is_blocked {
+            let (blocked, note) = ((0..self.changes.len()).collect(), known.note().cloned());
+            self.ending = Ending { blocked, is_contended: is_locked_by_other(known, own), note };
+            self.stage = Stage::Abandoned;
+        }
+        is_blocked
+    }
+
+    /// The prepare request of a transaction's attempt; `None` if another term has overtaken it.
+    fn prepare_attempt(
+        &mut self,
+        attempt: Term,
+        phase: Phase,
+        known: Record,
+        own: Proposer<'_>,
+    ) -> Option<Record> {
+        let is_repeat = self.stage == Stage::Preparing(attempt);
+        let rival = known.top_term().filter(|top| !is_repeat || *top != attempt);
+        self.refused =
+            self.refused.max(own.floor).max(rival.map(|top| top.time).unwrap_or_default());
+        self.learned = known;
+        let may_prepare = phase == Phase::Locking
+            && attempt.time > self.refused
+            && attempt.incarnation == own.dot.incarnation;
+        self.stage = if may_prepare { Stage::Preparing(attempt) } else { Stage::Abandoned };
+        may_prepare.then(|| Record::promising(attempt))
+    }
+
     /// The index of the attempt whose round has taken effect in `known`.
     fn listed_attempt(&self, known: &Record) -> Option<usize> {
         let is_listed = |round: RoundId| known.rounds().contains(&round);
@@ -289,7 +427,8 @@ impl Proposal {
             _ => known.promise().is_none() && is_own(top),
         };
         let has_ended = top.time <= own.floor && !seeded_bug(Mutant::TermSurvivesCut);
-        (holds && !has_ended && top.time > self.refused).then_some(top)
+        let is_allowed = self.fixed.is_none_or(|fixed| fixed == (top, Phase::Deciding));
+        (holds && !has_ended && is_allowed && top.time > self.refused).then_some(top)
     }
 
     fn accept(&mut self, round: RoundId, known: &Record, own: Proposer<'_>) -> Option<Record> {
@@ -297,27 +436,28 @@ impl Proposal {
             .cells()
             .next()
             .map_or_else(|| tombstone(round.term.time), |(_, cell)| cell.clone());
-        let history = known.rounds().iter().copied();
+        let (history, note) = (known.rounds().iter().copied(), known.note().cloned());
         if let Some(found) = self.listed_attempt(known).filter(|_| !seeded_bug(Mutant::RetryIsNew))
         {
             if self.changes.len() > ROUNDS_MAX && seeded_bug(Mutant::LongRoundRunsAgain) {
-                cell = self.changes.run(cell, own.now, &NoScripts).cell;
+                cell = self.changes.run((cell, None), own.now, &NoScripts).cell;
             }
             self.stage = if seeded_bug(Mutant::ResendAlwaysCounts) {
                 Stage::Accepted(found)
             } else {
                 Stage::Accepting(found)
             };
-            return Some(Record::proposing(round, cell, history));
+            return Some(Record::proposing(round, cell, history).with_note(note));
         }
         if self.may_be_forgotten(known, own.purged) && !seeded_bug(Mutant::ShortListMeansNo) {
             self.stage = Stage::Abandoned;
             return None;
         }
         cell.timestamp = cell.timestamp.max(self.version_floor);
-        let Run { base, mut cell, has_changed, results, .. } = self.run_changes(cell, own)?;
+        let Run { base, mut cell, note, blocked, has_changed, results, .. } =
+            self.run_changes((cell, note), own)?;
         if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
-            cell = base;
+            cell = base.0;
         }
         let (listed, index) = (has_changed.then_some(round), self.attempts.len());
         // `collect` would allocate room for at least four decisions, and most rounds have one.
@@ -325,13 +465,17 @@ impl Proposal {
         for (outcome, cell, replies) in results {
             decisions.push(Decision { outcome, cell, round, replies });
         }
-        self.attempts.push(Attempt { round: listed, decisions });
-        let is_early = listed.is_none() && seeded_bug(Mutant::FailedConditionAnswersEarly);
+        let ending =
+            Ending { blocked, is_contended: is_locked_by_other(known, own), note: note.clone() };
+        self.attempts.push(Attempt { round: listed, decisions, ending });
+        let is_resolver = self.fixed.is_none() && self.changes.resolved_attempt().is_some();
+        let is_early = listed.is_none() && seeded_bug(Mutant::FailedConditionAnswersEarly)
+            || is_resolver && seeded_bug(Mutant::ResolverOnlyPrepares);
         self.stage = if is_early { Stage::Accepted(index) } else { Stage::Accepting(index) };
         let others = history.filter(|earlier| {
             listed.is_none() || earlier.term.incarnation != round.term.incarnation
         });
-        Some(Record::proposing(round, cell, listed.into_iter().chain(others)))
+        Some(Record::proposing(round, cell, listed.into_iter().chain(others)).with_note(note))
     }
 
     /// Whether an earlier attempt may have taken effect although the recent rounds in `known` do not include it. That is possible
@@ -345,11 +489,11 @@ impl Proposal {
     }
 
     /// Applies the changes to `base`. Returns `None` if that is too slow to do inline, so the driver must compute it first.
-    fn run_changes(&mut self, base: Cell, own: Proposer<'_>) -> Option<Run> {
+    fn run_changes(&mut self, base: State, own: Proposer<'_>) -> Option<Run> {
         // Run the changes at a time after the purge frontier, because other replicas may have purged values that expired by then.
         let earliest = WallTime::from_micros(own.purged.0.saturating_add(1));
         let now = own.now.max(earliest);
-        if !self.changes.is_heavy(&base) {
+        if !self.changes.is_heavy(&base.0) {
             return Some(self.changes.run(base, now, &NoScripts));
         }
         let is_valid = |run: &Run| {
@@ -361,4 +505,10 @@ impl Proposal {
             .then(|| Box::new(Computation { batch: self.changes.clone(), base, now }));
         computed
     }
+}
+
+/// Whether `known` has a lock, and its last round was another node's.
+fn is_locked_by_other(known: &Record, own: Proposer<'_>) -> bool {
+    known.lock().is_some()
+        && known.accepted().is_some_and(|round| round.term.incarnation != own.dot.incarnation)
 }

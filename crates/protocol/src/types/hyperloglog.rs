@@ -63,6 +63,15 @@ impl Sketch {
         Self::decode(bytes)
     }
 
+    /// Adds the elements of `other`.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.is_dense |= other.is_dense;
+        self.registers
+            .iter_mut()
+            .zip(&other.registers)
+            .for_each(|(own, theirs)| *own = *theirs.max(own));
+    }
+
     fn decode(bytes: &[u8]) -> Outcome<Self> {
         match bytes.split_first_chunk::<HEADER_BYTES>() {
             Some(([b'H', b'Y', b'L', b'L', 0, ..], body)) if body.len() == DENSE_BYTES => {

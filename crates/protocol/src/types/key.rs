@@ -110,7 +110,7 @@ impl Key {
         self.value
     }
 
-    pub(super) fn expires_at(&self) -> Option<WallTime> {
+    pub(crate) fn expires_at(&self) -> Option<WallTime> {
         self.expires_at
     }
 

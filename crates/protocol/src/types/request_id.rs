@@ -35,9 +35,9 @@ const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 /// period of the wrong clock.
 const CORRECTED_SKEW_MAX: Duration = Duration::from_secs(60);
 
-/// Identifies all attempts of one addition.
+/// Identifies all attempts of one addition or transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct RequestId(pub(super) u128);
+pub struct RequestId(pub(crate) u128);
 
 /// An error from parsing a request ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -75,6 +75,26 @@ impl RequestHorizon {
         })
     }
 
+    /// Whether a transaction may store its result under a term at `time`: no decision of an earlier attempt can have been purged.
+    ///
+    /// A purge ends all terms up to its frontier, so this holds even if this replica has lost its own frontier.
+    pub fn admits_attempt(self, id: RequestId, time: Timestamp, now: WallTime) -> bool {
+        let deadline = Timestamp(id.deadline().as_micros());
+        let is_after_fast_clock = deadline <= self.frontier
+            && now <= id.deadline()
+            && self.is_younger(id.deadline(), now);
+        time <= deadline
+            || is_after_fast_clock
+            || seeded_bug(Mutant::ForgottenIdAccepted)
+            || self.frontier < deadline && seeded_bug(Mutant::IdJudgedByOwnFrontier)
+    }
+
+    /// Whether an ID with this `deadline` was created after the frontier's last rise.
+    fn is_younger(self, deadline: WallTime, now: WallTime) -> bool {
+        let newest = now.after(RequestId::LIFETIME);
+        deadline.after(self.age) > newest && deadline <= newest.after(CORRECTED_SKEW_MAX)
+    }
+
     /// Whether an ID with this `deadline` is valid for a write with `timestamp`, and the key would still know an earlier attempt.
     pub(super) fn remembers(
         self,
@@ -86,10 +106,8 @@ impl RequestHorizon {
         if !ledger.is_v2() || seeded_bug(Mutant::RequestJudgedByTimestamp) {
             return timestamp <= deadline;
         }
-        let (end, newest) = (WallTime::from_micros(deadline.0), now.after(RequestId::LIFETIME));
-        let is_younger_than_frontier = end.after(self.age) > newest
-            && end <= newest.after(CORRECTED_SKEW_MAX)
-            && ledger.line() <= self.frontier;
+        let end = WallTime::from_micros(deadline.0);
+        let is_younger_than_frontier = self.is_younger(end, now) && ledger.line() <= self.frontier;
         now <= end
             && (deadline > self.frontier.max(ledger.line())
                 || is_younger_than_frontier
@@ -111,12 +129,17 @@ impl RequestId {
         Self(millis << TIME_SHIFT | MARKER | high << u64::BITS | (random % (1 << LOW_BITS)))
     }
 
+    /// Whether it was created so far ahead of `now` that it is refused.
+    pub fn is_too_new(self, now: WallTime) -> bool {
+        self.created() > now.after(Self::LIFETIME)
+    }
+
     /// The last moment at which an attempt is accepted.
     pub fn deadline(self) -> WallTime {
         self.created().after(Self::LIFETIME)
     }
 
-    pub(super) fn created(self) -> WallTime {
+    pub(crate) fn created(self) -> WallTime {
         WallTime::from_micros(u64::try_from((self.0 >> TIME_SHIFT) * 1_000).unwrap_or(u64::MAX))
     }
 }

@@ -47,6 +47,7 @@ const RENAME_TO: u16 = 37;
 const BULK: u16 = 38;
 const REVERSE: u16 = 39 | CRITICAL;
 const LOOKUP: u16 = 41 | CRITICAL;
+const TRANSACTION_STEP: u16 = 42 | CRITICAL;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -107,6 +108,9 @@ pub struct Extensions {
     /// On a typed get: the payload is a [`Part`](crate::types::Part), and the reply has only that part, as a list. A receiver that
     /// does not know this extension refuses the message.
     pub is_lookup: bool,
+    /// On a forwarded change: the payload is a [`Step`](crate::serial::Step) of a transaction, which replaces the change. A receiver that
+    /// does not know this extension refuses the message.
+    pub is_transaction_step: bool,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -163,6 +167,7 @@ impl Extensions {
             is_bulk: false,
             order: Order::Forward,
             is_lookup: false,
+            is_transaction_step: false,
         }
     }
 
@@ -177,6 +182,7 @@ impl Extensions {
             || self.is_delta
             || matches!(self.order, Order::Reverse)
             || self.is_lookup
+            || self.is_transaction_step
     }
 
     fn write(&self, fields: &mut Writer) -> Result<(), CodecError> {
@@ -206,6 +212,7 @@ impl Extensions {
             is_bulk,
             order,
             is_lookup,
+            is_transaction_step,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
@@ -246,6 +253,7 @@ impl Extensions {
         fields.put_flag(is_bulk.then_some(BULK));
         fields.put_flag((*order == Order::Reverse).then_some(REVERSE));
         fields.put_flag(is_lookup.then_some(LOOKUP));
+        fields.put_flag(is_transaction_step.then_some(TRANSACTION_STEP));
         Ok(())
     }
 
@@ -274,6 +282,7 @@ impl Extensions {
                 BULK => extensions.is_bulk = true,
                 REVERSE => extensions.order = Order::Reverse,
                 LOOKUP => extensions.is_lookup = true,
+                TRANSACTION_STEP => extensions.is_transaction_step = true,
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

@@ -41,6 +41,7 @@ const ALL: Extensions = Extensions {
     shed: None,
     is_renewal: false,
     is_step: false,
+    is_transaction_step: false,
     other_operations: None,
     session: None,
     rename_to: None,

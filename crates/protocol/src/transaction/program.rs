@@ -1,0 +1,272 @@
+//! What a transaction does: a function from the cells of its keys to a result and new cells.
+//!
+//! Invariants
+//! - A program that fails writes nothing.
+//! - Default TTLs, size limits and quotas apply here. Once the cells are computed, nothing can refuse them.
+//! - The encodings of [`Program`] and [`Results`] are fixed, because decisions store a digest of one, and the other.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{BYTES_MAX, KEYS_MAX, transaction_of};
+use crate::collections::VecSet;
+use crate::keyspace::Keyspace;
+use crate::limits::KEY_BYTES_MAX;
+use crate::quota;
+use crate::record::Cell;
+use crate::redis::{Commands, Restrictions, ScriptEngine};
+use crate::serial::{Action, Change, Needs, Outcome, Precondition};
+use crate::time::WallTime;
+use crate::topology::Right;
+use crate::types::Reply;
+use crate::wire::{Failure, Invalid};
+
+/// The operations of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Program {
+    /// Reads these keys at one point in time.
+    Reads(Vec<Bytes>),
+    /// Applies all of these writes, or none.
+    Writes(Vec<KeyWrite>),
+    /// Runs Redis commands. Only a node's own gateway can ask for that.
+    Commands(Box<Commands>),
+}
+
+/// A set, delete or addition. With [`Action::Read`] it only checks its condition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyWrite {
+    /// The key.
+    pub key: Bytes,
+    /// The condition and the action.
+    pub change: Change,
+    /// The value of a set.
+    pub value: Bytes,
+}
+
+/// The result of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Results {
+    /// All writes were applied, with these versions and sums.
+    Committed(Vec<Outcome>),
+    /// Nothing was written, because of the operation with this index.
+    Aborted(u16, Cause),
+    /// The cells of the keys that were read. A missing key has a tombstone.
+    Read(Vec<Cell>),
+    /// The reply of Redis commands.
+    Replied(Reply),
+}
+
+/// Why an operation has aborted its transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Cause {
+    /// Its condition or bound does not hold, or its value is no integer.
+    Outcome(Outcome),
+    /// It exceeds a size limit or the quota.
+    Refused(Failure),
+}
+
+/// What restricts the writes of a transaction.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Limits {
+    keyspace: Keyspace,
+    /// The refusal of new data, if the keyspace has reached its quota.
+    quota: Option<Failure>,
+}
+
+/// The effects of a program.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Computed {
+    /// Its results.
+    pub results: Results,
+    pub(super) cells: Vec<(Bytes, Cell)>,
+}
+
+impl KeyWrite {
+    /// `change` of `key`, with the `value` of a set.
+    pub fn new(key: Bytes, change: Change, value: Bytes) -> Self {
+        Self { key, change, value }
+    }
+
+    /// Applies it to the locked `cell`.
+    fn apply(&self, cell: &mut Cell, now: WallTime, limits: &Limits) -> Result<Outcome, Cause> {
+        let Limits { keyspace, quota } = limits;
+        if let Some(full) =
+            quota.as_ref().filter(|_| quota::refuses(&self.change, self.value.len()))
+        {
+            return Err(Cause::Refused(full.clone()));
+        }
+        let (got, limit) = (self.key.len() + self.value.len(), keyspace.record_bytes_max);
+        // As for single writes, a key above a lowered limit can still be deleted.
+        if got > limit as usize
+            && !matches!(self.change.action, Action::Read | Action::Delete | Action::Add(_))
+        {
+            let got = u32::try_from(got).unwrap_or(u32::MAX);
+            return Err(Cause::Refused(Invalid::TooLarge { limit, got }.into()));
+        }
+        let change = Change::always(self.change.action.or_ttl(keyspace.ttl));
+        match change.apply(&self.value, cell, now) {
+            outcome @ (Outcome::Applied(_) | Outcome::Sum(..)) => Ok(outcome),
+            outcome => Err(Cause::Outcome(outcome)),
+        }
+    }
+}
+
+impl Limits {
+    /// Those of `keyspace`. `quota` is its refusal of new data, if it is full.
+    pub fn new(keyspace: Keyspace, quota: Option<Failure>) -> Self {
+        Self { keyspace, quota }
+    }
+}
+
+impl Computed {
+    pub(super) fn aborted(index: usize, cause: Cause) -> Self {
+        let index = u16::try_from(index).expect("the number of keys was checked");
+        Self { results: Results::Aborted(index, cause), cells: Vec::new() }
+    }
+}
+
+impl Program {
+    /// The number of its keys.
+    #[expect(clippy::len_without_is_empty, reason = "a valid program has a key")]
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Reads(keys) => keys.len(),
+            Self::Writes(writes) => writes.len(),
+            Self::Commands(commands) => commands.keys().len(),
+        }
+    }
+
+    /// Its keys, each with the condition of its lock and what the lock must return.
+    pub fn keys(&self) -> Vec<(Bytes, Precondition, Needs)> {
+        let whole = |key: &Bytes| (key.clone(), Precondition::Always, Needs::Value);
+        let of_write = |KeyWrite { key, change, .. }: &KeyWrite| {
+            let is_addition = matches!(change.action, Action::Add(_));
+            (key.clone(), change.condition, if is_addition { Needs::Value } else { Needs::Version })
+        };
+        match self {
+            Self::Reads(keys) => keys.iter().map(whole).collect(),
+            Self::Writes(writes) => writes.iter().map(of_write).collect(),
+            Self::Commands(commands) => commands.keys().iter().map(whole).collect(),
+        }
+    }
+
+    /// The grant that it needs. With [`Right::Read`], it runs on a snapshot and stores no decision.
+    pub fn right(&self) -> Right {
+        match self {
+            Self::Reads(_) => Right::Read,
+            Self::Writes(_) => Right::Write,
+            Self::Commands(commands) => commands.right(),
+        }
+    }
+
+    /// Whether computing it may take too long for a thread that serves other requests.
+    pub fn has_script(&self) -> bool {
+        matches!(self, Self::Commands(commands) if commands.has_script())
+    }
+
+    /// Checks what does not depend on the keyspace or its data.
+    ///
+    /// # Errors
+    /// It has too many, no, repeated or invalid keys, too many bytes, or an action that a transaction cannot run.
+    pub fn check(&self) -> Result<(), Invalid> {
+        let invalid = |detail: String| Err(Invalid::Message { detail });
+        if !(1..=KEYS_MAX).contains(&self.len()) {
+            return invalid(format!(
+                "a transaction has 1 to {KEYS_MAX} keys; split it, or keep what changes together in fewer keys"
+            ));
+        }
+        let mut seen = VecSet::new();
+        for (index, (key, ..)) in self.keys().into_iter().enumerate() {
+            if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+                return invalid(format!(
+                    "the key of operation {index} has {} bytes; keys are 1 to {KEY_BYTES_MAX} bytes",
+                    key.len()
+                ));
+            }
+            if transaction_of(&key).is_some() {
+                return invalid(format!(
+                    "the key of operation {index} is reserved for the decisions of transactions"
+                ));
+            }
+            if !seen.insert(key.clone()) {
+                return invalid(format!(
+                    "operation {index} repeats the key `{:.64}`; combine the operations on it, and put a check's condition on the write",
+                    key.escape_ascii().to_string()
+                ));
+            }
+        }
+        let Self::Writes(writes) = self else { return Ok(()) };
+        let is_foreign =
+            |write: &KeyWrite| matches!(write.change.action, Action::Touch(_) | Action::Redis(_));
+        if let Some(index) = writes.iter().position(is_foreign) {
+            return invalid(format!("operation {index} is not a set, delete, addition or check"));
+        }
+        match writes.iter().map(|write| write.value.len()).sum() {
+            ..=BYTES_MAX => Ok(()),
+            bytes => Err(too_large("writes", bytes)),
+        }
+    }
+
+    /// Runs it on the `cells` of its [keys](Self::keys), none of which has expired.
+    pub fn compute(
+        &self,
+        cells: Vec<Cell>,
+        now: WallTime,
+        limits: &Limits,
+        engine: &dyn ScriptEngine,
+    ) -> Computed {
+        assert_eq!(cells.len(), self.len(), "each key has a cell");
+        let mut read = 0;
+        if let Some(index) = cells.iter().position(|cell| {
+            read += cell.body.value().map_or(0, Bytes::len);
+            read > BYTES_MAX
+        }) {
+            return Computed::aborted(index, Cause::Refused(too_large("reads", read).into()));
+        }
+        match self {
+            Self::Reads(_) => Computed { results: Results::Read(cells), cells: Vec::new() },
+            Self::Writes(writes) => compute_writes(writes, cells, now, limits),
+            Self::Commands(commands) => {
+                let restrictions =
+                    Restrictions { keyspace: &limits.keyspace, quota: limits.quota.as_ref() };
+                let (reply, cells) = commands.run(&cells, now, restrictions, engine);
+                match cells.iter().filter_map(|(_, cell)| cell.body.value()).map(Bytes::len).sum() {
+                    ..=BYTES_MAX => Computed { results: Results::Replied(reply), cells },
+                    bytes => {
+                        Computed::aborted(0, Cause::Refused(too_large("writes", bytes).into()))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn compute_writes(
+    writes: &[KeyWrite],
+    locked: Vec<Cell>,
+    now: WallTime,
+    limits: &Limits,
+) -> Computed {
+    let (mut outcomes, mut cells) = (Vec::new(), Vec::new());
+    for (index, (write, mut cell)) in writes.iter().zip(locked).enumerate() {
+        match write.apply(&mut cell, now, limits) {
+            Ok(outcome) => outcomes.push(outcome),
+            Err(cause) => return Computed::aborted(index, cause),
+        }
+        cells.extend((write.change.action != Action::Read).then(|| (write.key.clone(), cell)));
+    }
+    Computed { results: Results::Committed(outcomes), cells }
+}
+
+fn too_large(verb: &str, bytes: usize) -> Invalid {
+    let detail = format!(
+        "the transaction {verb} {bytes} bytes or more, and the limit is {BYTES_MAX}; split it"
+    );
+    Invalid::Message { detail }
+}

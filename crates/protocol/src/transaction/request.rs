@@ -1,0 +1,180 @@
+//! A transaction on the wire: a named call, which older nodes refuse, with the program as its payload.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{Program, Results};
+use crate::codec::{CodecError, decode_payload, encode_payload};
+use crate::ids::{KeyspaceId, Name};
+use crate::record::{Lock, Verdict};
+use crate::time::WallTime;
+use crate::topology::Right;
+use crate::types::RequestId;
+use crate::wire::{Effect, Failure, Invalid, Method, Rule};
+
+/// Runs the [`Program`] in the payload. The payload of the reply has its [`Results`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RunTransaction {
+    /// A serial keyspace.
+    pub keyspace: Name,
+    /// Identifies all sendings of this transaction.
+    #[serde(with = "id_as_text")]
+    pub id: RequestId,
+    /// The grant that the program needs.
+    pub right: Right,
+    /// The number of its keys, for admission.
+    pub keys: u16,
+}
+
+/// The reply to [`RunTransaction`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TransactionReply {
+    /// The keyspace in which it ran, which is part of the contexts of its keys.
+    pub keyspace: KeyspaceId,
+}
+
+/// Asks which transaction has locked a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GetLock {
+    /// The keyspace.
+    pub keyspace: Name,
+    /// The key.
+    pub key: Vec<u8>,
+}
+
+/// The lock of a key, according to the replicas that have answered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LockReport {
+    /// The request ID of its transaction.
+    #[serde(with = "id_as_text")]
+    pub transaction: RequestId,
+    /// How long ago that attempt began, in milliseconds.
+    pub age_ms: u64,
+}
+
+/// A program with its identity.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Transaction {
+    /// Its request ID.
+    pub id: RequestId,
+    /// What it does.
+    pub program: Program,
+    /// The encoded program.
+    pub payload: Bytes,
+    pub(super) digest: u128,
+}
+
+impl Method for RunTransaction {
+    const NAME: &'static str = "transaction.run";
+    // The request ID makes it safe to repeat.
+    const EFFECT: Effect = Effect::Report;
+    type Reply = TransactionReply;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Grant(&self.keyspace, self.right)
+    }
+}
+
+impl Method for GetLock {
+    const NAME: &'static str = "transaction.lock";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = Option<LockReport>;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Grant(&self.keyspace, Right::Read)
+    }
+}
+
+impl TransactionReply {
+    /// The reply from `keyspace`.
+    pub fn new(keyspace: KeyspaceId) -> Self {
+        Self { keyspace }
+    }
+}
+
+impl GetLock {
+    /// Asks for the lock of `key`.
+    pub fn new(keyspace: Name, key: &[u8]) -> Self {
+        Self { keyspace, key: key.to_vec() }
+    }
+}
+
+impl LockReport {
+    /// Describes `lock` at the time `now`.
+    pub fn new(lock: Lock, now: WallTime) -> Self {
+        Self {
+            transaction: lock.id(),
+            age_ms: now.as_micros().saturating_sub(lock.attempt.time.0) / 1_000,
+        }
+    }
+}
+
+impl Transaction {
+    /// The transaction `id`.
+    ///
+    /// # Errors
+    /// The program is [invalid](Program::check).
+    pub fn new(id: RequestId, program: Program) -> Result<Self, Invalid> {
+        program.check()?;
+        let payload = encode_payload(&program).map_err(malformed)?;
+        Ok(Self { id, program, digest: xxh3_128(&payload), payload })
+    }
+
+    /// The transaction of a `call` with this `payload`.
+    ///
+    /// # Errors
+    /// The program is invalid, or is not what the call has announced.
+    pub fn decode(call: &RunTransaction, payload: Bytes) -> Result<Self, Invalid> {
+        let program: Program = decode_payload(&payload).map_err(malformed)?;
+        program.check()?;
+        if program.right() > call.right || program.len() > call.keys.into() {
+            let detail = "the transaction needs another right or more keys than announced";
+            return Err(Invalid::Message { detail: detail.to_owned() });
+        }
+        Ok(Self { id: call.id, program, digest: xxh3_128(&payload), payload })
+    }
+
+    /// The call that runs it in `keyspace`.
+    pub fn call(&self, keyspace: Name) -> RunTransaction {
+        let keys = u16::try_from(self.program.len()).unwrap_or(u16::MAX);
+        RunTransaction { keyspace, id: self.id, right: self.program.right(), keys }
+    }
+
+    /// The results that the decision for its ID has stored.
+    ///
+    /// # Errors
+    /// The ID was used for another request.
+    pub fn results_of(&self, verdict: &Verdict) -> Result<Results, Failure> {
+        if verdict.digest != self.digest {
+            let detail = "the request ID was already used for another transaction; create a new ID for each one";
+            return Err(Invalid::Message { detail: detail.to_owned() }.into());
+        }
+        decode_payload(&verdict.result)
+            .map_err(|error| Failure::Internal { detail: error.to_string() })
+    }
+}
+
+fn malformed(error: CodecError) -> Invalid {
+    Invalid::Message { detail: format!("the transaction cannot be encoded or decoded: {error}") }
+}
+
+mod id_as_text {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use crate::types::RequestId;
+
+    pub(super) fn serialize<S: Serializer>(id: &RequestId, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(id)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<RequestId, D::Error> {
+        String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+    }
+}

@@ -1,0 +1,288 @@
+//! Three replicas of all keys, with the real proposals and acceptors. Messages are lost or late, and clocks differ.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use atoll_prng::Prng;
+use bytes::Bytes;
+
+use super::executor::Executor;
+use crate::directory::ServingState;
+use crate::ids::Incarnation;
+use crate::keyspace::Conflict;
+use crate::purge::PurgeFrontier;
+use crate::quorum::Level;
+use crate::record::{self, Record};
+use crate::serial::{
+    Acceptor, Action, Change, Decision, Ending, Next, Proposal, Proposer, Step, StepReply, Vote,
+    Work, is_settled,
+};
+use crate::time::WallTime;
+use crate::version::{Dot, Timestamp};
+use crate::wire::Failure;
+
+/// No message is later, and no atomic read takes longer.
+pub(super) const LATE_MAX: u64 = 60_000;
+const SKEW_MAX: u64 = 30_000;
+const EPOCH: u64 = 10_000_000;
+
+pub(super) struct Cluster {
+    pub(super) tasks: Executor,
+    pub(super) prng: RefCell<Prng>,
+    /// How many of a thousand messages are lost, and how many are late.
+    pub(super) faults: Cell<u32>,
+    pub(super) floor: Cell<Timestamp>,
+    pub(super) stored: [RefCell<BTreeMap<Bytes, Record>>; 3],
+    /// The keys that have a proposal, by node and incarnation.
+    busy: RefCell<BTreeSet<(Incarnation, Bytes)>>,
+    /// The writes of transactions that are known to have taken effect.
+    written: RefCell<BTreeSet<(u128, Bytes)>>,
+    clocks: [u64; 3],
+    counter: Cell<u64>,
+}
+
+pub(super) fn unknown() -> Failure {
+    Failure::nothing_acked(Level::Quorum)
+}
+
+impl Cluster {
+    pub(super) fn new(seed: u64) -> Rc<Self> {
+        let mut prng = Prng::stream(seed, "transactions");
+        let clocks = [(); 3].map(|()| EPOCH - SKEW_MAX + SKEW_MAX * [1, 1, 0, 2][prng.index(4)]);
+        let faults = Cell::new([0, 20, 60, 150][prng.index(4)]);
+        let (tasks, floor, stored, busy, written, counter) = Default::default();
+        Rc::new(Self {
+            tasks,
+            prng: RefCell::new(prng),
+            faults,
+            floor,
+            stored,
+            busy,
+            written,
+            clocks,
+            counter,
+        })
+    }
+
+    pub(super) fn below(&self, bound: u64) -> u64 {
+        self.prng.borrow_mut().below(bound)
+    }
+
+    pub(super) fn any_node(&self) -> usize {
+        self.prng.borrow_mut().index(3)
+    }
+
+    pub(super) fn unique(&self) -> u64 {
+        self.counter.replace(self.counter.get() + 1) + 1
+    }
+
+    pub(super) fn clock(&self, node: usize) -> WallTime {
+        WallTime::from_micros((self.clocks[node] + self.tasks.now.get()) * 1_000)
+    }
+
+    pub(super) fn incarnation(&self, node: usize) -> Incarnation {
+        Incarnation(self.tasks.crashes[node].get() * 3 + node as u64 + 1)
+    }
+
+    pub(super) fn record(&self, node: usize, key: &Bytes) -> Record {
+        self.stored[node].borrow().get(key).cloned().unwrap_or_else(|| Record::empty(Conflict::Lww))
+    }
+
+    fn join(&self, node: usize, key: &Bytes, record: &Record) {
+        self.stored[node]
+            .borrow_mut()
+            .entry(key.clone())
+            .or_insert_with(|| Record::empty(Conflict::Lww))
+            .join(record);
+    }
+
+    /// Ends the old terms, repairs all keys, and removes what is dead.
+    pub(super) fn purge(&self) {
+        let cut =
+            WallTime::from_micros((EPOCH + self.tasks.now.get() - LATE_MAX - 2 * SKEW_MAX) * 1_000);
+        self.floor.set(Timestamp(cut.as_micros()));
+        let keys: BTreeSet<_> =
+            self.stored.iter().flat_map(|stored| stored.borrow().clone().into_keys()).collect();
+        for key in keys {
+            let mut record = self.record(0, &key);
+            (1..3).for_each(|node| record.join(&self.record(node, &key)));
+            PurgeFrontier::at(cut).trim(&mut record, None);
+            assert_eq!(Record::decode(record.encode()).as_ref(), Ok(&record));
+            self.stored
+                .iter()
+                .for_each(|stored| _ = stored.borrow_mut().insert(key.clone(), record.clone()));
+        }
+    }
+
+    /// The way of one message. Returns whether it arrives.
+    async fn travel(&self) -> bool {
+        let is_unlucky = || self.prng.borrow_mut().per_mille(self.faults.get());
+        self.tasks.sleep(10 + self.below(if is_unlucky() { LATE_MAX - 10 } else { 300 })).await;
+        !is_unlucky()
+    }
+
+    /// Runs `work` at `node`, and returns its result if that comes back in time.
+    pub(super) async fn call<T: 'static>(
+        self: &Rc<Self>,
+        node: usize,
+        timeout: u64,
+        work: impl Future<Output = T> + 'static,
+    ) -> Option<T> {
+        let inbox = self.tasks.inbox();
+        let (this, reply) = (self.clone(), inbox.clone());
+        self.tasks.spawn(Some(node), async move {
+            if this.travel().await {
+                let result = work.await;
+                if this.travel().await {
+                    this.tasks.deliver(&reply, result);
+                }
+            }
+        });
+        self.tasks.receive(&inbox, timeout).await
+    }
+
+    /// Sends the offers of `proposal` until it is decided, or gives up.
+    pub(super) async fn propose(
+        self: &Rc<Self>,
+        node: usize,
+        key: &Bytes,
+        proposal: &RefCell<Proposal>,
+    ) -> Option<Vec<Decision>> {
+        for _ in 0..8 {
+            let (floor, dot) = (
+                self.floor.get(),
+                Dot { incarnation: self.incarnation(node), counter: self.unique() },
+            );
+            let own = Proposer {
+                stored: &self.record(node, key),
+                now: self.clock(node),
+                dot,
+                floor,
+                purged: floor,
+            };
+            let offer = proposal.borrow_mut().offer(own);
+            if let Some(offer) = offer {
+                self.join(node, key, &offer);
+                self.collect_votes(node, key, offer, proposal).await;
+            }
+            let next = proposal.borrow_mut().advance();
+            match next {
+                Next::Decided(decisions) => return Some(decisions),
+                Next::GiveUp => return None,
+                Next::Offer => {}
+                Next::Retry | Next::Yield => self.tasks.sleep(self.below(1_500)).await,
+            }
+        }
+        None
+    }
+
+    async fn collect_votes(
+        self: &Rc<Self>,
+        node: usize,
+        key: &Bytes,
+        offer: Record,
+        proposal: &RefCell<Proposal>,
+    ) {
+        let inbox = self.tasks.inbox();
+        for replica in (0..3).filter(|replica| *replica != node) {
+            let (this, key, offer, reply) =
+                (self.clone(), key.clone(), offer.clone(), inbox.clone());
+            self.tasks.spawn(Some(replica), async move {
+                if !this.travel().await {
+                    return;
+                }
+                let stored = this.record(replica, &key);
+                let vote = Acceptor {
+                    stored: Some(&stored),
+                    standing: ServingState::Serving,
+                    floor: this.floor.get(),
+                }
+                .vote(&offer);
+                if !matches!(vote, Vote::Ended(_)) {
+                    this.join(replica, &key, &offer);
+                }
+                let record = offer.promise().map(|_| this.record(replica, &key));
+                if this.travel().await {
+                    this.tasks.deliver(&reply, (vote, record));
+                }
+            });
+        }
+        for _ in 0..2 {
+            let Some((vote, record)) = self.tasks.receive(&inbox, 1_500).await else { return };
+            proposal.borrow_mut().on_vote(vote, record.as_ref());
+            if vote == Vote::Granted {
+                return proposal.borrow_mut().on_majority();
+            }
+        }
+    }
+
+    /// Decides one change or step at `node`. It waits for locks, and resolves those that stay.
+    pub(super) async fn decide(
+        self: Rc<Self>,
+        node: usize,
+        key: Bytes,
+        work: Work,
+    ) -> Result<(Decision, Ending), Failure> {
+        let turn = (self.incarnation(node), key.clone());
+        for _ in 0..24 {
+            if !self.busy.borrow_mut().insert(turn.clone()) {
+                self.tasks.sleep(500).await;
+                continue;
+            }
+            let proposal = RefCell::new(Proposal::of(vec![work.clone()]));
+            let decisions = self.propose(node, &key, &proposal).await;
+            self.busy.borrow_mut().remove(&turn);
+            let mut proposal = proposal.into_inner();
+            let ending = proposal.take_ending();
+            if ending.blocked.is_empty() {
+                let failure =
+                    if proposal.abandon() { unknown() } else { Failure::locked(Level::Quorum) };
+                return decisions.map(|mut decisions| (decisions.remove(0), ending)).ok_or(failure);
+            }
+            if self.below(6) == 0 {
+                self.resolve(node, ending.lock().unwrap(), Some(key.clone()));
+            }
+            self.tasks.sleep(500).await;
+        }
+        Err(Failure::locked(Level::Quorum))
+    }
+
+    /// Has any node decide `step`.
+    pub(super) async fn send(
+        self: &Rc<Self>,
+        key: Bytes,
+        step: Step,
+    ) -> Result<StepReply, Failure> {
+        let (this, node) = (self.clone(), self.any_node());
+        let work = async move {
+            let (decision, ending) =
+                this.clone().decide(node, key.clone(), Work::Step(step.clone().into())).await?;
+            let reply = step.reply(decision.outcome, Some(&ending.record(decision))).unwrap();
+            if let (Step::Finish(lock, Some(_)), StepReply::Released) = (step, &reply) {
+                assert!(
+                    this.written.borrow_mut().insert((lock.id, key)),
+                    "a write has taken effect twice"
+                );
+            }
+            Ok(reply)
+        };
+        self.call(node, 15_000, work).await.unwrap_or_else(|| Err(unknown()))
+    }
+
+    /// A linearizable get at `node`. The outer `None` is a failure.
+    pub(super) async fn get(
+        self: Rc<Self>,
+        node: usize,
+        key: Bytes,
+    ) -> Option<Option<record::Cell>> {
+        let (own, other) = (self.record(node, &key), (node + 1 + self.any_node() % 2) % 3);
+        let (this, asked) = (self.clone(), key.clone());
+        let theirs = self.call(other, 3_000, async move { this.record(other, &asked) }).await?;
+        if own == theirs && is_settled(&own, self.clock(node)) {
+            return Some(own.cells().next().map(|(_, cell)| cell.clone()));
+        }
+        let read = Work::Change(Change::always(Action::Read), Bytes::new());
+        Some(Some(self.decide(node, key, read).await.ok()?.0.cell))
+    }
+}

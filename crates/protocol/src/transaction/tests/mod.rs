@@ -1,0 +1,69 @@
+//! Random histories of the driver (`model.rs`), and the cases that they rarely reach.
+
+mod cluster;
+mod executor;
+mod history;
+mod model;
+mod programs;
+mod steps;
+
+use bytes::Bytes;
+
+use super::*;
+use crate::ids::KeyspaceId;
+use crate::keyspace::{Conflict, Keyspace};
+use crate::record::{Cell, CellBody};
+use crate::version::Timestamp;
+
+fn keyspace() -> Keyspace {
+    let (id, name, replication_factor) =
+        (KeyspaceId(1), "shop".parse().unwrap(), Default::default());
+    Keyspace {
+        id,
+        name,
+        created: 0,
+        replication_factor,
+        conflict: Conflict::Lww,
+        ttl: None,
+        record_bytes_max: 64,
+    }
+}
+
+fn limits() -> Limits {
+    Limits::new(keyspace(), None)
+}
+
+fn missing() -> Cell {
+    Cell { timestamp: Timestamp(0), expires_at: None, body: CellBody::Tombstone }
+}
+
+fn value(version: u64, text: &'static str) -> Cell {
+    Cell {
+        timestamp: Timestamp(version),
+        expires_at: None,
+        body: CellBody::Value(Bytes::from(text)),
+    }
+}
+
+fn run_seeds(seeds: std::ops::Range<u64>) {
+    let (count, committed) = (seeds.clone().count(), seeds.map(model::run).sum::<usize>());
+    assert!(
+        committed > 2 * count,
+        "only {committed} transactions have committed in {count} histories"
+    );
+}
+
+#[test]
+fn histories_are_strictly_serializable() {
+    run_seeds(0..20);
+}
+
+#[test]
+#[ignore = "slow"]
+#[expect(clippy::disallowed_methods, reason = "a longer search is started by hand")]
+fn many_histories_are_strictly_serializable() {
+    let count = std::env::var("ATOLL_MODEL_SEEDS").ok();
+    let seeds = count.as_deref().unwrap_or("4000");
+    let (first, end) = seeds.split_once("..").unwrap_or(("0", seeds));
+    run_seeds(first.parse().unwrap()..end.parse().unwrap());
+}
