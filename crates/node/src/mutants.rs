@@ -936,4 +936,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: one member of a volume is away for half a minute.
     UnreadableOnlyCopyDropped = "unreadable-only-copy-dropped", "Atoll 2027-01", "P1", Tests("scenarios", "steady::a_sector_that"),
         "keys with one replica are lost to a passing I/O error";
+
+    /// The timer of a lock ends with its last waiter (`coordinator/edits/locks`).
+    /// Circumstance: a dead driver, and clients with short timeouts.
+    PatienceEndsWithWaiter = "patience-ends-with-waiter", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
+        "a key stays locked for minutes";
+
+    /// The purge census ignores locks and unfinished decisions (`healing/purge/census`).
+    /// Circumstance: a dead driver, and keys that nobody uses.
+    LocksNotSwept = "locks-not-swept", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
+        "locks and decisions stay forever";
 }

@@ -91,6 +91,8 @@ pub enum ConditionKind {
     CopyStalled,
     /// The hints for a connected node are not being delivered.
     HintsStalled,
+    /// Keys stay locked, because the decisions of their transactions cannot be read.
+    LocksStuck,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -148,6 +150,7 @@ impl ConditionKind {
             Self::ReadsFail => "reads-fail",
             Self::WritesFail => "writes-fail",
             Self::Copying => "copying",
+            Self::LocksStuck => "locks-stuck",
             Self::CopyStalled => "copy-stalled",
             Self::HintsStalled => "hints-stalled",
         }
@@ -191,6 +194,7 @@ impl ConditionKind {
             | Self::ReadsFail
             | Self::WritesFail
             | Self::CopyStalled
+            | Self::LocksStuck
             | Self::ClockWrong => Severity::Degraded,
         }
     }

@@ -58,6 +58,16 @@ counters! {
     SerialAccepts = "serial_accepts", Count, "atoll.serial.accepts" "{round}";
     /// Times that this node waited for another proposer of a serial key.
     SerialContentions = "serial_contentions", Count, "atoll.serial.contentions" "{round}";
+    /// Transactions that this node has driven to a commit, including recognized retries.
+    TransactionsCommitted = "transactions_committed", Count, "atoll.transactions.committed" "{transaction}";
+    /// Transactions that wrote nothing because of a condition, a bound or a limit.
+    TransactionsAborted = "transactions_aborted", Count, "atoll.transactions.aborted" "{transaction}";
+    /// Attempts of transactions that were lost and repeated.
+    TransactionRetries = "transaction_retries", Count, "atoll.transactions.retries" "{attempt}";
+    /// Locks and decisions that this node has begun to resolve, because of a deadlock or a dead driver.
+    TransactionsResolved = "transactions_resolved", Count, "atoll.transactions.resolved" "{attempt}";
+    /// Requests that failed because their key stayed locked.
+    LockTimeouts = "lock_timeouts", Count, "atoll.transactions.lock_timeouts" "{request}";
     /// Redis or memcached reads that returned only the newest of several concurrent values.
     HiddenSiblings = "hidden_siblings", Count, "atoll.redis.hidden_siblings" "{read}";
     /// Replicas that missed a put.

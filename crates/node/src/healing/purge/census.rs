@@ -2,27 +2,33 @@
 //!
 //! A Merkle leaf is counted after a deletion in it, or when its earliest TTL expires. The replica's purge index selects the records to
 //! read. Apart from the recount after a sweep, a partition is counted at most twice per `purge_after`, so that constant writes do not
-//! cause constant reads.
+//! cause constant reads. The count also finds the locks and decisions of transactions that nobody else meets, and has them resolved.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::purge::{Dead, PurgeFrontier, Trimmed};
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Lock, Record};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
+use atoll_protocol::transaction::transaction_of;
 use bytes::Bytes;
 
 use super::ledger::DeadCount;
 use super::{Family, Purge};
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, runs_of};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReplicaError, StoredKey};
+
+/// The age from which an attempt probably has no driver: the default timeout of a transaction.
+const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
 /// The keys of records with purgeable cells.
 #[derive(Default)]
@@ -78,6 +84,9 @@ impl Purge {
             let Some(keyspace) = StoredKey::keyspace_in(&key) else { return };
             let Some(token) = StoredKey::head(&key) else { return };
             let leaf = Leaf::of(token, partitions);
+            if record.is_in_transaction() {
+                self.resolve_if_abandoned(keyspace, &key, record, now);
+            }
             match Dead::of(record, now) {
                 Dead::Since(at) => counts.entry(leaf).or_default().add(keyspace, record, at),
                 Dead::No { expires_at: Some(at) } => {
@@ -92,6 +101,26 @@ impl Purge {
             replica.deletions().note_leaf(tree.partition, leaf, at);
         }
         Ok(counts)
+    }
+
+    /// Resolves the transaction of a lock or an unfinished decision, unless it has only just begun.
+    fn resolve_if_abandoned(
+        &self,
+        keyspace: KeyspaceId,
+        stored: &[u8],
+        record: &Record,
+        now: WallTime,
+    ) {
+        let key = StoredKey::key_in(stored).unwrap_or_default();
+        let winner = || Some(Lock::new(transaction_of(key)?, record.verdict()?.attempt));
+        let Some((lock, sweeper)) = record.lock().or_else(winner).zip(self.inner.key_sweeper.get())
+        else {
+            return;
+        };
+        let age = Duration::from_micros(lock.attempt.time.0.abs_diff(now.as_micros()));
+        if age >= ABANDONED_AFTER && !seeded_bug(Mutant::LocksNotSwept) {
+            sweeper.resolve(keyspace, lock, record.lock().map(|_| Bytes::copy_from_slice(key)));
+        }
     }
 
     /// Finds the keys of `keyspaces` in a run of leaves that have cells to purge under `frontier`.

@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
+use atoll_protocol::record::Lock;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
@@ -32,10 +33,13 @@ const KEPT: &str =
 /// The number of deletions in flight. They share a sync, and take a small part of a stripe's queue.
 const DELETIONS_MAX: usize = 64;
 
-/// Writes the deletions that a sweep needs. The coordinator implements it.
+/// Writes the deletions that a sweep needs, and ends abandoned transactions. The coordinator implements it.
 pub(crate) trait KeySweeper: Send + Sync {
     /// Deletes a key with data types, unless it has a value.
     fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>>;
+
+    /// Begins to resolve the attempt of `lock`, and to remove that lock from `key`.
+    fn resolve(&self, keyspace: KeyspaceId, lock: Lock, key: Option<Bytes>);
 }
 
 /// Why a page of keys was not swept.

@@ -22,6 +22,11 @@ impl Coordinator {
         self.inner.operations.slots.take().map_err(overloaded)
     }
 
+    /// Like [`enter`](Self::enter), for an operation that ends a transaction or must not be shed.
+    pub(super) fn enter_reserved(&self) -> Result<OperationSlot, Failure> {
+        self.inner.operations.slots.take_reserved().map_err(overloaded)
+    }
+
     /// Whether the outboxes to the replicas of a put have room for it.
     ///
     /// # Errors

@@ -83,6 +83,7 @@ use crate::runtime::sharded::Sharded;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
+use crate::telemetry::conditions::Conditions;
 use crate::telemetry::counters::Counters;
 
 use budget::HedgeBudget;
@@ -102,6 +103,7 @@ pub use operations::Operations;
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
 pub use scripts::{ScriptId, Scripts};
+pub(crate) use serial::{DriveTransaction, TransactionRequest};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 pub(crate) use target::needs_other_dcs;
@@ -129,7 +131,10 @@ struct Inner {
     handoff: Handoff,
     operations: Arc<Operations>,
     counters: Counters,
+    conditions: Conditions,
     edit_queues: edits::EditQueues,
+    transactions: serial::Transactions,
+    resolutions: serial::Resolutions,
     scripts: Scripts,
     read_memory: ReadMemory,
     waiting_gets: batch::WaitingGets,
@@ -173,7 +178,10 @@ impl Coordinator {
             handoff,
             operations,
             counters,
+            conditions: deps.conditions.clone(),
             edit_queues: edits::EditQueues::new(sizing),
+            transactions: serial::Transactions::default(),
+            resolutions: serial::Resolutions::default(),
             waiting_gets: batch::WaitingGets::new(sizing),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),

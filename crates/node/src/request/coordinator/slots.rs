@@ -9,6 +9,9 @@ use atoll_protocol::limits::Limit;
 /// replies; the outboxes limit how many can start at once (`admission.rs`).
 pub const OPERATIONS_MAX: usize = 20_000;
 
+/// The further slots for the steps that end transactions. Refusing those would keep keys locked.
+const RESERVED: usize = OPERATIONS_MAX / 4;
+
 /// Counts the operations in flight, and limits them to [`OPERATIONS_MAX`].
 #[derive(Clone, Default)]
 pub(super) struct Slots {
@@ -26,9 +29,18 @@ impl Slots {
     /// # Errors
     /// [`Limit::OperationsInflight`] when none is free.
     pub(super) fn take(&self) -> Result<OperationSlot, Limit> {
+        self.take_below(OPERATIONS_MAX)
+    }
+
+    /// Like [`take`](Self::take), but also from the reserved slots.
+    pub(super) fn take_reserved(&self) -> Result<OperationSlot, Limit> {
+        self.take_below(OPERATIONS_MAX + RESERVED)
+    }
+
+    fn take_below(&self, limit: usize) -> Result<OperationSlot, Limit> {
         let before = self.taken.fetch_add(1, Ordering::Relaxed);
         let slot = OperationSlot { slots: self.clone() };
-        if before >= OPERATIONS_MAX { Err(Limit::OperationsInflight) } else { Ok(slot) }
+        if before >= limit { Err(Limit::OperationsInflight) } else { Ok(slot) }
     }
 
     /// The number of slots in use.

@@ -78,6 +78,8 @@ pub(crate) struct Page {
     pub(crate) cursor: Cursor,
     pub(crate) mark: Option<Mark>,
     pub(crate) examined: u64,
+    /// Whether a replica has listed the decision key of a transaction.
+    pub(crate) has_transactions: bool,
 }
 
 impl Feeds<'_> {
@@ -145,7 +147,13 @@ impl Feeds<'_> {
         });
         cursor.note_latest(before, &lists, plan.view.topology.cluster_version());
         let examined = lists.values().map(|list| list.examined).max().unwrap_or(0);
-        Ok(Page { changed: resolved.changed, cursor, mark, examined })
+        Ok(Page {
+            changed: resolved.changed,
+            cursor,
+            mark,
+            examined,
+            has_transactions: resolved.has_transactions,
+        })
     }
 
     fn own_clock(&self) -> Clock {

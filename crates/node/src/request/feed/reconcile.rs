@@ -33,10 +33,10 @@ const PROPOSER_PAUSE: Duration = Duration::from_millis(2);
 /// How many times the read of an undecided serial key waits for its proposer. Each pause is twice as long as the previous one.
 const PROPOSER_PAUSES: u32 = 4;
 
-/// Whether a record that a quorum holds can be delivered, which requires that it has no pending Paxos promise. Expiry is not
+/// Whether a record that a quorum holds can be delivered, which requires that it has no pending Paxos promise and no lock. Expiry is not
 /// checked here, because the feed's consumer does that.
 pub(super) fn is_decided(record: &Record) -> bool {
-    record.promise().is_none() || seeded_bug(Mutant::UndecidedDelivered)
+    record.promise().is_none() && record.lock().is_none() || seeded_bug(Mutant::UndecidedDelivered)
 }
 
 impl Feeds<'_> {

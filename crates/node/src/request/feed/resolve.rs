@@ -15,6 +15,7 @@ use atoll_protocol::feed::{Candidate, Step};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
+use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
@@ -49,6 +50,8 @@ pub(super) struct Resolved {
     pub(super) missed: VecMap<NodeIndex, u64>,
     /// The first listed key that this page does not include. The next page starts there.
     pub(super) next: Option<Bytes>,
+    /// Whether a replica has listed the decision key of a transaction. Those keys are not delivered.
+    pub(super) has_transactions: bool,
 }
 
 struct Item {
@@ -81,6 +84,11 @@ impl Feeds<'_> {
         let mut items = items.ok_or_else(|| Failure::Storage {
             detail: "a replica listed a malformed key".to_owned(),
         })?;
+        let listed = items.len();
+        items.retain(|item| {
+            !item.target.keyspace.id.is_serial() || transaction_of(&item.target.key).is_none()
+        });
+        let has_transactions = items.len() < listed;
         self.look_up(plan, lists, &mut items).await;
         items.retain(|item| item.step != Step::Skip);
         // A replica with a newer topology refuses the lookup above. Keys that have only moved would then look changed and be
@@ -99,7 +107,7 @@ impl Feeds<'_> {
             .map(|(item, _)| self.reconcile(plan, lists, &item.candidate, &item.target))
             .collect();
         let mut reads = stream::iter(reads).buffered(fitting);
-        let mut resolved = Resolved::default();
+        let mut resolved = Resolved { has_transactions, ..Resolved::default() };
         let mut bytes = 0;
         for fetched in fetched {
             let is_first = resolved.changed.is_empty();

@@ -13,6 +13,7 @@ use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::transaction::LockReport;
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::large::{fits_meta, shorten_status};
 use atoll_protocol::wire::{
@@ -215,6 +216,25 @@ impl Reports {
             fallbacks,
         };
         Ok((Reply::Explain(explanation), metadata_sizes(records.iter().flatten().flatten())))
+    }
+
+    /// The lock that a transaction has on a key, in the latest record of any replica.
+    pub(crate) async fn lock_of(
+        &self,
+        keyspace: &Name,
+        key: Bytes,
+        deadline: MonoTime,
+    ) -> Result<Option<LockReport>, Failure> {
+        check_key(&key)?;
+        let target = Target::locate(&self.parts.deps.cluster, keyspace, key)?;
+        let replicas = target.replicas.nodes.iter().filter(|_| target.keyspace.id.is_serial());
+        let reads: Vec<_> =
+            replicas.map(|&(node, _)| self.read_replica(&target, node, deadline)).collect();
+        let latest =
+            join_all(reads).await.into_iter().flatten().flatten().max_by_key(Record::accepted);
+        Ok(latest
+            .and_then(|record| record.lock())
+            .map(|lock| LockReport::new(lock, self.parts.deps.env.wall())))
     }
 
     fn read_cost(&self, node: NodeIndex) -> Duration {

@@ -23,6 +23,7 @@ mod client;
 mod peer;
 mod admin;
 mod put;
+mod transaction;
 mod reply;
 mod values;
 mod keyspace_sync;

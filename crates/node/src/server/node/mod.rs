@@ -411,6 +411,7 @@ fn start_store_workers(deps: &Deps) {
 
 fn start_coordinator(deps: &Deps, handoff: Handoff, purge: &Purge) -> Coordinator {
     let coordinator = Coordinator::new(deps, handoff);
+    coordinator.limit_steps(purge.get_max());
     purge.set_key_sweeper(Box::new(coordinator.clone()));
     coordinator.probe_datacenters();
     coordinator

@@ -91,10 +91,13 @@ impl DeletionMarks {
     }
 }
 
-/// The earliest time at which `record` has something to purge; `None` if never.
+/// The earliest time at which `record` has something to purge or to resolve; `None` if never.
 pub(super) fn dead_from(record: &Record) -> Option<WallTime> {
-    if record.is_serial() && record.accepted().is_none() {
+    if record.is_serial() && record.accepted().is_none() || record.is_in_transaction() {
         return Some(WallTime::from_micros(0));
+    }
+    if let Some(until) = record.needed_until() {
+        return Some(until);
     }
     let from = record.cells().filter_map(|(_, cell)| match cell.body.value() {
         None => Some(WallTime::from_micros(0)),

@@ -103,6 +103,7 @@ pub use keys::{BINDING, StoredKey};
 pub(crate) use leaf_set::LeafSet;
 pub use merge::JoinRecords;
 pub use mint::{CLOCK_AHEAD_MAX, Expiry, MintError, MintRequest};
+pub(crate) use range::LOCKED_DIGEST;
 pub use read::ReadSource;
 pub(crate) use remains::PeerRecord;
 pub use serial::Ballot;

@@ -15,12 +15,16 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::scan::Order;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
+use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::wire::{Pace, RangeEntry, RangeReply, RangeRequest, Told};
 use atoll_storage::{ScanLimit, ScanPage};
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
 use crate::runtime::pacer::WorkClass;
+
+/// Listed in place of the digest of a locked record. Even a single replica thereby tells a scan to wait for the transaction.
+pub(crate) const LOCKED_DIGEST: u64 = u64::MAX;
 
 /// The maximum number of concurrent listings per node; further ones wait.
 pub(super) const LISTS_MAX: usize = 16;
@@ -118,7 +122,9 @@ impl Inner {
                 examined.set(examined.get() + 1);
                 stored.clone_into(&mut last.borrow_mut());
             }
-            is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
+            let is_visible = |key| !keyspace.is_serial() || transaction_of(key).is_none();
+            is_own
+                && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key) && is_visible(key))
         };
         let (mut records, wants) = (Vec::new(), |tag| tag == keyspace.0);
         let engine = self.engine.for_tags(&wants);
@@ -135,15 +141,9 @@ impl Inner {
             let page = indexed.unwrap_or_else(|| engine.scan(range, limit, &takes, None));
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
-                let mut digest = record_digest(&record);
-                if keyspace.is_serial()
-                    && *told != Told::Digests
-                    && Record::decode(record.clone()).is_ok_and(|record| record.promise().is_some())
-                {
-                    // Paxos may not have decided this value yet. Make the digest differ from those of all other replicas, so that
-                    // the coordinator reads the key with a get.
-                    digest ^= self.current.read().incarnation.0;
-                }
+                let is_flagged = keyspace.is_serial() && *told != Told::Digests;
+                let digest =
+                    if is_flagged { self.serial_digest(&record) } else { record_digest(&record) };
                 let bytes = match told {
                     Told::Digests => None,
                     Told::Sizes => value_bytes(record, now)?,
@@ -160,6 +160,18 @@ impl Inner {
         };
         let (next, examined) = (next.map(Bytes::from), examined.get());
         Ok((RangeReply { entries, next, examined }, records, visited.get()))
+    }
+
+    /// The digest of a serial record, changed so that the coordinator reads the key with a get if its value may be undecided.
+    fn serial_digest(&self, encoded: &Bytes) -> u64 {
+        match Record::decode(encoded.clone()) {
+            Ok(record) if record.lock().is_some() => LOCKED_DIGEST,
+            // This differs from the digests of all other replicas.
+            Ok(record) if record.promise().is_some() => {
+                record_digest(encoded) ^ self.current.read().incarnation.0
+            }
+            _ => record_digest(encoded),
+        }
     }
 
     /// Builds the page by looking up the keys in the key index, instead of scanning. Returns `None` if the index does not help.

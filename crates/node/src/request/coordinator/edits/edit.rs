@@ -4,12 +4,15 @@
 
 use std::time::Duration;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::record::Lock;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, Invalid};
+use bytes::Bytes;
 
 use super::{Decided, Edits, KeyChange, Preparation};
 use crate::cluster::features::Party;
@@ -102,6 +105,10 @@ impl Edits<'_> {
 }
 
 impl KeySweeper for Coordinator {
+    fn resolve(&self, keyspace: KeyspaceId, lock: Lock, key: Option<Bytes>) {
+        Self::resolve(self, keyspace, lock, key);
+    }
+
     /// Deletes `key` unless it has a value. This is never forwarded, because the local replica has just fetched the writes of all
     /// owners.
     fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>> {

@@ -91,12 +91,13 @@ impl Edits<'_> {
             hops: pending.request.hops - 1,
             ..pending.request
         };
-        let preparation = pending.preparation.clone();
+        let (preparation, step) = (pending.preparation.clone(), pending.step.clone());
         let (node, answer) = (self.node.clone(), pending.answer);
         pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
                 let Ok(slot) = node.enter() else { return answer(Err(failure)) };
-                let pending = Pending { request, answer, preparation, fetched: None, _slot: slot };
+                let pending =
+                    Pending { request, answer, preparation, fetched: None, step, _slot: slot };
                 node.edits().forward(pending, candidates, Some(failure));
             }
             result => answer(result),
@@ -130,13 +131,13 @@ impl Edits<'_> {
         *state = Some((route, call, deadlines));
     }
 
-    /// The result that a peer's `answer` gives for `request`; `None` if the request may be sent to another peer instead.
+    /// The result that a peer's `answer` gives for `pending`; `None` if it may be sent to another peer instead.
     fn forwarded_result(
         &self,
-        request: &KeyChange,
+        pending: &Pending,
         answer: ForwardAnswer,
     ) -> Option<Result<Decided, Failure>> {
-        let action = request.change.action;
+        let (request, action) = (&pending.request, pending.request.change.action);
         let unknown = || self.node.unknown_outcome(&request.target, request.level);
         match answer {
             Ok((PeerReply::Decided(reply), payload)) if matches!(action, Action::Redis(_)) => {
@@ -151,7 +152,9 @@ impl Edits<'_> {
             Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _)) => None,
             Ok((PeerReply::Failed(failure), _)) => Some(Err(failure)),
             Err(CallError::Lost)
-                if action == Action::Read || seeded_bug(Mutant::AddRepeatedByForwarder) =>
+                if pending.is_read()
+                    || pending.ends_transaction()
+                    || seeded_bug(Mutant::AddRepeatedByForwarder) =>
             {
                 None
             }
@@ -166,7 +169,7 @@ impl Attempt {
         let edits = self.coordinator.edits();
         deadlines.clear(edits.node.timer_queue(route.pending.request.target.partition));
         call.finish(&answer);
-        match edits.forwarded_result(&route.pending.request, answer) {
+        match edits.forwarded_result(&route.pending, answer) {
             None => {}
             Some(Err(refusal)) if is_of_one_node(&refusal) => route.refusal = Some(refusal),
             Some(result) => return (route.pending.answer)(result),
@@ -182,7 +185,7 @@ impl OnTimer for Attempt {
 }
 
 /// Whether the failure is specific to one proposer, so that another may succeed.
-pub(super) fn is_of_one_node(failure: &Failure) -> bool {
+pub(in crate::request::coordinator) fn is_of_one_node(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::Storage { .. } | Failure::NotServing { .. } | Failure::Unavailable { .. }

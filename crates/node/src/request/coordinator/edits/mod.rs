@@ -12,6 +12,7 @@
 mod edit;
 mod redis;
 mod route;
+mod locks;
 mod forward;
 mod rename;
 mod available;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{Operation, encode_operations};
-use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::serial::{Action, Change, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::{Reply, Rules};
 use atoll_protocol::wire::{Extensions, Failure, Invalid, SerialReply};
@@ -39,6 +40,8 @@ use crate::store::replica::Replica;
 use crate::telemetry::Arrival;
 
 pub(crate) use edit::EditCall;
+pub(super) use forward::is_of_one_node;
+pub(super) use locks::Blocked;
 pub(super) use queue::EditQueues;
 pub use redis::{RedisCall, RedisScan};
 
@@ -85,13 +88,15 @@ pub struct Decided {
 }
 
 /// Work that the proposer of a change does outside the key's queue, so that other changes never wait for it. It travels with a
-/// forwarded change as an extension. Serial keys need none.
+/// forwarded change as an extension.
 #[derive(Clone)]
 pub(crate) enum Preparation {
     /// Fetch the writes that this encoded context of a session covers.
     Session(Box<[u8]>),
     /// Copy the value to this key, and then remove it.
     Rename(Box<[u8]>),
+    /// Decode the change's value, which is a [`Step`] of a transaction, and run that instead.
+    Step,
 }
 
 /// An admitted change.
@@ -101,6 +106,8 @@ pub(super) struct Pending {
     preparation: Option<Preparation>,
     /// The writes that were fetched for its session.
     fetched: Option<Box<Record>>,
+    /// The step of a transaction that replaces the change.
+    pub(super) step: Option<Arc<Step>>,
     _slot: OperationSlot,
 }
 
@@ -121,11 +128,24 @@ impl KeyChange {
     }
 }
 
+impl Pending {
+    /// Whether it can be sent again after an unknown outcome, and may then be reported as not applied.
+    pub(super) fn is_read(&self) -> bool {
+        self.request.change.action == Action::Read && self.step.is_none()
+    }
+
+    /// Whether it is a step that ends a transaction. Those wait for no lock, and overtake all other changes.
+    pub(super) fn ends_transaction(&self) -> bool {
+        self.step.as_ref().is_some_and(|step| step.taken_lock().is_none())
+    }
+}
+
 impl Preparation {
     /// The preparation that a peer asks for.
     pub(crate) fn of(extensions: &Extensions) -> Option<Self> {
         let session = || extensions.session.clone().map(Self::Session);
-        extensions.rename_to.clone().map(Self::Rename).or_else(session)
+        let step = extensions.is_transaction_step.then_some(Self::Step);
+        step.or_else(|| extensions.rename_to.clone().map(Self::Rename)).or_else(session)
     }
 
     fn into_extensions(self) -> Extensions {
@@ -133,6 +153,7 @@ impl Preparation {
         match self {
             Self::Session(context) => extensions.session = Some(context),
             Self::Rename(key) => extensions.rename_to = Some(key),
+            Self::Step => extensions.is_transaction_step = true,
         }
         extensions
     }

@@ -12,12 +12,13 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use super::{KeyChange, Pending};
 use crate::request::coordinator::needs_other_dcs;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
-use crate::store::replica::StoredKey;
+use crate::store::replica::{Replica, StoredKey};
 
 /// The maximum number of changes in one consensus round. A stripe applies this many in well under a millisecond.
 const ROUND_CHANGES_MAX: usize = 1_024;
@@ -28,7 +29,14 @@ const CONTENDED_FOR: Duration = Duration::from_secs(5);
 /// The maximum number of keys that are remembered as contended by other proposers. Each takes 16 bytes.
 const CONTENDED_MAX: usize = 4_096;
 
-type Queues = Arc<Sharded<BTreeMap<StoredKey, VecDeque<Pending>>>>;
+type Queues = Arc<Sharded<BTreeMap<StoredKey, Queue>>>;
+
+struct Queue {
+    /// The steps that end transactions come first.
+    changes: VecDeque<Pending>,
+    /// Dropped by the next change that arrives, which wakes a proposer that waits for a lock.
+    waker: Option<oneshot::Sender<()>>,
+}
 
 #[derive(Default)]
 pub(in crate::request::coordinator) struct EditQueues {
@@ -60,12 +68,18 @@ impl EditQueues {
         let queues = if is_remote { &self.remote_edits } else { &self.queues };
         match queues.lock(target.stored.token().0).entry(target.stored.clone()) {
             Entry::Occupied(mut queue) => {
-                queue.get_mut().push_back(pending);
+                let Queue { changes, waker } = queue.get_mut();
+                if pending.ends_transaction() {
+                    changes.push_front(pending)
+                } else {
+                    changes.push_back(pending)
+                }
+                *waker = None;
                 None
             }
             Entry::Vacant(vacant) => {
                 let key = Some(vacant.key().clone());
-                vacant.insert([pending].into());
+                vacant.insert(Queue { changes: [pending].into(), waker: None });
                 Some(Turn { queues: queues.clone(), key })
             }
         }
@@ -79,7 +93,7 @@ impl EditQueues {
                 .queues
                 .lock(key.token().0)
                 .get(key)
-                .is_some_and(|queue| queue.iter().any(is_weaker))
+                .is_some_and(|queue| queue.changes.iter().any(is_weaker))
     }
 
     pub(crate) fn note_contended(&self, token: Token, now: MonoTime) {
@@ -97,23 +111,54 @@ impl EditQueues {
 
 impl Turn {
     /// Takes the changes for the next round, which all have the same consistency level. `None` gives up the right to propose.
-    pub(super) fn next_batch(&mut self) -> Option<Vec<Pending>> {
+    pub(super) fn next_batch(&mut self, replica: &Replica) -> Option<Vec<Pending>> {
         let mut queues = self.queues.lock(self.key.as_ref()?.token().0);
-        let queue = queues.get_mut(self.key.as_ref()?)?;
-        let Some(level) = queue.front().map(|first| first.request.level) else {
+        let queue = &mut queues.get_mut(self.key.as_ref()?)?.changes;
+        let Some(first) = queue.front() else {
             queues.remove(&self.key.take()?);
             return None;
         };
+        // On a full disk, the end of a transaction must not share its round with writes.
+        let (level, is_alone) =
+            (first.request.level, first.ends_transaction() && replica.is_refusing());
         let count = queue
             .iter()
             .take(ROUND_CHANGES_MAX)
-            .take_while(|next| next.request.level == level)
+            .take_while(|next| {
+                next.request.level == level && (!is_alone || next.ends_transaction())
+            })
             .count();
         Some(if count == queue.len() {
             std::mem::take(queue).into()
         } else {
             queue.drain(..count).collect()
         })
+    }
+
+    /// Returns changes that have met a lock to the head of the queue.
+    pub(super) fn put_back(&mut self, blocked: Vec<Pending>) {
+        self.with_queue(|Queue { changes, .. }| {
+            let later = changes
+                .split_off(changes.iter().take_while(|next| next.ends_transaction()).count());
+            changes.extend(blocked.into_iter().chain(later));
+        });
+    }
+
+    /// Calls `look` with the waiting changes. The receiver ends when the next one arrives.
+    pub(super) fn watch<T>(
+        &mut self,
+        look: impl FnOnce(&mut VecDeque<Pending>) -> T,
+    ) -> (T, oneshot::Receiver<()>) {
+        let (waker, arrival) = oneshot::channel();
+        self.with_queue(|queue| {
+            queue.waker = Some(waker);
+            (look(&mut queue.changes), arrival)
+        })
+    }
+
+    fn with_queue<T>(&mut self, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let key = self.key.as_ref().expect("the turn has not ended");
+        change(self.queues.lock(key.token().0).get_mut(key).expect("a turn has a queue"))
     }
 }
 

@@ -3,23 +3,27 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::codec::decode_payload;
 use atoll_protocol::collections::sort;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Liveness;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::serial::{Action, write_level};
+use atoll_protocol::serial::{Step, write_level};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use super::forward::is_of_one_node;
-use super::{Decided, Edits, KeyChange, Pending, Preparation};
+use super::{Blocked, Decided, Edits, KeyChange, Pending, Preparation};
 use crate::cluster::state::PerReplica;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Source, Target};
 
 /// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
-const HOPS_MAX: u8 = 2;
+pub(super) const HOPS_MAX: u8 = 2;
 
 impl Edits<'_> {
     /// Begins a change, here or at another replica. Returns at once.
@@ -29,19 +33,24 @@ impl Edits<'_> {
         mut preparation: Option<Preparation>,
         answer: Answer<Decided>,
     ) {
+        let step = match step_of(&request, preparation.as_ref()) {
+            Ok(step) => step,
+            Err(invalid) => return answer(Err(invalid.into())),
+        };
         if request.target.keyspace.id.is_serial() {
             request.level = write_level(request.level);
-            preparation = None;
+            preparation = preparation.filter(|_| step.is_some());
         }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
-        let pending = match self.node.enter() {
-            Ok(slot) => Pending { request, answer, preparation, fetched: None, _slot: slot },
+        let is_ending = step.as_ref().is_some_and(|step| step.taken_lock().is_none());
+        let pending = match if is_ending { self.node.enter_reserved() } else { self.node.enter() } {
+            Ok(slot) => Pending { request, answer, preparation, fetched: None, step, _slot: slot },
             Err(failure) => return answer(Err(failure)),
         };
         if pending.request.hops >= HOPS_MAX || self.is_chosen(&pending.request) {
             return self.propose(pending);
         }
-        let proposers = self.proposers(&pending.request);
+        let proposers = self.proposers_of(&pending.request);
         if proposers.first() == Some(&self.cluster.own()) {
             return self.propose(pending);
         }
@@ -54,17 +63,20 @@ impl Edits<'_> {
         if pending.request.hops > 0 || !is_of_one_node(&failure) {
             return (pending.answer)(Err(failure));
         }
-        let mut others = self.proposers(&pending.request).into_vec();
+        let mut others = self.proposers_of(&pending.request).into_vec();
         others.retain(|node| *node != self.cluster.own());
         self.forward(pending, others, Some(failure));
     }
 
     /// Proposes a change at this node, behind those that wait for its key.
     pub(super) fn propose(&self, pending: Pending) {
-        if let Err(failure) = self.check_proposer(&pending.request) {
+        if let Err(failure) = self.check_proposer(&pending) {
             return self.pass_on(pending, failure);
         }
-        let Some(preparation) = pending.preparation.clone() else { return self.enqueue(pending) };
+        let Some(preparation) = pending.preparation.clone().filter(|_| pending.step.is_none())
+        else {
+            return self.enqueue(pending);
+        };
         let node = self.node.clone();
         self.node.inner.tasks.spawn_until_stopped("prepare-change", async move {
             Box::pin(node.edits().prepare(pending, preparation)).await;
@@ -73,6 +85,7 @@ impl Edits<'_> {
 
     async fn prepare(&self, mut pending: Pending, preparation: Preparation) {
         match preparation {
+            Preparation::Step => self.enqueue(pending),
             Preparation::Session(_) if seeded_bug(Mutant::EditIgnoresSession) => {
                 self.enqueue(pending)
             }
@@ -102,30 +115,36 @@ impl Edits<'_> {
         let Some(mut turn) = self.queues.push(pending, self.cluster.own_dc()) else { return };
         let node = self.node.clone();
         self.node.inner.tasks.spawn_until_stopped("propose", async move {
-            while let Some(batch) = turn.next_batch() {
-                node.edits().run_batch(batch).await;
+            let mut seen = None;
+            while let Some(batch) = turn.next_batch(&node.inner.replica) {
+                if let Some(blocked) = node.edits().run_batch(batch).await {
+                    Box::pin(node.edits().wait_for_unlock(&mut turn, blocked, &mut seen)).await;
+                }
             }
         });
     }
 
-    fn check_proposer(&self, request: &KeyChange) -> Result<(), Failure> {
-        if request.change.action != Action::Read {
+    fn check_proposer(&self, pending: &Pending) -> Result<(), Failure> {
+        let request = &pending.request;
+        if !pending.is_read() && !pending.ends_transaction() {
             self.node.check_clock(&request.target)?;
         }
         let source = if request.hops == 0 { Source::Client } else { Source::Peer };
         self.node.check_health(&request.target, request.level, source)
     }
 
-    async fn run_batch(&self, mut batch: Vec<Pending>) {
+    /// Returns the changes that have met a lock.
+    async fn run_batch(&self, mut batch: Vec<Pending>) -> Option<Blocked> {
         let now = self.env.mono();
         for late in batch.extract_if(.., |pending| pending.request.deadline <= now) {
             let level = late.request.level;
             (late.answer)(Err(Failure::Deadline { level, dc: None, needed: 1, answered: 0 }));
         }
         if batch.first().is_some_and(|first| !first.request.target.keyspace.id.is_serial()) {
-            return Box::pin(self.merge_and_write(batch)).await;
+            Box::pin(self.merge_and_write(batch)).await;
+            return None;
         }
-        self.node.decide(batch, now).await;
+        self.node.decide(batch, now).await
     }
 
     /// Locates the key of `first` in the latest topology, if this node still replicates it.
@@ -154,11 +173,20 @@ impl Edits<'_> {
             && !self.queues.is_contended(target.stored.token(), arrival.at)
     }
 
+    pub(super) fn proposers_of(&self, request: &KeyChange) -> PerReplica<NodeIndex> {
+        self.proposers(&request.target, request.level, request.arrival.at)
+    }
+
     /// The live replicas, the best proposer first.
-    fn proposers(&self, request: &KeyChange) -> PerReplica<NodeIndex> {
+    pub(in crate::request::coordinator) fn proposers(
+        &self,
+        target: &Target,
+        level: Level,
+        now: MonoTime,
+    ) -> PerReplica<NodeIndex> {
         let Self { cluster, peers, replica, queues, .. } = self;
-        let (own, own_dc, now) = (cluster.own(), cluster.own_dc(), request.arrival.at);
-        let is_contended = queues.is_contended(request.target.stored.token(), now);
+        let (own, own_dc) = (cluster.own(), cluster.own_dc());
+        let is_contended = queues.is_contended(target.stored.token(), now);
         let is_impaired = |node| {
             if node == own {
                 cluster.health.is_impaired()
@@ -168,17 +196,37 @@ impl Edits<'_> {
                 peers.is_avoided(node, now)
             }
         };
-        let live = request
-            .target
+        let live = target
             .replicas
             .complete()
             .filter(|(node, _)| *node == own || peers.liveness(*node) == Liveness::Alive);
         // A local level needs a local proposer, because a remote one would count the replicas of its own datacenter.
         let mut ranked: PerReplica<_> = live
-            .filter(|(_, dc)| !request.level.is_local() || *dc == own_dc)
+            .filter(|(_, dc)| !level.is_local() || *dc == own_dc)
             .map(|(node, dc)| ((is_impaired(node), !is_contended && dc != own_dc, dc), node))
             .collect();
         sort::by_key(&mut ranked, |(rank, _)| *rank);
         ranked.iter().map(|(_, node)| *node).collect()
+    }
+}
+
+/// Decodes the step of a transaction, if `request` is one. Only steps may use a decision key.
+fn step_of(
+    request: &KeyChange,
+    preparation: Option<&Preparation>,
+) -> Result<Option<Arc<Step>>, Invalid> {
+    let (target, invalid) =
+        (&request.target, |detail: &str| Invalid::Message { detail: detail.to_owned() });
+    match preparation {
+        Some(Preparation::Step) => {
+            let step =
+                decode_payload(&request.value).ok().filter(|_| target.keyspace.id.is_serial());
+            step.map(|step| Some(Arc::new(step)))
+                .ok_or_else(|| invalid("the step of a transaction is malformed"))
+        }
+        _ if target.keyspace.id.is_serial() && transaction_of(&target.key).is_some() => Err(
+            invalid("the key is reserved for the decisions of transactions; choose another one"),
+        ),
+        _ => Ok(None),
     }
 }

@@ -249,6 +249,7 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
             answer: Box::new(move |result| drop(sender.send(result.err().unwrap()))),
             preparation: None,
             fetched: None,
+            step: None,
             _slot: bench.node.enter().unwrap(),
         };
         bench.node.edits().forward(pending, vec![PEER], None);

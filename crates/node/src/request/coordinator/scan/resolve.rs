@@ -18,7 +18,7 @@ use super::listing::Lists;
 use super::window::Window;
 use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, place};
 use crate::request::coordinator::{Coordinator, Get, Target};
-use crate::store::replica::StoredKey;
+use crate::store::replica::{LOCKED_DIGEST, StoredKey};
 use crate::telemetry::Arrival;
 
 /// The maximum number of concurrent gets for keys on which replicas differ.
@@ -165,6 +165,7 @@ fn agreed(
         let key = match listed {
             Listed::Different(key) => key,
             Listed::Same(place) => match entries.find(|(index, _)| *index == place)?.1 {
+                (entry, _) if entry.digest == LOCKED_DIGEST => entry.key,
                 // The record was too large to be included in the listing, so the key is read separately.
                 (entry, None) if scan.wanted == Wanted::Values => entry.key,
                 (entry, record) => {

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::serial::{Decision, Next, Proposal};
+use atoll_protocol::serial::{Decision, Next, Proposal, is_settled};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::Failure;
 use parking_lot::Mutex;
 
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::request::PutParams;
-use crate::request::coordinator::{Coordinator, Get, Target, answer_of};
+use crate::request::coordinator::{Coordinator, Get, GetAnswer, Target, answer_of};
 use crate::telemetry::Arrival;
 
 /// The delays between reads that do not show the outcome: from about one sync at each end to a fraction of the default deadline.
@@ -44,6 +45,22 @@ impl Coordinator {
         }
     }
 
+    /// A linearizable get, except that it does not wait for a lock, which may be that of the proposal itself.
+    async fn read_past_lock(&self, get: &Get) -> Result<GetAnswer, Failure> {
+        if get.target.view.topology.cluster_version() >= ClusterVersion::V7 {
+            let slot = self.enter()?;
+            if let Ok(Ok(found)) =
+                answer_of(|answer| self.begin_get(slot, get.clone(), answer)).await
+                && found.record.promise().is_none()
+                && (found.record.lock().is_some()
+                    || is_settled(&found.record, self.inner.env.wall()))
+            {
+                return Ok(found);
+            }
+        }
+        self.await_get(get.clone()).await
+    }
+
     /// Reads the key until it shows the outcome. Returns `None` if the proposal had no effect, or if no read can tell.
     async fn read_outcome(
         &self,
@@ -58,7 +75,7 @@ impl Coordinator {
             let current = self.relocate(target).filter(|moved| !moved.replicas.is_complete(own))?;
             let arrival = Arrival { at: env.mono(), ..arrival };
             let get = Get::plain(current, level, local, deadline, arrival);
-            if let Ok(found) = self.await_get(get.clone()).await {
+            if let Ok(found) = self.read_past_lock(&get).await {
                 let next = proposal.lock().resolve(&found.record);
                 match next {
                     Next::Decided(decisions) => return Some((decisions, found.answered)),

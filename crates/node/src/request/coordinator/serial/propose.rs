@@ -9,19 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
+use atoll_protocol::collections::sort;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::{Level, Responder, Tally};
-use atoll_protocol::record::Record;
 use atoll_protocol::redis::NoScripts;
-use atoll_protocol::serial::{Action, Computation, Decision, Next, Proposal, Run};
+use atoll_protocol::serial::{Computation, Decision, Ending, Next, Proposal, Run, Step, Work};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
 
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::edits::{Decided, Pending};
+use crate::request::coordinator::edits::{Blocked, Decided, Pending};
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::running_put::{PutOperation, RunningPut};
@@ -48,35 +48,75 @@ const RETRIES_BEFORE_GIVING_WAY: u32 = 4;
 const BLOCKED_POLL: Duration = Duration::from_millis(200);
 
 impl Coordinator {
-    /// Decides the changes of one serial key in one proposal, and answers them.
-    pub(in crate::request::coordinator) async fn decide(&self, batch: Vec<Pending>, now: MonoTime) {
-        let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
+    /// Decides the changes of one serial key in one proposal, and answers them. Returns those that have met a lock instead.
+    pub(in crate::request::coordinator) async fn decide(
+        &self,
+        mut batch: Vec<Pending>,
+        now: MonoTime,
+    ) -> Option<Blocked> {
+        if batch.iter().any(|pending| pending.step.is_some()) {
+            // Finishes, then plain changes, and then the lock of the oldest transaction.
+            let lock_of = |pending: &Pending| pending.step.as_ref()?.taken_lock();
+            sort::by_key(&mut batch, |pending| (!pending.ends_transaction(), lock_of(pending)));
+        }
+        let (proposal, target, params) = self.plan(&batch, now)?;
         let decided = match self.run_proposal(&proposal, target, params).await {
             Err(failure) => {
                 Box::pin(self.resolve_if_moved(&proposal, target, params, failure)).await
             }
             decided => decided,
         };
-        match decided.inspect_err(|failure| self.report_refused(params.subject(target), failure)) {
-            Ok((decisions, acked)) => {
-                self.inner.counters.add(Counter::SerialChanges, batch.len() as u64);
-                for (pending, decision) in batch.into_iter().zip(decisions) {
-                    answer(pending, decision, acked);
-                }
+        let ending = proposal.lock().take_ending();
+        let changes = match decided {
+            Ok((decisions, acked)) => self.answer_all(batch, decisions, &ending, acked),
+            Err(_) if !ending.blocked.is_empty() => batch,
+            Err(failure) => {
+                self.report_refused(params.subject(target), &failure);
+                let unknown =
+                    proposal.lock().abandon().then(|| self.unknown_outcome(target, params.level));
+                self.fail_all(batch, &failure, unknown.as_ref());
+                return None;
             }
-            Err(failure) if proposal.lock().abandon() => {
-                let unknown = self.unknown_outcome(target, params.level);
-                for Pending { request, answer, .. } in batch {
-                    answer(Err(match &failure {
-                        _ if request.change.action == Action::Read => not_applied(failure.clone()),
-                        Failure::Unknown { .. } => failure.clone(),
-                        _ => unknown.clone(),
-                    }));
-                }
+        };
+        let lock = ending.lock().filter(|_| !changes.is_empty())?;
+        Some(Blocked { lock, changes, is_contended: ending.is_contended })
+    }
+
+    /// Answers the changes that have run, and returns the others.
+    fn answer_all(
+        &self,
+        batch: Vec<Pending>,
+        decisions: Vec<Decision>,
+        ending: &Ending,
+        acked: u16,
+    ) -> Vec<Pending> {
+        self.inner
+            .counters
+            .add(Counter::SerialChanges, (batch.len() - ending.blocked.len()) as u64);
+        let mut blocked = Vec::new();
+        for (index, (pending, decision)) in batch.into_iter().zip(decisions).enumerate() {
+            if ending.blocked.binary_search(&index).is_ok() {
+                blocked.push(pending);
+            } else {
+                answer(pending, decision, ending, acked);
             }
-            Err(failure) => batch
-                .into_iter()
-                .for_each(|pending| self.edits().pass_on(pending, not_applied(failure.clone()))),
+        }
+        blocked
+    }
+
+    /// Ends the changes of a proposal that has failed. `unknown` is their failure if they may have taken effect.
+    fn fail_all(&self, batch: Vec<Pending>, failure: &Failure, unknown: Option<&Failure>) {
+        for pending in batch {
+            let failure = match (unknown, failure) {
+                (None, _) => {
+                    self.edits().pass_on(pending, not_applied(failure.clone()));
+                    continue;
+                }
+                _ if pending.is_read() => not_applied(failure.clone()),
+                (_, Failure::Unknown { .. }) => failure.clone(),
+                (Some(unknown), _) => unknown.clone(),
+            };
+            (pending.answer)(Err(failure));
         }
     }
 
@@ -99,15 +139,19 @@ impl Coordinator {
                 trace: requests().find_map(|request| request.arrival.trace),
             },
         };
-        let changes = requests().map(|request| (request.change, request.value.clone())).collect();
+        let work = |Pending { request, step, .. }: &Pending| {
+            step.clone()
+                .map_or_else(|| Work::Change(request.change, request.value.clone()), Work::Step)
+        };
         let settings = last.target.view.topology.extended_settings(last.target.keyspace.id);
         let floor = settings.and_then(|settings| settings.version_floor).unwrap_or(0);
-        let proposal: Proposal = Proposal::new(changes).above(Timestamp(floor));
+        let proposal: Proposal =
+            Proposal::of(batch.iter().map(work).collect()).above(Timestamp(floor));
         Some((Arc::new(Mutex::new(proposal)), &last.target, params))
     }
 
     /// Sends Paxos prepares and accepts until the changes are decided. Returns the decisions and the number of votes.
-    async fn run_proposal(
+    pub(super) async fn run_proposal(
         &self,
         proposal: &Arc<Mutex<Proposal>>,
         target: &Target,
@@ -236,7 +280,8 @@ impl Coordinator {
             Some(deadline) => self.has_room_until(&target, params.level, params.local, deadline)?,
             None => self.has_room(&target, params.level, params.local)?,
         }
-        let (slot, machine) = (self.enter()?, self.admit_put(&target, &params)?);
+        let slot = if deadline.is_some() { self.enter() } else { self.enter_reserved() };
+        let (slot, machine) = (slot?, self.admit_put(&target, &params)?);
         let id = self.inner.operations.next_id();
         let operation = PutOperation::offering(id, target, params, proposal.clone());
         Ok(answer_of(|answer| {
@@ -247,12 +292,16 @@ impl Coordinator {
 }
 
 fn answer(
-    Pending { request, answer, .. }: Pending,
-    Decision { outcome, cell, round, replies }: Decision,
+    Pending { request, answer, step, .. }: Pending,
+    mut decision: Decision,
+    ending: &Ending,
     acked: u16,
 ) {
-    let context = Context::serial(request.target.stored.binding(), cell.timestamp);
+    let (outcome, replies) = (decision.outcome, std::mem::take(&mut decision.replies));
+    let context = Context::serial(request.target.stored.binding(), decision.cell.timestamp);
     let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
-    let record = request.change.action.returns_cell().then(|| Record::proposing(round, cell, []));
+    let is_finish = matches!(step.as_deref(), Some(Step::Finish(..)));
+    let record =
+        (request.change.action.returns_cell() && !is_finish).then(|| ending.record(decision));
     answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record, replies }));
 }

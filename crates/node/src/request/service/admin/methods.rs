@@ -22,17 +22,22 @@ use crate::control::topology::{ChangeError, MayVote};
 use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
 use crate::request::console_logins::UseToken;
+use crate::request::coordinator::DriveTransaction;
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
 use crate::request::pubsub::OnLoss;
 use crate::request::reports::{Reports, ShortReport};
+use crate::request::service::transaction;
 use crate::request::sizes::PollSizes;
+use atoll_protocol::transaction::GetLock;
+use bytes::Bytes;
 
 pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),
     Route::new::<CreateKeyspace>(),
     Route::new::<GetKeyspaceSettings>(),
     Route::new::<GetKeyspaceSizes>(),
+    Route::new::<GetLock>(),
     Route::new::<GetClusterIdentity>(),
     Route::new::<GetUpgrade>(),
     Route::new::<FinalizeUpgrade>(),
@@ -64,6 +69,9 @@ pub(super) const METHODS: &[Route] = &[
     from_peer!(|question: MayVote, call| call.reports.parts.epochs.could_vote(&question)),
     from_peer!(|_: Handover, call| {
         answer_handover(&call.reports.parts.deps, call.from, call.deadline).await
+    }),
+    from_peer!(|drive: DriveTransaction, call| {
+        transaction::drive(call.reports, drive, call.payload, call.deadline).await
     }),
     from_peer!(|_: AskReplica, call| {
         call.reports.parts.feeds().answer_peer(&call.payload, call.planned, call.deadline).await?
@@ -113,6 +121,13 @@ impl Handler for GetKeyspaceSettings {
             .iter()
             .filter(|keyspace| right_to(&view.topology, keyspace.id, &context.caller).is_some());
         Ok(visible.map(|keyspace| (keyspace.id, keyspace.settings(&view.topology))).collect())
+    }
+}
+
+impl Handler for GetLock {
+    async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
+        let key = Bytes::copy_from_slice(&self.key);
+        Ok(context.admin.reports.lock_of(&self.keyspace, key, context.deadline).await?)
     }
 }
 

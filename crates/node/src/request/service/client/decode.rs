@@ -20,6 +20,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
+use atoll_protocol::transaction::RunTransaction;
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     self, Access, BatchRequest, BatchedPut, Class, Failure, GetRequest, KeyspaceRequest, Method,
@@ -77,6 +78,7 @@ pub(super) enum Operation {
     Serial(SerialRequest, Option<Preparation>),
     Scan(ScanRequest, ValueForm, Order),
     Records(RecordsRequest, ValueForm),
+    Transaction(Box<RunTransaction>),
     Feed(Box<ReadFeed>),
     CancelFeed(CancelFeed),
     /// Redis operations, or an edit with its session.
@@ -114,6 +116,9 @@ pub(super) fn decode(
     let request = request.refuse_critical().map_err(malformed)?;
     let mut requirements = Requirements::from(request.message.access());
     let operation = convert(request.message, expected, order, session)?;
+    if let Operation::Transaction(call) = &operation {
+        requirements = Requirements::data(&call.keyspace, call.right, None);
+    }
     requirements.kind = operation.kind(view);
     requirements.count = operation.count();
     requirements.step = operation.step();
@@ -134,6 +139,7 @@ pub(super) fn decode(
         && matches!(operation, Operation::Serial(..) | Operation::Get { .. });
     let traffic: Traffic = match operation {
         Operation::Contexts(_) | Operation::Puts(_) => Traffic::Bulk,
+        Operation::Transaction(_) => Traffic::Application,
         _ if operation.key().is_empty() => Traffic::Other,
         _ if request.extensions.is_bulk && !is_renewal => Traffic::Bulk,
         _ => Traffic::Application,
@@ -164,6 +170,7 @@ impl Operation {
             | Self::Records(..)
             | Self::Feed(_)
             | Self::CancelFeed(_)
+            | Self::Transaction(_)
             | Self::Admin(_) => &[],
         }
     }
@@ -183,6 +190,7 @@ impl Operation {
             Self::Puts(batch) => Some(batch.level),
             Self::Serial(serial, _) => Some(level_of_change(view, serial)),
             Self::Redis(redis, _) => redis.level,
+            Self::Transaction(_) => Some(Level::Quorum),
             Self::Scan(..)
             | Self::Records(..)
             | Self::Feed(_)
@@ -212,6 +220,7 @@ impl Operation {
         match self {
             Self::Contexts(batch) => batch.items.len(),
             Self::Puts(batch) => batch.items.len(),
+            Self::Transaction(call) => call.keys.into(),
             _ => 1,
         }
     }
@@ -221,6 +230,7 @@ impl Operation {
             Self::Get { get, .. } => Some(RequestKind::Get(get.level)),
             Self::Put(put) => Some(RequestKind::Put(put.level)),
             Self::Serial(serial, _) => Some(RequestKind::Put(level_of_change(view, serial))),
+            Self::Transaction(call) => Some(kind_of(call.right, Level::Quorum)),
             Self::Redis(redis, _) => {
                 Some(kind_of(redis.right, redis.level.unwrap_or(Level::Quorum)))
             }
@@ -306,6 +316,9 @@ fn convert(
         Request::ConsoleLink(token) => admin(AdminRequest::ConsoleLink(token)),
         Request::Call(call) if call.method == ReadFeed::NAME => {
             Operation::Feed(Box::new(call_params(&call)?))
+        }
+        Request::Call(call) if call.method == RunTransaction::NAME => {
+            Operation::Transaction(Box::new(call_params(&call)?))
         }
         Request::Call(call) if call.method == CancelFeed::NAME => {
             Operation::CancelFeed(call_params(&call)?)

@@ -10,6 +10,7 @@ use atoll_protocol::feed::{
 };
 use atoll_protocol::limits::{KEY_BYTES_MAX, META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::quorum::Level;
+use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::version::Context;
@@ -115,7 +116,14 @@ impl ClientService {
             }
             pause = EMPTY_PASS_PAUSE;
         };
-        self.feed_reply(&feed, page)
+        let sees_decisions = feed.keyspace.id.is_serial()
+            && feed.states_max > 0
+            && request.keys == KeyFilter::default()
+            && request.segment == Segment::default();
+        let is_quiet = sees_decisions && !page.has_transactions;
+        let mut reply = self.feed_reply(&feed, page)?;
+        reply.is_quiet = is_quiet;
+        Ok(reply)
     }
 
     fn feed_reply(&self, feed: &Feed, page: ChangePage) -> Result<FeedPage, Failure> {

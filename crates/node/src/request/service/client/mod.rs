@@ -5,6 +5,7 @@ mod batch;
 mod channels;
 mod flush;
 mod statistics;
+mod transaction;
 mod redis_request;
 mod redis;
 mod edit;
@@ -184,6 +185,7 @@ impl ClientService {
             }
             Operation::Scan(scan, form, order) => self.scan(scan, form, order, params, reply_to),
             Operation::Records(records, form) => self.records(records, form, params, reply_to),
+            Operation::Transaction(call) => self.transaction(*call, payload, params, reply_to),
             Operation::Feed(feed) => self.feed(feed, params, reply_to),
             Operation::CancelFeed(cancel) => feed::cancel(cancel, reply_to),
             Operation::Redis(request, session) => {

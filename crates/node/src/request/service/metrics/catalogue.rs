@@ -28,6 +28,7 @@ metrics! {
     MEMORY_RESIDENT = gauge "atoll.memory.resident" "By", "Resident memory of the process.";
     READ_MEMORY = gauge "atoll.memory.reads" "By", "Memory reserved for reads and their unsent replies.";
     READS_WAITING = gauge "atoll.memory.waiting_reads" "{request}", "Reads that wait for memory.";
+    STUCK_LOCKS = gauge "atoll.transactions.stuck_locks" "{lock}", "Locks that this node has been unable to resolve for 10 s or more.";
     MEMORY_LIMIT = gauge "atoll.memory.limit" "By", "Memory that the process may use: the limit of its control group, or the physical memory if that is less.";
     CONDITION = gauge "atoll.node.condition" "{condition}", "1 for each thing that is wrong with the node, as `atoll status` shows it.";
     LOG_LOST = counter "atoll.log.lost" "{line}", "Lines that the log has lost: it was not read, or its disk was full.";

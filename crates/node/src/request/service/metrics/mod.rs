@@ -44,8 +44,8 @@ use catalogue::{
     HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES,
     OPERATIONS, OVERLOADED, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS,
     PURGE_BLOCKED, PURGE_WAITING, READ_MEMORY, READS_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
-    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UNSORTED_BYTES,
-    UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
+    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, STUCK_LOCKS, SYNC_P99,
+    UNSORTED_BYTES, UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -146,6 +146,7 @@ impl Service {
             CLIENTS.is(f64::from(self.reports.clients())),
             READ_MEMORY.is(self.parts.coordinator.read_memory().used() as f64),
             READS_WAITING.is(self.parts.coordinator.read_memory().waiting() as f64),
+            STUCK_LOCKS.is(self.parts.coordinator.stuck_locks().len() as f64),
             OPERATIONS.is(self.parts.coordinator.operations().running() as f64),
         ];
         if let Some(own) = &self.parts.certificates {

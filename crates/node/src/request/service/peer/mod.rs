@@ -96,7 +96,12 @@ impl PeerService {
 
     pub(super) fn serve_peer(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
-            match decode(&frame, |notice| matches!(notice, PeerNotice::Apply { .. }), |_| false) {
+            match decode(
+                &frame,
+                |notice| matches!(notice, PeerNotice::Apply { .. }),
+                |_| false,
+                |_| false,
+            ) {
                 Ok(notice) => {
                     // In a notice, the request ID carries the sequence number of the sender's store
                     // (`Peers::envelope_of_notice`).
@@ -486,14 +491,17 @@ fn decode_request(frame: &Frame) -> Result<Extended<PeerRequest>, CodecError> {
         frame,
         |request| matches!(request, PeerRequest::Extend { .. }),
         |request| matches!(request, PeerRequest::Range(_)),
+        |request| matches!(request, PeerRequest::Propose { .. }),
     )
 }
 
-/// Decodes a message. The only critical extensions that are accepted are a delta and a reverse order, where they are allowed.
+/// Decodes a message. The only critical extensions that are accepted are a delta, a reverse order and a transaction's step, where
+/// they are allowed.
 fn decode<M: Message>(
     frame: &Frame,
     allows_delta: fn(&M) -> bool,
     allows_reverse: fn(&M) -> bool,
+    allows_step: fn(&M) -> bool,
 ) -> Result<Extended<M>, CodecError> {
     let mut decoded = wire::from_extended_frame::<M>(frame)?;
     let is_delta =
@@ -503,7 +511,10 @@ fn decode<M: Message>(
     } else {
         Order::Forward
     };
+    let is_step = allows_step(&decoded.message)
+        && std::mem::take(&mut decoded.extensions.is_transaction_step);
     decoded = decoded.refuse_critical()?;
+    decoded.extensions.is_transaction_step = is_step;
     decoded.extensions.order = order;
     decoded.extensions.is_delta = is_delta;
     Ok(decoded)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::Record;
-use atoll_protocol::serial::{Acceptor, Proposal, Proposer, Vote};
+use atoll_protocol::serial::{Acceptor, Proposal, Proposer, Vote, may_use_reserve};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Dot;
 use atoll_storage::Purpose;
@@ -139,7 +139,11 @@ impl Stripe {
         let (Vote::Granted | Vote::Outvoted(_), Some(stored)) = (vote, stored) else {
             return Ok((vote, Bytes::new(), None));
         };
-        let purpose = self.purpose_of(key, &offer);
+        let purpose = match may_use_reserve(&offer, &stored) {
+            Some(true) => Purpose::Tombstone,
+            Some(false) => Purpose::Store,
+            None => self.purpose_of(key, &offer),
+        };
         if !self.admits(purpose) {
             return Err(ReplicaError::Storage(DISK_FULL.to_owned()));
         }

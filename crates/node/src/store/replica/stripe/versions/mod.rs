@@ -27,7 +27,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// What the cache knows about a stored record.
 #[derive(Clone, Copy)]
 pub(super) enum Version {
-    /// The last accepted Paxos round of a serial record that has no pending promise.
+    /// The last accepted Paxos round of a serial record that has no pending promise and no lock.
     Round(RoundId),
     /// A record with one plain value, which is too short to be the base of a delta. A put that replaces it needs only these fields.
     /// `expires_at` is [`WallTime::MAX`] if it never expires.
@@ -41,7 +41,10 @@ impl Version {
     /// neither fills the cache nor evicts other keys.
     pub(super) fn of(record: &Record, length: usize) -> Option<Self> {
         if record.is_serial() {
-            return record.accepted().filter(|_| record.promise().is_none()).map(Self::Round);
+            return record
+                .accepted()
+                .filter(|_| record.promise().is_none() && record.lock().is_none())
+                .map(Self::Round);
         }
         record.floors().next()?;
         let (vector, mut cells) = (digest(record.counters()), record.cells().map(|(_, cell)| cell));

@@ -1,0 +1,135 @@
+//! Changes that have met the lock of a transaction wait in their key's queue.
+//!
+//! 1. If another node's round has taken the lock, they go to the proposer for all datacenters, so that all regions share one queue.
+//! 2. They run again behind the next step that ends a transaction, or when this replica's lock changes.
+//! 3. A lock that stays too long is resolved. A change that has waited for half of its time fails.
+//!
+//! Invariant: the timer of a lock outlives its waiters. Clients with short timeouts would otherwise never free a key.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use atoll_protocol::record::Lock;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::transaction::patience;
+use atoll_protocol::wire::Failure;
+
+use super::queue::Turn;
+use super::route::HOPS_MAX;
+use super::{Edits, Pending};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::Target;
+use crate::telemetry::counters::Counter;
+
+/// The first and the longest pause between two looks at the local record. They matter only if the finish runs at another node.
+const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+
+/// The changes of one round that have met a lock.
+pub(in crate::request::coordinator) struct Blocked {
+    pub(in crate::request::coordinator) lock: Lock,
+    pub(in crate::request::coordinator) changes: Vec<Pending>,
+    /// Whether another node's round has taken the lock.
+    pub(in crate::request::coordinator) is_contended: bool,
+}
+
+/// What waits in a queue.
+struct Waiting {
+    /// The changes that were removed, because they have waited long enough.
+    late: Vec<Pending>,
+    /// When the next one has; `None` if none is left.
+    next_late: Option<MonoTime>,
+    oldest_lock: Option<Lock>,
+    has_ending: bool,
+}
+
+impl Edits<'_> {
+    /// Returns when the key's queue should run again. `seen` is the last lock that it has waited for, and since when.
+    pub(super) async fn wait_for_unlock(
+        &self,
+        turn: &mut Turn,
+        blocked: Blocked,
+        seen: &mut Option<(Lock, MonoTime)>,
+    ) {
+        let Blocked { lock, mut changes, is_contended } = blocked;
+        if is_contended {
+            changes = self.pass_to_common_proposer(changes);
+        }
+        let Some(target) = changes.first().map(|first| first.request.target.clone()) else {
+            return;
+        };
+        turn.put_back(changes);
+        let (_, since) = seen.insert(
+            seen.filter(|(earlier, _)| *earlier == lock).unwrap_or((lock, self.env.mono())),
+        );
+        loop {
+            let now = self.env.mono();
+            let (waiting, arrival) = turn.watch(|queue| Waiting::of(queue, now));
+            for Pending { request, answer, .. } in waiting.late {
+                self.replica.counters().increment(Counter::LockTimeouts);
+                answer(Err(Failure::locked(request.level)));
+            }
+            if waiting.has_ending
+                || waiting.next_late.is_none() && seeded_bug(Mutant::PatienceEndsWithWaiter)
+            {
+                return;
+            }
+            let due = since.after(patience(lock, waiting.oldest_lock, self.round_trip(&target)));
+            if due <= now {
+                self.node.resolve(target.keyspace.id, lock, Some(target.key.clone()));
+                *since = now;
+                if waiting.next_late.is_none() {
+                    return;
+                }
+                continue;
+            }
+            let poll = now.after((now.since(*since) / 4).clamp(POLL.0, POLL.1));
+            self.env.until(waiting.next_late.unwrap_or(due).min(due).min(poll), arrival).await;
+            let stored = self.node.own_record(&target).await.ok().flatten();
+            if stored.and_then(|record| record.lock()) != Some(lock) {
+                return;
+            }
+        }
+    }
+
+    /// Marks the key as contended, and forwards the changes to its proposer. Returns those that stay here.
+    fn pass_to_common_proposer(&self, mut changes: Vec<Pending>) -> Vec<Pending> {
+        let Some(first) = changes.first() else { return changes };
+        self.queues.note_contended(first.request.target.stored.token(), self.env.mono());
+        let proposers = self.proposers_of(&first.request).into_vec();
+        if proposers.first().is_some_and(|best| *best != self.cluster.own()) {
+            for pending in changes.extract_if(.., |pending| pending.request.hops < HOPS_MAX) {
+                self.forward(pending, proposers.clone(), None);
+            }
+        }
+        changes
+    }
+
+    /// The round-trip time to the farthest replica.
+    fn round_trip(&self, target: &Target) -> Duration {
+        target
+            .replicas
+            .nodes
+            .iter()
+            .filter_map(|(node, _)| self.peers.rtt(*node))
+            .max()
+            .unwrap_or_default()
+    }
+}
+
+impl Waiting {
+    fn of(queue: &mut VecDeque<Pending>, now: MonoTime) -> Self {
+        let limit = |Pending { request, .. }: &Pending| {
+            request.arrival.at.after(request.deadline.since(request.arrival.at) / 2)
+        };
+        let has_ending = queue.front().is_some_and(Pending::ends_transaction);
+        let mut late = Vec::new();
+        if !has_ending && queue.iter().any(|pending| limit(pending) <= now) {
+            let waiting: Vec<_>;
+            (late, waiting) = queue.drain(..).partition(|pending| limit(pending) <= now);
+            *queue = waiting.into();
+        }
+        let oldest_lock =
+            queue.iter().filter_map(|pending| pending.step.as_ref()?.taken_lock()).min();
+        Self { late, next_late: queue.iter().map(limit).min(), oldest_lock, has_ending }
+    }
+}

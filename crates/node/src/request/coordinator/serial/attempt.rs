@@ -1,0 +1,218 @@
+//! Executes the effects of a transaction's [`Driver`].
+//!
+//! Invariant: only locks and the prepare phase have the client's deadline. The later steps run even if nobody waits for them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::backoff::Backoff;
+use atoll_protocol::codec::encode_payload;
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::Cell;
+use atoll_protocol::redis::{NoScripts, Reply};
+use atoll_protocol::serial::{Action, Change, Proposal, Step, StepReply};
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::transaction::{
+    Answer, Computed, Driver, Effect, Limits, Results, Ticket, Transaction, transaction_of,
+};
+use atoll_protocol::wire::{Failure, Invalid, QuorumKind};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+
+use crate::request::coordinator::request::PutParams;
+use crate::request::coordinator::{Coordinator, KeyChange, Preparation, Target, answer_of};
+use crate::runtime::env::BoxFuture;
+use crate::telemetry::Arrival;
+
+/// The timeout of each step after the locks: many rounds between any two regions.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pauses before a step is sent again.
+const RESEND: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+
+/// The values above which a program is computed outside the request threads.
+const LIGHT_BYTES: usize = 16 << 10;
+
+/// What the effects of one driver need.
+pub(super) struct Attempt<'a> {
+    pub(super) node: &'a Coordinator,
+    pub(super) keyspace: &'a Keyspace,
+    /// `None` for a resolver.
+    pub(super) own: Option<OwnAttempt<'a>>,
+}
+
+/// The attempt of a transaction that this node drives.
+pub(super) struct OwnAttempt<'a> {
+    pub(super) transaction: &'a Arc<Transaction>,
+    pub(super) limits: &'a Limits,
+    pub(super) decision_key: &'a Target,
+    pub(super) proposal: Arc<Mutex<Proposal>>,
+    pub(super) deadline: MonoTime,
+    pub(super) arrival: Arrival,
+    /// The reply of its Redis commands, which the decision does not store.
+    pub(super) reply: Mutex<Option<Reply>>,
+}
+
+/// The result of an effect.
+enum Event {
+    Prepared,
+    Decided,
+    Overtaken(Failure),
+    Computed(Computed),
+    Replied(Ticket, Result<StepReply, Failure>),
+}
+
+impl Attempt<'_> {
+    /// Runs `driver` to its end. `answer` gets its result as soon as there is one.
+    pub(super) async fn run(&self, driver: &mut Driver, answer: &mut (dyn FnMut(Answer) + Send)) {
+        let mut running = FuturesUnordered::<BoxFuture<'_, Event>>::new();
+        loop {
+            while let Some(effect) = driver.next_effect() {
+                match effect {
+                    Effect::Answer(result) => answer(result),
+                    effect => running.push(Box::pin(self.execute(effect))),
+                }
+            }
+            let Some(event) = running.next().await else { return };
+            match event {
+                Event::Prepared => driver.on_prepared(&self.own().proposal.lock()),
+                Event::Decided => {
+                    driver.on_decided(self.own().proposal.lock().take_ending().verdict())
+                }
+                Event::Overtaken(failure) => driver.on_overtaken(failure),
+                Event::Computed(computed) => driver.on_computed(computed),
+                Event::Replied(ticket, result) => driver.on_reply(ticket, result),
+            }
+        }
+    }
+
+    fn own(&self) -> &OwnAttempt<'_> {
+        self.own.as_ref().expect("a resolver only sends steps")
+    }
+
+    async fn execute(&self, effect: Effect) -> Event {
+        match effect {
+            Effect::Send(ticket, key, step, sends) => {
+                Event::Replied(ticket, self.send(key, &step, sends).await)
+            }
+            Effect::Prepare => self.propose(self.own().deadline, Event::Prepared).await,
+            Effect::Decide(verdict) => {
+                self.own().proposal.lock().decide(verdict);
+                self.propose(self.step_deadline(), Event::Decided).await
+            }
+            Effect::Compute(cells, now) => {
+                let OwnAttempt { transaction, limits, deadline, reply, .. } = self.own();
+                let computed =
+                    self.node.compute_program(transaction, cells, now, limits, *deadline).await;
+                if let Results::Replied(replied) = &computed.results {
+                    *reply.lock() = Some(replied.clone());
+                }
+                Event::Computed(computed)
+            }
+            _ => unreachable!("an answer is passed on at once"),
+        }
+    }
+
+    /// Runs the next phase of the attempt's proposal. It bypasses the key's queue, so that resolvers never wait for it.
+    async fn propose(&self, deadline: MonoTime, success: Event) -> Event {
+        let OwnAttempt { proposal, decision_key, .. } = self.own();
+        let (local, arrival) = (self.node.inner.cluster.own_dc(), self.arrival());
+        let params = PutParams {
+            level: Level::Quorum,
+            local,
+            quorum: QuorumKind::Strict,
+            deadline,
+            arrival,
+        };
+        let proposed = Box::pin(self.node.run_proposal(proposal, decision_key, params)).await;
+        proposed.map_or_else(Event::Overtaken, |_| success)
+    }
+
+    async fn send(
+        &self,
+        key: Bytes,
+        step: &Step,
+        earlier_sends: u32,
+    ) -> Result<StepReply, Failure> {
+        let env = &self.node.inner.env;
+        if let Some(repeats) = earlier_sends.checked_sub(1) {
+            env.sleep(env.jitter(RESEND.delay(repeats))).await;
+        }
+        let target = self
+            .node
+            .locate_by_id(self.keyspace.id, key)
+            .ok_or_else(|| Invalid::UnknownKeyspace { name: self.keyspace.name.clone() })?;
+        let value =
+            encode_payload(step).map_err(|error| Invalid::Message { detail: error.to_string() })?;
+        let deadline =
+            if step.taken_lock().is_some() { self.own().deadline } else { self.step_deadline() };
+        // The driver still has the term of its decision key, so it proposes these steps itself.
+        let hops = u8::from(
+            self.own.is_some() && earlier_sends == 0 && transaction_of(&target.key).is_some(),
+        );
+        let (level, change) = (Level::Quorum, Change::always(Action::Read));
+        let request =
+            KeyChange { target, level, change, value, hops, deadline, arrival: self.arrival() };
+        let decided =
+            answer_of(|answer| self.node.edits().route(request, Some(Preparation::Step), answer));
+        let decided = decided.await.map_err(|_| Failure::nothing_acked(level))??;
+        step.reply(decided.reply.outcome, decided.record.as_ref()).ok_or_else(|| {
+            Failure::Internal { detail: "the proposer's reply to a step is malformed".to_owned() }
+        })
+    }
+
+    fn arrival(&self) -> Arrival {
+        Arrival {
+            at: self.node.inner.env.mono(),
+            trace: self.own.as_ref().and_then(|own| own.arrival.trace),
+        }
+    }
+
+    fn step_deadline(&self) -> MonoTime {
+        let inner = &self.node.inner;
+        inner.env.mono().after(STEP_TIMEOUT.min(inner.transactions.change_time_max()))
+    }
+}
+
+impl Coordinator {
+    /// Locates `key` in the latest topology; `None` if its keyspace has been dropped.
+    pub(super) fn locate_by_id(&self, keyspace: KeyspaceId, key: Bytes) -> Option<Target> {
+        let view = self.inner.cluster.view();
+        let name = &view.in_use.by_id(keyspace)?.name;
+        Target::locate(&self.inner.cluster, name, key)
+            .ok()
+            .filter(|target| target.keyspace.id == keyspace)
+    }
+
+    /// Runs the program of `transaction` on the cells of its keys.
+    pub(super) async fn compute_program(
+        &self,
+        transaction: &Arc<Transaction>,
+        cells: Vec<Cell>,
+        now: WallTime,
+        limits: &Limits,
+        deadline: MonoTime,
+    ) -> Computed {
+        let bytes: usize = cells.iter().filter_map(|cell| cell.body.value()).map(Bytes::len).sum();
+        if !transaction.program.has_script() && bytes + transaction.payload.len() <= LIGHT_BYTES {
+            return transaction.program.compute(cells, now, limits, &NoScripts);
+        }
+        let (transaction, limits) = (transaction.clone(), limits.clone());
+        if transaction.program.has_script() {
+            self.scripts()
+                .with_engine(deadline, move |engine| {
+                    transaction.program.compute(cells, now, &limits, engine)
+                })
+                .await
+        } else {
+            self.inner
+                .env
+                .blocking(move || transaction.program.compute(cells, now, &limits, &NoScripts))
+                .await
+        }
+    }
+}

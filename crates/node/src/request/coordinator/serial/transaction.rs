@@ -1,0 +1,384 @@
+//! Runs a transaction (`protocol::transaction`): attempts at a replica of its decision key, or two reads of its keys.
+//!
+//! Invariants
+//! - A failure that denies an effect covers all attempts of this sending, and nothing else.
+//! - A second sending of a running transaction waits for the first, which it would otherwise outvote.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use atoll_protocol::backoff::Backoff;
+use atoll_protocol::codec::{decode_payload, encode_payload};
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::{Cell, CellBody, Lock, Term};
+use atoll_protocol::serial::Proposal;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
+use atoll_protocol::transaction::{
+    self, Driver, Limits, Results, RunTransaction, Transaction, decision_key, is_snapshot,
+};
+use atoll_protocol::types::{RequestHorizon, RequestId};
+use atoll_protocol::version::Timestamp;
+use atoll_protocol::wire::{ErrorCode, Failure, Feature, Invalid, PeerReply};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::attempt::{Attempt, OwnAttempt};
+use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::request::coordinator::edits::is_of_one_node;
+use crate::request::coordinator::failure::not_applied;
+use crate::request::coordinator::{Answer, Coordinator, Get, Source, Target, answer_of};
+use crate::telemetry::Arrival;
+use crate::telemetry::counters::Counter;
+
+/// The pauses between attempts. The first follows at once, because a lost attempt has already waited for its finishes.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
+
+/// A checked transaction of a serial keyspace.
+pub(crate) struct TransactionRequest {
+    pub(crate) keyspace: Arc<Keyspace>,
+    pub(crate) transaction: Arc<Transaction>,
+    pub(crate) limits: Limits,
+    pub(crate) source: Source,
+    pub(crate) deadline: MonoTime,
+    pub(crate) arrival: Arrival,
+}
+
+/// Asks a replica of the decision key to drive the transaction in the payload.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DriveTransaction {
+    pub(crate) call: RunTransaction,
+    pub(crate) keyspace: KeyspaceId,
+}
+
+/// The transactions that this node drives.
+#[derive(Default)]
+pub(in crate::request::coordinator) struct Transactions {
+    /// A sender is dropped when its transaction has ended.
+    running: Mutex<BTreeMap<(KeyspaceId, RequestId), watch::Sender<()>>>,
+    /// The time of the last attempt's term. Each attempt gets a later one.
+    last_attempt: AtomicU64,
+    /// `purge_after`: a purge forgets which rounds took effect, so no change may run longer.
+    change_time_max: OnceLock<Duration>,
+}
+
+/// The right to drive one transaction; returned on drop.
+struct Running<'a>(&'a Transactions, (KeyspaceId, RequestId));
+
+impl PeerMethod for DriveTransaction {
+    const NAME: &'static str = "transaction.drive";
+    const FEATURE: Feature = Feature::Version7;
+    type Reply = Result<Results, Failure>;
+
+    fn encode_reply(reply: Self::Reply) -> (PeerReply, Bytes) {
+        match encode_payload(&reply) {
+            Ok(payload) => (PeerReply::Call("{}".to_owned()), payload),
+            Err(error) => {
+                (PeerReply::Failed(Failure::Internal { detail: error.to_string() }), Bytes::new())
+            }
+        }
+    }
+
+    fn decode_reply(_: PeerReply, payload: Bytes) -> Option<Self::Reply> {
+        decode_payload(&payload).ok()
+    }
+}
+
+impl Transactions {
+    pub(super) fn change_time_max(&self) -> Duration {
+        self.change_time_max.get().copied().unwrap_or(Duration::MAX)
+    }
+
+    async fn enter(&self, name: (KeyspaceId, RequestId)) -> Running<'_> {
+        loop {
+            let mut first = {
+                let mut running = self.running.lock();
+                let Some(first) = running.get(&name) else {
+                    running.insert(name, watch::Sender::new(()));
+                    return Running(self, name);
+                };
+                first.subscribe()
+            };
+            // It never changes, so this returns when the sender is dropped.
+            drop(first.changed().await);
+        }
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.running.lock().remove(&self.1);
+    }
+}
+
+impl Coordinator {
+    /// Limits the steps of transactions to `purge_after`.
+    pub(crate) fn limit_steps(&self, purge_after: Duration) {
+        self.inner.transactions.change_time_max.get_or_init(|| purge_after);
+    }
+
+    /// Runs a transaction. Its keys are unlocked in the background, after the result.
+    pub(crate) async fn transact(&self, request: TransactionRequest) -> Result<Results, Failure> {
+        let (node, slot, is_read) =
+            (self.clone(), self.enter()?, request.transaction.program.right() == Right::Read);
+        let answered = answer_of(|answer| {
+            self.inner.tasks.spawn("transaction", async move {
+                Box::pin(node.route_transaction(&request, answer)).await;
+                drop(slot);
+            });
+        });
+        let result = answered.await.unwrap_or(Err(Failure::nothing_acked(Level::Quorum)));
+        if is_read { result.map_err(not_applied) } else { result }
+    }
+
+    async fn route_transaction(&self, request: &TransactionRequest, answer: Answer<Results>) {
+        let TransactionRequest { keyspace, transaction, source, deadline, .. } = request;
+        let Some(target) = self.locate_by_id(keyspace.id, decision_key(transaction.id)) else {
+            return answer(Err(Invalid::UnknownKeyspace { name: keyspace.name.clone() }.into()));
+        };
+        if transaction.program.right() == Right::Read {
+            return match self.read_twice(request).await.transpose() {
+                Some(result) => answer(result),
+                None => self.run_attempts(request, &target, answer).await,
+            };
+        }
+        if let Err(refusal) = self.check_driver(&target, *source) {
+            let is_final = *source == Source::Peer || !is_of_one_node(&refusal);
+            return answer(if is_final {
+                Err(refusal)
+            } else {
+                self.forward_transaction(request, &target, refusal).await
+            });
+        }
+        let entering = self.inner.transactions.enter((keyspace.id, transaction.id));
+        match self.inner.env.until(*deadline, entering).await {
+            Some(_running) => self.run_attempts(request, &target, answer).await,
+            None => answer(Err(self.unknown_outcome(&target, Level::Quorum))),
+        }
+    }
+
+    /// Checks that this node can propose for the decision key.
+    fn check_driver(&self, target: &Target, source: Source) -> Result<(), Failure> {
+        if !target.replicas.is_complete(self.inner.cluster.own()) {
+            return Err(self.no_coordinator(target, Level::Quorum));
+        }
+        if self.inner.replica.standing() != atoll_protocol::directory::ServingState::Serving {
+            return Err(self.not_serving("its replica is being filled"));
+        }
+        if self.inner.replica.is_refusing() && source == Source::Client {
+            return Err(Failure::Storage {
+                detail: "the disk is full; see `atoll status`".to_owned(),
+            });
+        }
+        self.check_clock(target)?;
+        self.check_health(target, Level::Quorum, source)
+    }
+
+    /// Passes the transaction to the other replicas of its decision key, until one accepts it. `refusal` is this node's own.
+    async fn forward_transaction(
+        &self,
+        request: &TransactionRequest,
+        target: &Target,
+        mut refusal: Failure,
+    ) -> Result<Results, Failure> {
+        let TransactionRequest { keyspace, transaction, deadline, arrival, .. } = request;
+        let mut candidates = self.edits().proposers(target, Level::Quorum, arrival.at).into_vec();
+        candidates.retain(|node| *node != self.inner.cluster.own());
+        let drive = DriveTransaction {
+            call: transaction.call(keyspace.name.clone()),
+            keyspace: keyspace.id,
+        };
+        while let Some(driver) = self.next_candidate(&mut candidates, *deadline).await {
+            let call = self.inner.peers.invoke(driver, &drive, *deadline).planned(target.planned());
+            match call.payload(transaction.payload.clone()).await {
+                Ok(Err(failure)) if is_of_one_node(&failure) => refusal = failure,
+                Ok(result) => return result,
+                Err(InvokeError::Unsupported | InvokeError::Call(CallError::NotSent)) => {}
+                Err(_) => return Err(self.unknown_outcome(target, Level::Quorum)),
+            }
+        }
+        Err(refusal)
+    }
+
+    /// Runs attempts until one has a result, or half of the time has passed.
+    async fn run_attempts(
+        &self,
+        request: &TransactionRequest,
+        target: &Target,
+        answer: Answer<Results>,
+    ) {
+        let (env, counters) = (&self.inner.env, &self.inner.counters);
+        let latest = request.arrival.at.after(request.deadline.since(request.arrival.at) / 2);
+        let (mut answer, mut above, mut pause) =
+            (Some(answer), Timestamp::default(), Duration::ZERO);
+        loop {
+            let (lost, refused_until) = self.run_attempt(request, target, above, &mut answer).await;
+            let Some(answer) = answer.take_if(|_| {
+                env.mono().after(pause) >= latest || lost.as_ref().is_some_and(is_lasting)
+            }) else {
+                if answer.is_none() {
+                    return;
+                }
+                counters.increment(Counter::TransactionRetries);
+                env.sleep(env.jitter(pause)).await;
+                (above, pause) = (refused_until, RETRY.after(pause));
+                continue;
+            };
+            return answer(Err(lost.map_or(Failure::locked(Level::Quorum), not_applied)));
+        }
+    }
+
+    /// Runs one attempt under a term after `above`. It takes and calls `answer` unless it is lost. Returns the failure that has
+    /// ended a lost attempt, and the time that the next term must exceed.
+    async fn run_attempt(
+        &self,
+        request: &TransactionRequest,
+        target: &Target,
+        above: Timestamp,
+        answer: &mut Option<Answer<Results>>,
+    ) -> (Option<Failure>, Timestamp) {
+        let TransactionRequest { keyspace, transaction, limits, deadline, arrival, .. } = request;
+        let (term, is_expired) = self.next_attempt(transaction, target, above);
+        let (proposal, reply) =
+            (Arc::new(Mutex::new(Proposal::for_attempt(term))), Mutex::default());
+        let own = OwnAttempt {
+            transaction,
+            limits,
+            decision_key: target,
+            proposal: proposal.clone(),
+            deadline: *deadline,
+            arrival: *arrival,
+            reply,
+        };
+        let attempt = Attempt { node: self, keyspace, own: Some(own) };
+        let mut driver = if is_expired {
+            Driver::resolving(Lock::new(transaction.id, term), None)
+        } else {
+            Driver::new(transaction, term)
+        };
+        let (mut lost, mut snapshot) = (None, None);
+        let mut on_answer = |ended| {
+            let result = match ended {
+                transaction::Answer::Decided(verdict) => {
+                    let reply = attempt
+                        .own
+                        .as_ref()
+                        .and_then(|own| own.reply.lock().take())
+                        .filter(|_| verdict.attempt == term);
+                    transaction
+                        .results_of(&verdict)
+                        .map(|stored| reply.map_or(stored, Results::Replied))
+                        .inspect(|results| self.count_results(results))
+                }
+                transaction::Answer::Snapshot(cells, now) => return snapshot = Some((cells, now)),
+                transaction::Answer::Lost(_) if is_expired => {
+                    Err(Failure::coded(ErrorCode::RequestExpired, EXPIRED))
+                }
+                transaction::Answer::Lost(failure) => return lost = failure,
+                transaction::Answer::Refused(failure) => Err(failure),
+                _ => Err(self.unknown_outcome(target, Level::Quorum)),
+            };
+            answer.take().expect("an attempt has one result")(result);
+        };
+        attempt.run(&mut driver, &mut on_answer).await;
+        if let Some((cells, now)) = snapshot
+            && let Some(answer) = answer.take()
+        {
+            answer(Ok(self
+                .compute_program(transaction, cells, now, limits, *deadline)
+                .await
+                .results));
+        }
+        (lost, proposal.lock().refused_until())
+    }
+
+    /// The term of the next attempt, and whether an earlier decision for the ID may have been purged by then.
+    fn next_attempt(
+        &self,
+        transaction: &Transaction,
+        target: &Target,
+        above: Timestamp,
+    ) -> (Term, bool) {
+        let (env, replica) = (&self.inner.env, &self.inner.replica);
+        let (frontier, age) =
+            replica.frontiers().timestamp_and_age(&target.stored, replica.partitions(), env.mono());
+        let (now, last) = (env.wall(), &self.inner.transactions.last_attempt);
+        // The counter makes terms unique. It is ignored after the clock has gone back, or all IDs would seem to have expired.
+        let next = |last: u64| {
+            if last.abs_diff(now.as_micros()) < 1_000_000 {
+                now.as_micros().max(last + 1)
+            } else {
+                now.as_micros()
+            }
+        };
+        let time = next(last.update(Ordering::Relaxed, Ordering::Relaxed, next));
+        let time = Timestamp(time.max(above.max(frontier).0.saturating_add(1)));
+        let is_admitted =
+            RequestHorizon::new(frontier, age).admits_attempt(transaction.id, time, now);
+        (
+            Term { time, incarnation: replica.incarnation() },
+            !is_admitted && transaction.program.right() != Right::Read,
+        )
+    }
+
+    fn count_results(&self, results: &Results) {
+        let is_aborted = matches!(results, Results::Aborted(..));
+        self.inner.counters.increment(if is_aborted {
+            Counter::TransactionsAborted
+        } else {
+            Counter::TransactionsCommitted
+        });
+    }
+
+    /// Gets all keys twice. Returns `None` if one has changed meanwhile.
+    async fn read_twice(&self, request: &TransactionRequest) -> Result<Option<Results>, Failure> {
+        let first = self.read_all(request).await?;
+        if first.len() > 1 && !is_snapshot(&first, &self.read_all(request).await?) {
+            return Ok(None);
+        }
+        let missing = || Cell {
+            timestamp: Timestamp::default(),
+            expires_at: None,
+            body: CellBody::Tombstone,
+        };
+        let cells = first.into_iter().map(|cell| cell.unwrap_or_else(missing)).collect();
+        let TransactionRequest { transaction, limits, deadline, .. } = request;
+        Ok(Some(
+            self.compute_program(transaction, cells, self.inner.env.wall(), limits, *deadline)
+                .await
+                .results,
+        ))
+    }
+
+    async fn read_all(&self, request: &TransactionRequest) -> Result<Vec<Option<Cell>>, Failure> {
+        let TransactionRequest { keyspace, transaction, deadline, arrival, .. } = request;
+        let (local, mut gets) = (self.inner.cluster.own_dc(), Vec::new());
+        for (key, ..) in transaction.program.keys() {
+            let target = self
+                .locate_by_id(keyspace.id, key)
+                .ok_or_else(|| Invalid::UnknownKeyspace { name: keyspace.name.clone() })?;
+            gets.push(answer_of(|answer| {
+                self.get(Get::plain(target, Level::Quorum, local, *deadline, *arrival), answer)
+            }));
+        }
+        let mut cells = Vec::with_capacity(gets.len());
+        for get in gets {
+            let found = get.await.map_err(|_| self.stopping())??;
+            cells.push(found.record.cells().next().map(|(_, cell)| cell.clone()));
+        }
+        Ok(cells)
+    }
+}
+
+const EXPIRED: &str = "it is more than ten minutes old, and an earlier attempt may have committed; read the keys, or check the client's clock";
+
+/// Whether another attempt at this node would fail alike.
+fn is_lasting(failure: &Failure) -> bool {
+    !matches!(failure, Failure::Unknown { .. } | Failure::Deadline { .. })
+}
