@@ -173,6 +173,16 @@ pub enum Error {
         "not sent: the earlier requests of the batch kept failing; see their errors, and retry"
     )]
     NotSent,
+    /// An [atomic batch](crate::AtomicBatch) wrote nothing, because one of its requests failed. The
+    /// error has the kind and code of its cause.
+    #[error("the transaction was not committed, because of operation {index}: {cause}")]
+    #[non_exhaustive]
+    NotCommitted {
+        /// The index of the request in the batch.
+        index: usize,
+        /// Its failed condition, bound or limit.
+        cause: Box<Error>,
+    },
     /// An update was written, but every round raced with a concurrent write. No data is lost: the
     /// next read returns the siblings.
     #[error(
@@ -256,6 +266,7 @@ impl Error {
     /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         match self {
+            Self::NotCommitted { cause, .. } => cause.kind(),
             Self::Invalid(invalid) => kind_of_invalid(invalid),
             Self::Configuration { .. } | Self::SessionFull(_) => ErrorKind::Invalid,
             Self::Credentials(_) | Self::Auth(_) => ErrorKind::Auth,
@@ -308,6 +319,7 @@ impl Error {
             | Self::Unreachable { .. }
             | Self::Backlog { .. }
             | Self::NotSent
+            | Self::NotCommitted { .. }
             | Self::SessionFull(_)
             | Self::ConditionFailed { .. }
             | Self::OutOfBounds { .. }
@@ -330,6 +342,7 @@ impl Error {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Invalid(invalid) => Failure::Invalid(invalid.clone()).code(),
+            Self::NotCommitted { cause, .. } => cause.code(),
             _ => self.failure()?.code(),
         }
     }
@@ -360,6 +373,7 @@ impl Error {
             | Self::Socket(_)
             | Self::Auth(_)
             | Self::Malformed { .. }
+            | Self::NotCommitted { .. }
             | Self::SessionFull(_)
             | Self::ConditionFailed { .. }
             | Self::OutOfBounds { .. }

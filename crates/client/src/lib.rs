@@ -100,11 +100,11 @@ pub use request::Overwrite;
 #[doc(hidden)]
 pub use request::PartValue;
 pub use request::{
-    Acquire, Add, Added, Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor,
-    CursorParseError, Decision, Delete, Edit, Edited, Feed, FeedCursor, FeedPage, Get, GetMany,
-    Item, Items, KeyState, Keyspace, Lease, LoadMirror, Lookup, Mark, Mirror, MirrorError, OfMap,
-    OfSet, OfSortedSet, Page, Put, RequestFuture, Resolution, Scan, Set, States, Touch, TryUpdate,
-    Typed, TypedGet, Update, Updated,
+    Acquire, Add, Added, AtomicBatch, Batch, BatchError, BatchRequest, BatchResult, BatchResults,
+    Check, Cursor, CursorParseError, Decision, Delete, Edit, Edited, Feed, FeedCursor, FeedPage,
+    Get, GetMany, Item, Items, KeyState, Keyspace, Lease, LoadMirror, Lookup, Mark, Mirror,
+    MirrorError, OfMap, OfSet, OfSortedSet, Page, Put, RequestFuture, Resolution, Scan, Set,
+    States, Touch, Transaction, TryUpdate, Typed, TypedGet, Update, Updated,
 };
 pub use request_id::RequestId;
 pub use session::{SessionParseError, SessionToken};

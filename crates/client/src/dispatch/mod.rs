@@ -130,6 +130,11 @@ impl Dispatcher {
         self.snapshot().keyspace(name)
     }
 
+    /// A random pause of less than `bound`.
+    pub(crate) fn random_below(&self, bound: Duration) -> Duration {
+        bound.mul_f64((self.prng.bits() >> 11) as f64 / (1_u64 << 53) as f64)
+    }
+
     /// Charges one retry to the budget. Returns false if the budget is exhausted.
     pub(crate) fn take_retry(&self) -> bool {
         self.budget.spend() && {

@@ -101,6 +101,12 @@ impl Add {
 
     limits!();
 
+    /// Its change of a serial key; `None` if it needs an edit.
+    pub(super) fn change(&self) -> Option<Change> {
+        (self.once.is_none() && self.renewal.is_none())
+            .then(|| Change::always(Action::Add(self.addition)))
+    }
+
     /// Sends the addition as an edit, because a serial request cannot carry an ID or a renewal.
     async fn run_as_edit(self) -> Result<Added, Error> {
         let Self { target, addition: Addition { amount, min, max, ttl }, renewal, once } = self;
@@ -129,6 +135,10 @@ impl Add {
 }
 
 impl Added {
+    pub(super) fn new(sum: i64, written: Written) -> Self {
+        Self { sum, is_repeat: false, written }
+    }
+
     /// Returns the counter's value after this addition. For a repeated request ID, this is its
     /// current value, or 0 if the key no longer holds an integer.
     pub fn sum(&self) -> i64 {
@@ -152,14 +162,11 @@ impl IntoFuture for Add {
     type IntoFuture = RequestFuture<Added>;
 
     fn into_future(self) -> Self::IntoFuture {
-        if self.once.is_some() || self.renewal.is_some() {
-            return Box::pin(self.run_as_edit());
-        }
+        let Some(change) = self.change() else { return Box::pin(self.run_as_edit()) };
         Box::pin(async move {
-            let change = Change::always(Action::Add(self.addition));
             let (written, sum) =
                 self.target.change(change, Bytes::new(), self.target.begin()).await?;
-            Ok(Added { sum, is_repeat: false, written })
+            Ok(Added::new(sum, written))
         })
     }
 }

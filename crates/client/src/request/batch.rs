@@ -14,7 +14,9 @@ use atoll_protocol::quorum::Level;
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-use super::{Add, Added, Delete, Edit, Edited, Get, Keyspace, Put, Set, Target, Touch};
+use super::{
+    Add, Added, AtomicBatch, Check, Delete, Edit, Edited, Get, Keyspace, Put, Set, Target, Touch,
+};
 use crate::error::Error;
 use crate::versions::{Deleted, Versions, Written};
 use crate::window::{Slot, Window, feedback_of_error};
@@ -38,7 +40,7 @@ use crate::window::{Slot, Window, feedback_of_error};
 /// # }
 /// ```
 ///
-/// A batch is neither atomic nor isolated: some requests may fail while others succeed, and readers
+/// Unless it is made [atomic](Self::atomic), a batch is not a transaction: some requests may fail while others succeed, and readers
 /// may see partial results. Execution order is unspecified, so include each key only once.
 #[derive(Clone, Debug)]
 #[must_use = "a batch does nothing until it is awaited"]
@@ -65,6 +67,8 @@ pub enum BatchRequest {
     Add(Add),
     /// An edit of a collection of any type.
     Edit(Edit<()>),
+    /// A check of a condition.
+    Check(Check),
 }
 
 /// The result of a successful request in a [`Batch`].
@@ -83,6 +87,8 @@ pub enum BatchResult {
     Added(Added),
     /// The result of an edit.
     Edited(Edited),
+    /// The condition of a check holds.
+    Checked,
 }
 
 /// The results of a [`Batch`], one per request, in request order.
@@ -143,6 +149,11 @@ impl Batch {
         self.with(add)
     }
 
+    /// Turns the batch into one transaction. Needs a serial keyspace.
+    pub fn atomic(self) -> AtomicBatch {
+        AtomicBatch::new(self.keyspace, self.requests)
+    }
+
     /// Returns the number of requests in the batch.
     pub fn len(&self) -> usize {
         self.requests.len()
@@ -185,7 +196,7 @@ impl BatchRequest {
             Self::Edit(edit) => {
                 edit.target.keyspace.window_bytes(edit.size(), Some(edit.target.level))
             }
-            Self::Get(_) | Self::Delete(_) | Self::Touch(_) | Self::Add(_) => 0,
+            Self::Get(_) | Self::Delete(_) | Self::Touch(_) | Self::Add(_) | Self::Check(_) => 0,
         }
     }
 
@@ -201,7 +212,7 @@ impl BatchRequest {
         matches!(self, Self::Add(Add { once: None, .. }) | Self::Edit(Edit { once: None, .. }))
     }
 
-    fn target(&mut self) -> &mut Target {
+    pub(super) fn target(&mut self) -> &mut Target {
         match self {
             Self::Get(Get { target, .. })
             | Self::Set(Set { target, .. })
@@ -209,6 +220,7 @@ impl BatchRequest {
             | Self::Delete(Delete { target, .. })
             | Self::Add(Add { target, .. })
             | Self::Edit(Edit { target, .. })
+            | Self::Check(Check { target, .. })
             | Self::Touch(Touch { target, .. }) => target,
         }
     }
@@ -244,6 +256,20 @@ impl BatchRequest {
             Self::Touch(touch) => touch.await.map(BatchResult::Touched),
             Self::Add(add) => add.await.map(BatchResult::Added),
             Self::Edit(edit) => edit.await.map(BatchResult::Edited),
+            Self::Check(check) => check.await.map(|()| BatchResult::Checked),
+        }
+    }
+}
+
+impl BatchResult {
+    pub(super) fn context(&self) -> Option<&crate::Context> {
+        match self {
+            Self::Found(found) | Self::Touched(found) => Some(found.context()),
+            Self::Written(written) => Some(written.context()),
+            Self::Deleted(deleted) => Some(deleted.context()),
+            Self::Added(added) => Some(added.written().context()),
+            Self::Edited(edited) => Some(edited.written().context()),
+            Self::Checked => None,
         }
     }
 }
@@ -337,7 +363,7 @@ macro_rules! batched {
     };
 }
 
-batched!(Get Set Put Delete Touch Add);
+batched!(Get Set Put Delete Touch Add Check);
 
 impl<Of> From<Edit<Of>> for BatchRequest {
     fn from(edit: Edit<Of>) -> Self {

@@ -37,7 +37,7 @@ use crate::versions::{Deleted, Versions};
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Delete {
     pub(super) target: Target,
-    write: Write,
+    pub(super) write: Write,
 }
 
 impl Delete {

@@ -79,12 +79,15 @@ macro_rules! conditions {
     };
 }
 
+mod transact;
+mod atomic;
 mod typed;
 mod feed;
 mod lease;
 mod overwrite;
 mod add;
 mod batch;
+mod check;
 mod delete;
 mod edit;
 mod get;
@@ -97,7 +100,9 @@ mod touch;
 mod update;
 
 pub use add::{Add, Added};
+pub use atomic::AtomicBatch;
 pub use batch::{Batch, BatchError, BatchRequest, BatchResult, BatchResults, GetMany};
+pub use check::Check;
 pub use delete::Delete;
 pub use edit::{Edit, Edited, OfMap, OfSet, OfSortedSet};
 pub use feed::{
@@ -111,6 +116,7 @@ pub use put::Put;
 pub use scan::{Cursor, CursorParseError, Item, Items, Page, Scan};
 pub use set::Set;
 pub use touch::Touch;
+pub use transact::Transaction;
 pub use typed::{Typed, TypedGet};
 pub use update::{Decision, Resolution, TryUpdate, Update, Updated};
 

@@ -1,0 +1,283 @@
+//! Atomic batches: one transaction of a serial keyspace.
+//!
+//! Invariants
+//! - Every sending has the same request ID, so a retry gets the first result.
+//! - A refusal covers only its own sending. After an unknown outcome, only a result replaces that error.
+
+use std::time::Duration;
+
+use atoll_protocol::backoff::Backoff;
+use atoll_protocol::codec::decode_payload;
+use atoll_protocol::ids::{Incarnation, KeyspaceId};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::Cell;
+use atoll_protocol::serial::{Change, Outcome};
+use atoll_protocol::token::Token;
+use atoll_protocol::topology::Right;
+use atoll_protocol::trace::TraceContext;
+use atoll_protocol::transaction::{
+    self, Cause, KeyWrite, Program, Results, RunTransaction, decision_key,
+};
+use atoll_protocol::version::{self, Dot, Timestamp};
+use atoll_protocol::wire::{Acknowledged, Call, CellMeta, ErrorCode, Failure, QuorumKind, Request};
+use bytes::Bytes;
+
+use super::{
+    Added, BatchRequest, BatchResult, Delete, Keyspace, Put, RequestFuture, Set, Target, Write,
+};
+use crate::dispatch::{Answer, Limits};
+use crate::error::{Error, Operation};
+use crate::request_id::RequestId;
+use crate::versions::{Deleted, Versions, Written};
+
+/// The default deadline, unless the profile's is longer. It leaves time to resolve the locks of a dead node.
+pub(super) const DEADLINE: Duration = Duration::from_secs(5);
+
+/// The pauses between sendings.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
+
+/// A transaction on up to 100 keys of a serial keyspace, created by [`Batch::atomic`](super::Batch::atomic).
+/// Await it to get one result per request, in request order.
+///
+/// It has either only gets, which see one point in time, or only sets, deletes, additions and
+/// [checks](Keyspace::check), which take effect together or not at all. It is retried until its
+/// deadline if its outcome is unknown.
+///
+/// ```no_run
+/// # async fn show(shop: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
+/// let order = shop.set("order/91", "2 tea").if_absent();
+/// shop.batch().with(order).with(shop.add("stock/tea", -2).at_least(0)).atomic().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// If a condition, a bound or a limit fails, the error is [`Error::NotCommitted`].
+#[derive(Clone, Debug)]
+#[must_use = "a batch does nothing until it is awaited"]
+#[non_exhaustive]
+pub struct AtomicBatch {
+    keyspace: Keyspace,
+    requests: Vec<BatchRequest>,
+    once: Option<RequestId>,
+    deadline: Duration,
+    trace: Option<TraceContext>,
+}
+
+impl AtomicBatch {
+    pub(super) fn new(keyspace: Keyspace, requests: Vec<BatchRequest>) -> Self {
+        let (deadline, trace) =
+            (keyspace.profile.deadline.max(DEADLINE), keyspace.dispatcher.sample());
+        Self { keyspace, requests, once: None, deadline, trace }
+    }
+
+    /// Sets the request ID, so that the application can repeat the batch. For ten minutes, every
+    /// batch with this ID and the same requests gets the first result. Defaults to a new ID.
+    pub fn once(mut self, id: RequestId) -> Self {
+        self.once = Some(id);
+        self
+    }
+
+    /// Sets the total time allowed, including retries. Defaults to 5 s, or the profile's deadline if
+    /// that is longer. The deadlines of the single requests are ignored.
+    pub fn deadline(mut self, deadline: Duration) -> Self {
+        self.deadline = deadline;
+        self
+    }
+
+    /// Makes the batch part of a trace.
+    pub fn trace(mut self, trace: TraceContext) -> Self {
+        self.trace = Some(trace);
+        self
+    }
+
+    async fn run(mut self) -> Result<Vec<BatchResult>, Error> {
+        if self.requests.is_empty() {
+            return Ok(Vec::new());
+        }
+        let id = self.once.unwrap_or_else(RequestId::new).into();
+        let transaction =
+            transaction::Transaction::new(id, self.program()?).map_err(Error::Invalid)?;
+        let target = Target {
+            deadline: self.deadline,
+            trace: self.trace,
+            ..self.keyspace.target(&decision_key(id), Level::Quorum)
+        };
+        let limits = target.begin();
+        let answer = send(&target, &transaction, limits).await?;
+        let keyspace = answer.result_of::<RunTransaction>()?.keyspace;
+        let results: Vec<_> = match decode_payload(&answer.payload)
+            .map_err(|error| answer.malformed(&error.to_string()))?
+        {
+            Results::Committed(outcomes) => self
+                .requests
+                .iter_mut()
+                .zip(outcomes)
+                .filter_map(|(request, outcome)| written(request, keyspace, outcome))
+                .collect(),
+            Results::Read(cells) => self
+                .requests
+                .iter_mut()
+                .zip(cells)
+                .map(|(request, cell)| found(request.target(), keyspace, &cell))
+                .collect(),
+            Results::Aborted(index, cause) => {
+                return Err(Error::NotCommitted {
+                    index: index.into(),
+                    cause: Box::new(error_of(cause, &answer)),
+                });
+            }
+            _ => Vec::new(),
+        };
+        if results.len() != self.requests.len() {
+            return Err(answer.malformed("the results do not match the requests"));
+        }
+        for (request, result) in self.requests.iter_mut().zip(&results) {
+            if let Some(context) = result.context() {
+                request.target().note(context, &answer, &limits).await?;
+            }
+        }
+        Ok(results)
+    }
+
+    fn program(&mut self) -> Result<Program, Error> {
+        let (mut reads, mut writes) = (Vec::new(), Vec::new());
+        for (index, request) in self.requests.iter_mut().enumerate() {
+            let invalid = |what: &str| Error::message(&format!("operation {index} {what}"));
+            let target = request.target().clone();
+            if target.name()?.as_str() != self.keyspace.name() {
+                return Err(invalid("is for another keyspace; a transaction has one"));
+            }
+            if matches!(target.level, Level::All | Level::EachQuorum) {
+                return Err(invalid(
+                    "has a level above QUORUM, at which transactions run; omit it",
+                ));
+            }
+            let (change, value) = match request {
+                BatchRequest::Get(_) => {
+                    reads.push(target.key);
+                    continue;
+                }
+                BatchRequest::Set(Set { write, .. })
+                | BatchRequest::Put(Put { write, .. })
+                | BatchRequest::Delete(Delete { write, .. }) => change_of(write)
+                    .ok_or_else(|| invalid("is sloppy, which a transaction cannot be"))?,
+                BatchRequest::Add(add) => {
+                    let refusal = || {
+                        invalid(
+                            "has a request ID or renews a TTL; give the ID to the whole batch, and set the key to renew it",
+                        )
+                    };
+                    (add.change().ok_or_else(refusal)?, Bytes::new())
+                }
+                BatchRequest::Check(check) => (check.change(), Bytes::new()),
+                _ => return Err(invalid("is not a get, set, delete, addition or check")),
+            };
+            writes.push(KeyWrite::new(target.key, change, value));
+        }
+        match (reads.is_empty(), writes.is_empty()) {
+            (true, _) => Ok(Program::Writes(writes)),
+            (_, true) => Ok(Program::Reads(reads)),
+            _ => Err(Error::message(
+                &"an atomic batch has either only gets, or none; read first, and then write with conditions on the versions, or use `transact`",
+            )),
+        }
+    }
+}
+
+impl IntoFuture for AtomicBatch {
+    type Output = Result<Vec<BatchResult>, Error>;
+    type IntoFuture = RequestFuture<Vec<BatchResult>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+/// Sends `transaction` until a node answers with its result.
+async fn send(
+    target: &Target,
+    transaction: &transaction::Transaction,
+    limits: Limits,
+) -> Result<Answer, Error> {
+    let request = Request::Call(Call::new(&transaction.call(target.name()?)));
+    let operation =
+        if transaction.program.right() == Right::Read { Operation::Read } else { Operation::Write };
+    let (mut unknown, mut pause) = (None, Duration::ZERO);
+    loop {
+        // A sending gets half of the time, so that a retry can replace a node that hangs.
+        let mut sending =
+            Limits::begin(&target.keyspace.profile, limits.left().min(limits.allowed / 2));
+        sending.attempt_timeout = sending.attempt_timeout.max(sending.allowed / 2);
+        let job = target.job(
+            request.clone(),
+            transaction.payload.clone(),
+            (operation, Level::Quorum),
+            sending,
+        )?;
+        let error = match target.keyspace.dispatcher.run(&job).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        let is_slow =
+            error.code() == Some(ErrorCode::Locked) || matches!(error, Error::Deadline { .. });
+        let may_succeed =
+            error.is_retryable() && (error.may_have_applied() || is_slow || unknown.is_some());
+        pause = RETRY.after(pause);
+        if !may_succeed || limits.left() <= pause + limits.allowed / 10 {
+            return Err(unknown.unwrap_or(error));
+        }
+        unknown = unknown.or_else(|| error.may_have_applied().then_some(error));
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// The change of a set or delete, with its value; `None` if it is sloppy.
+fn change_of(write: &Write) -> Option<(Change, Bytes)> {
+    let change = Change { condition: write.condition, action: write.body.action(write.ttl) };
+    (write.quorum == QuorumKind::Strict).then(|| (change, write.value.clone()))
+}
+
+fn context_of(target: &Target, keyspace: KeyspaceId, version: Timestamp) -> Bytes {
+    version::Context::serial(Token::of_key(keyspace, &target.key).0, version).encode()
+}
+
+fn written(
+    request: &mut BatchRequest,
+    keyspace: KeyspaceId,
+    outcome: Outcome,
+) -> Option<BatchResult> {
+    let (Outcome::Applied(version) | Outcome::Sum(version, _)) = outcome else { return None };
+    let context = context_of(request.target(), keyspace, Timestamp(version.0));
+    let written = Written::new(Acknowledged { context, siblings: 1, acked: 0, held: 0 });
+    Some(match (request, outcome) {
+        (BatchRequest::Check(_), _) => BatchResult::Checked,
+        (BatchRequest::Delete(_), _) => BatchResult::Deleted(Deleted::Marked(written)),
+        (_, Outcome::Sum(_, sum)) => BatchResult::Added(Added::new(sum, written)),
+        _ => BatchResult::Written(written),
+    })
+}
+
+fn found(target: &Target, keyspace: KeyspaceId, cell: &Cell) -> BatchResult {
+    let Cell { timestamp, expires_at, .. } = *cell;
+    let value = cell.body.typed_value().map(|(value_type, bytes)| {
+        let (length, dot) = (
+            u32::try_from(bytes.len()).unwrap_or(u32::MAX),
+            Dot { incarnation: Incarnation(0), counter: timestamp.0 },
+        );
+        (CellMeta { length, dot, timestamp, expires_at }, value_type.tagged(bytes))
+    });
+    BatchResult::Found(Versions::from_tagged(
+        context_of(target, keyspace, timestamp),
+        value.into_iter().collect(),
+    ))
+}
+
+fn error_of(cause: Cause, answer: &Answer) -> Error {
+    match cause {
+        Cause::Outcome(Outcome::ConditionFailed(current)) => Error::ConditionFailed { current },
+        Cause::Outcome(Outcome::OutOfBounds(current)) => Error::OutOfBounds { current },
+        Cause::Outcome(Outcome::NotAnInteger) => Error::NotAnInteger,
+        Cause::Refused(Failure::Invalid(invalid)) => Error::Invalid(invalid),
+        _ => answer.unexpected(),
+    }
+}
