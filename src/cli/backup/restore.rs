@@ -9,6 +9,7 @@ use atoll_backup::{
     RestoreOptions, RestoreReport, RestoreTime, RestoredCounts, Scratch, format_time,
 };
 use atoll_protocol::ids::Name;
+use atoll_protocol::time::WallTime;
 use clap::Args;
 use serde::Serialize;
 
@@ -33,6 +34,9 @@ pub(super) struct RestoreArgs {
     /// Restore to this time, such as 2027-01-31T18:00:00Z, or each keyspace to its `latest` point. Needs the changes of `create --follow`
     #[arg(long, value_name = "TIME")]
     at: Option<RestoreTime>,
+    /// Stop each serial keyspace at the last point before that time at which no transaction is torn [default time: latest]
+    #[arg(long, conflicts_with_all = ["prefix", "only_missing", "salvage"])]
+    whole: bool,
     /// Restore only this keyspace; can be repeated [default: all, with passwords]
     #[arg(short, long = "keyspace", value_name = "NAME", value_delimiter = ',')]
     keyspaces: Vec<Name>,
@@ -78,12 +82,53 @@ struct Restored<'a> {
     times: BTreeMap<&'a Name, String>,
     uncovered: BTreeMap<&'a Name, BTreeMap<&'a Name, Option<String>>>,
     left_out: BTreeMap<Name, String>,
+    /// The serial keyspaces that were not restored to a whole mark.
+    may_be_torn: Vec<&'a Name>,
+}
+
+impl RestoreArgs {
+    fn options(&self) -> RestoreOptions {
+        RestoreOptions {
+            keyspaces: self.keyspaces.clone(),
+            rename: self.rename.clone(),
+            prefix: key_bytes(self.prefix.clone().unwrap_or_default()).into(),
+            factors: self.rf.clone(),
+            skips_passwords: self.no_passwords,
+            bytes_per_second: self.rate,
+            adds_passwords: self.passwords,
+            on_existing: match (self.only_missing, self.skip_existing) {
+                (true, _) => OnExisting::AddMissingKeys,
+                (false, true) => OnExisting::Skip,
+                (false, false) => OnExisting::Fail,
+            },
+            on_damage: if self.salvage { OnDamage::Salvage } else { OnDamage::Fail },
+        }
+    }
+
+    /// The serial keyspaces of `choice` that this restore writes without a whole mark.
+    fn may_be_torn<'a>(&self, choice: &'a Choice, report: &RestoreReport) -> Vec<&'a Name> {
+        let definitions = choice.manifest.keyspaces.iter().map(|keyspace| &keyspace.definition);
+        let serial = definitions
+            .filter(|keyspace| keyspace.id.is_serial() && !self.whole)
+            .map(|keyspace| &keyspace.name);
+        serial
+            .filter(|name| {
+                (self.keyspaces.is_empty() || self.keyspaces.contains(name))
+                    && !report.skipped.contains(name)
+            })
+            .collect()
+    }
 }
 
 pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<(), Error> {
     let (repository, terminal) = args.repository.open()?;
     let backup = args.backup.as_deref();
     let point = match args.at {
+        time if args.whole => Some(
+            repository
+                .choose_whole(time.unwrap_or(RestoreTime::Latest), backup, &args.keyspaces)
+                .await?,
+        ),
         Some(time) => Some(repository.choose_at(time, backup, &args.keyspaces).await?),
         None => None,
     };
@@ -94,25 +139,11 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
     let at = point.as_ref().map(|point| format_time(point.time));
     let followed = point.as_ref().map(|point| point.keyspaces.as_slice()).unwrap_or_default();
     let left_out = point.as_ref().map(|point| point.left_out.clone()).unwrap_or_default();
-    announce(choice, at.as_deref(), followed, &terminal);
+    announce(choice, point.as_ref().map(|point| point.time), followed, &terminal);
     for (name, what) in &left_out {
         terminal.warn(&[format!("keyspace `{name}` will lack {what}")]);
     }
-    let options = RestoreOptions {
-        keyspaces: args.keyspaces,
-        rename: args.rename,
-        prefix: key_bytes(args.prefix.unwrap_or_default()).into(),
-        factors: args.rf,
-        skips_passwords: args.no_passwords,
-        bytes_per_second: args.rate,
-        adds_passwords: args.passwords,
-        on_existing: match (args.only_missing, args.skip_existing) {
-            (true, _) => OnExisting::AddMissingKeys,
-            (false, true) => OnExisting::Skip,
-            (false, false) => OnExisting::Fail,
-        },
-        on_damage: if args.salvage { OnDamage::Salvage } else { OnDamage::Fail },
-    };
+    let options = args.options();
     let report = args
         .cluster
         .with(&terminal, args.repository.timeout, async |cluster| match &point {
@@ -130,6 +161,10 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         })
         .await?;
     terminal.warn(&report.warnings);
+    let may_be_torn = args.may_be_torn(choice, &report);
+    for name in &may_be_torn {
+        terminal.report(Event::Notice(&format!("keyspace `{name}`: if it uses transactions, some may be restored only in part; --whole avoids that")));
+    }
     let restored = Restored {
         report: &report,
         sources: &choice.sources,
@@ -145,6 +180,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
             .collect(),
         uncovered: followed.iter().map(|keyspace| (&keyspace.name, uncovered(keyspace))).collect(),
         left_out,
+        may_be_torn,
     };
     let printed =
         if args.repository.is_json() { console.json(&restored) } else { print(&report, console) };
@@ -153,12 +189,12 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
 
 fn announce(
     Choice { manifest, sources, warnings, .. }: &Choice,
-    at: Option<&str>,
+    requested: Option<WallTime>,
     followed: &[KeyspacePoint],
     terminal: &Terminal,
 ) {
     let say = |notice: String| terminal.report(Event::Notice(&notice));
-    let to = at.map(|time| format!(" to {time}")).unwrap_or_default();
+    let to = requested.map(|time| format!(" to {}", format_time(time))).unwrap_or_default();
     say(format!("restoring{to} from backup {} of cluster `{}`", manifest.id, manifest.cluster));
     for KeyspaceSource { keyspace, backup, passed_over, .. } in sources {
         let others = match passed_over.split_at(passed_over.len().min(PASSED_OVER_MAX)) {
@@ -166,7 +202,10 @@ fn announce(
             (named, []) => format!("; passing over {}", named.join(", ")),
             (named, more) => format!("; passing over {} and {} more", named.join(", "), more.len()),
         };
-        let changes = followed.iter().find(|point| point.name == *keyspace).map(describe_mark);
+        let changes = followed
+            .iter()
+            .find(|point| point.name == *keyspace)
+            .map(|point| describe_mark(point, requested));
         say(format!(
             "keyspace `{keyspace}`: backup {backup}{others}{}",
             changes.unwrap_or_default()
@@ -176,8 +215,12 @@ fn announce(
     terminal.warn(warnings);
 }
 
-fn describe_mark(point: &KeyspacePoint) -> String {
+fn describe_mark(point: &KeyspacePoint, requested: Option<WallTime>) -> String {
     let mut text = format!(", and all writes acknowledged before {}", format_time(point.mark));
+    if let Some(requested) = requested.filter(|_| point.is_whole) {
+        let age = requested.as_micros().saturating_sub(point.time.as_micros()) / 1_000_000;
+        text += &format!("; no transaction is torn at this whole mark, which is {age} s older");
+    }
     for (dc, mark) in uncovered(point) {
         let after = mark.map(|mark| format!(" after {mark}")).unwrap_or_default();
         text += &format!("; writes at LOCAL_QUORUM in datacenter `{dc}`{after} may be missing");

@@ -13,7 +13,7 @@ use crate::chain::Base;
 use crate::clock::CLOCK_STEP_MAX;
 use crate::format::Manifest;
 use crate::format::changes::{
-    Changes, End, Feed, FormerName, Header, Link, Overlap, Page, Pass, Uncovered,
+    Changes, End, Feed, FormerName, Header, Link, Overlap, Page, Pass, Quiet, Uncovered,
 };
 use crate::timeline::Branch;
 
@@ -33,12 +33,15 @@ pub(super) struct Log {
 }
 
 /// A page of a feed, with its entries encoded.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about a page")]
 pub(super) struct Received {
     /// When it was requested.
     pub(super) asked: WallTime,
     pub(super) entries: Vec<u8>,
     pub(super) cursor: Bytes,
     pub(super) ends_pass: bool,
+    /// Whether it is known to have met no transaction.
+    pub(super) is_quiet: bool,
     /// The datacenters whose `LOCAL_QUORUM` writes that pass may lack.
     pub(super) uncovered: Vec<Name>,
     pub(super) version_max: Option<u64>,
@@ -137,6 +140,7 @@ impl Log {
                 version_max: None,
                 end: None,
                 former_names: Vec::new(),
+                quiet: Quiet::default(),
             });
         }
         self.header.catalog = Manifest { finished: self.advance(now), ..catalog };
@@ -156,6 +160,7 @@ impl Log {
         let Some(feed) = self.feed(id) else { return };
         feed.cursor = Some(page.cursor);
         feed.version_max = feed.version_max.max(page.version_max);
+        feed.quiet.is_open = page.is_quiet && (feed.open_pass.is_none() || feed.quiet.is_open);
         feed.open_pass.get_or_insert(page.asked);
         let mark = feed.open_pass.take_if(|_| page.ends_pass);
         let mut uncovered = Uncovered::new();
@@ -166,9 +171,11 @@ impl Log {
         }
         if let Some(mark) = mark {
             feed.ready.get_or_insert(time);
+            feed.quiet.end_pass(time);
             feed.last_pass = Some(Pass { mark, ended: time, uncovered: uncovered.clone() });
         }
-        self.header.pages.push(Page { feed: id, time, mark, uncovered, bytes: page.entries.len() });
+        let (bytes, whole) = (page.entries.len(), feed.quiet.whole);
+        self.header.pages.push(Page { feed: id, time, mark, uncovered, bytes, whole });
         self.body.extend(page.entries);
     }
 

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, Part};
 use super::manifest::Manifest;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The first byte of the content.
 pub(crate) const VERSION: u8 = 1;
@@ -87,6 +88,20 @@ pub(crate) struct Feed {
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_names: Vec<FormerName>,
+    #[serde(default, skip_serializing_if = "Quiet::is_unknown")]
+    pub(crate) quiet: Quiet,
+}
+
+/// The passes of a serial keyspace that have met no transaction. If two follow each other, the end of the first is a *whole mark*: the
+/// pages up to it have all of each transaction, or nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Quiet {
+    /// Whether the pass in progress has been quiet so far.
+    pub(crate) is_open: bool,
+    /// The end of the last complete pass, if that was quiet.
+    pub(crate) last: Option<WallTime>,
+    /// The last whole mark.
+    pub(crate) whole: Option<WallTime>,
 }
 
 /// The state of a feed when its keyspace was found renamed.
@@ -129,6 +144,23 @@ pub(crate) struct Page {
     pub(crate) uncovered: Uncovered,
     /// The encoded size of its entries.
     pub(crate) bytes: usize,
+    /// The last [whole mark](Quiet) of its feed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) whole: Option<WallTime>,
+}
+
+impl Quiet {
+    fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Ends the pass in progress at `time`.
+    pub(crate) fn end_pass(&mut self, time: WallTime) {
+        let previous = std::mem::replace(&mut self.last, self.is_open.then_some(time));
+        if self.is_open || seeded_bug(Mutant::WholeAfterOneQuietPass) {
+            self.whole = previous.or(self.whole);
+        }
+    }
 }
 
 impl Link {

@@ -31,12 +31,20 @@ pub(super) struct WithFeed {
     pub(super) keyspaces: Mutex<Vec<Keyspace>>,
     /// The datacenters of the marks.
     pub(super) covered: Mutex<Vec<Name>>,
+    /// Whether the next pages meet no transaction.
+    pub(super) is_quiet: Mutex<bool>,
 }
 
 impl WithFeed {
     pub(super) fn new(fake: Arc<Fake>) -> Self {
         let keyspaces = Mutex::new(vec![fake.catalog().keyspaces.remove(0).definition]);
-        Self { fake, copies: Mutex::default(), keyspaces, covered: Mutex::default() }
+        Self {
+            fake,
+            copies: Mutex::default(),
+            keyspaces,
+            covered: Mutex::default(),
+            is_quiet: Mutex::default(),
+        }
     }
 
     pub(super) fn expire_cursors(&self) {
@@ -72,6 +80,7 @@ impl WithFeed {
             copy.extend(data.get(&key).map(|value| (key, value.clone())));
         }
         page.mark = (copy == data).then(|| Mark::new(page.now, self.covered.lock().clone()));
+        page.is_quiet = id.is_serial() && *self.is_quiet.lock();
         copies.push(Some(copy));
         Ok(page)
     }

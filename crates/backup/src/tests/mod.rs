@@ -5,6 +5,7 @@ mod fake;
 mod feed;
 mod follow;
 mod history;
+mod whole;
 mod losses;
 
 use std::future::pending;

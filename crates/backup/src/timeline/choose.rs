@@ -17,6 +17,13 @@ use crate::timestamp::RestoreTime;
 /// An idle follower stores an object every five seconds.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(7);
 
+/// Where the changes of a serial keyspace end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    AtTime,
+    AtWholeMark,
+}
+
 impl Repository {
     /// Chooses what restores `keyspaces`, or all, to `time`. With `backup`, the changes are applied to that backup.
     ///
@@ -27,6 +34,29 @@ impl Repository {
         time: RestoreTime,
         backup: Option<&'a str>,
         keyspaces: &'a [Name],
+    ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
+        self.choose_point(time, backup, keyspaces, Stop::AtTime)
+    }
+
+    /// Like [`choose_at`](Self::choose_at), but each serial keyspace stops at its last whole mark, where no transaction is torn.
+    ///
+    /// # Errors
+    /// The same; or a serial keyspace has no whole mark after a backup.
+    pub fn choose_whole<'a>(
+        &'a self,
+        time: RestoreTime,
+        backup: Option<&'a str>,
+        keyspaces: &'a [Name],
+    ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
+        self.choose_point(time, backup, keyspaces, Stop::AtWholeMark)
+    }
+
+    fn choose_point<'a>(
+        &'a self,
+        time: RestoreTime,
+        backup: Option<&'a str>,
+        keyspaces: &'a [Name],
+        stop: Stop,
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
         Box::pin(async move {
             let mut timeline = Timeline::read(self).await?;
@@ -45,6 +75,9 @@ impl Repository {
             if time == RestoreTime::Latest && backup.is_none() {
                 // The newest changes may be those of a rebuilt cluster that is still empty.
                 timeline.history.default_choice(&[], &mut point.choice.warnings)?;
+            }
+            if stop == Stop::AtWholeMark {
+                timeline.make_whole(self, &mut point).await?;
             }
             point.trim_links();
             point.add_saved_keys(self).await?;

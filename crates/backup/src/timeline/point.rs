@@ -51,6 +51,8 @@ pub struct KeyspacePoint {
     pub time: WallTime,
     /// The datacenters whose `LOCAL_QUORUM` writes the mark does not cover, each with the last mark that did, or zero.
     pub uncovered: BTreeMap<Name, WallTime>,
+    /// Whether it stops at a whole mark, so that no transaction is torn.
+    pub is_whole: bool,
     /// Its key in [`RestorePoint::links`].
     pub(crate) branch: String,
     pub(crate) id: KeyspaceId,
@@ -117,6 +119,18 @@ impl<'a> Position<'a> {
         }
         let end = if is_open { self.time } else { pass.as_ref()?.ended };
         Some((pass?, end))
+    }
+
+    /// The last whole mark of the feed `id` up to this time.
+    pub(super) fn whole_mark(&self, id: WallTime) -> Option<WallTime> {
+        let earlier =
+            self.before.feeds.iter().filter(|feed| feed.id == id).map(|feed| feed.quiet.whole);
+        let pages = self.after.iter().flat_map(|after| &after.pages).filter(|page| page.feed == id);
+        earlier
+            .chain(pages.map(|page| page.whole))
+            .flatten()
+            .filter(|mark| *mark <= self.time)
+            .max()
     }
 
     /// Lowers a mark from a clock that was set back later.
@@ -186,6 +200,7 @@ impl RestorePoint {
             mark,
             time,
             uncovered: pass.uncovered,
+            is_whole: false,
             branch: branch.head.id(),
             id: feed.keyspace,
             feed: feed.id,

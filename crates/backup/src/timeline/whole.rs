@@ -1,0 +1,64 @@
+//! Moves the serial keyspaces of a point back to their last whole marks.
+//!
+//! Invariant (I81): a keyspace that is restored to a whole mark has all of each transaction, or nothing.
+
+use std::mem::take;
+
+use super::point::Position;
+use super::{KeyspacePoint, RestorePoint, Timeline};
+use crate::error::{Error, ErrorKind};
+use crate::format::KeyspaceBackup;
+use crate::repository::Repository;
+use crate::timestamp::format_time;
+
+impl Timeline {
+    pub(super) async fn make_whole(
+        &self,
+        repository: &Repository,
+        point: &mut RestorePoint,
+    ) -> Result<(), Error> {
+        let sources = take(&mut point.choice.sources)
+            .into_iter()
+            .zip(take(&mut point.choice.manifest.keyspaces));
+        for (keyspace, (source, backup)) in take(&mut point.keyspaces).into_iter().zip(sources) {
+            if !keyspace.id.is_serial() {
+                point.keyspaces.push(keyspace);
+                point.choice.sources.push(source);
+                point.choice.manifest.keyspaces.push(backup);
+            } else if self.add_whole(repository, point, &keyspace, backup).await?.is_none() {
+                let cause = format!(
+                    "keyspace `{}` has no whole mark between its first backup and {}; nothing was restored",
+                    keyspace.name,
+                    format_time(keyspace.time)
+                );
+                let fix = "restore without --whole, and check the data; a whole mark needs about three seconds without transactions";
+                return Err(Error::new(ErrorKind::NotFound, cause, fix));
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_whole(
+        &self,
+        repository: &Repository,
+        point: &mut RestorePoint,
+        keyspace: &KeyspacePoint,
+        backup: KeyspaceBackup,
+    ) -> Result<Option<()>, Error> {
+        let mut branches = self.branches.iter();
+        let Some(branch) = branches.find(|branch| branch.head.id() == keyspace.branch) else {
+            return Ok(None);
+        };
+        let requested = Position::find(repository, branch, keyspace.time).await?;
+        let Some(mark) = requested.and_then(|position| position.whole_mark(keyspace.feed)) else {
+            return Ok(None);
+        };
+        let feed = branch.feeds.iter().find(|feed| feed.id == keyspace.feed);
+        let found = Position::find(repository, branch, mark).await?.zip(feed);
+        Ok(found.and_then(|(position, feed)| {
+            point.add(&position, feed, backup)?;
+            point.keyspaces.last_mut()?.is_whole = true;
+            Some(())
+        }))
+    }
+}
