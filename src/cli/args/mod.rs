@@ -68,8 +68,8 @@ pub(super) enum Command {
     Edit(data::EditArgs),
     /// Run operations on several keys, from a file or a pipe
     ///
-    /// Each line is an operation of an HTTP batch, such as `{"op": "add", "key": "visits", "by": 2}`: get, set, delete, touch, add or edit.
-    /// Nothing runs if a line is malformed or a key is repeated. The batch is not atomic. Prints one JSON result per operation, in input
+    /// Each line is an operation of an HTTP batch, such as `{"op": "add", "key": "visits", "by": 2}`: get, set, delete, touch, add, edit or check.
+    /// Nothing runs if a line is malformed or a key is repeated. Only with --atomic is the batch a transaction. Prints one JSON result per operation, in input
     /// order, with its `line`. Exits with 5 if the outcome of any write is unknown, and otherwise with the code of the first failure.
     /// Reading a missing key or siblings is not a failure. The first Ctrl-C lets the batch finish.
     Batch(data::BatchArgs),

@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 
-use atoll_client::Level;
+use atoll_client::{Level, RequestId};
 use atoll_gateway::{LineBatch, LineResult};
 use clap::Args;
 
@@ -32,6 +32,12 @@ pub(in crate::cli) struct BatchArgs {
     /// Consistency level of every operation [default: from the profile]
     #[arg(long, value_name = "LEVEL")]
     level: Option<Level>,
+    /// Run all operations as one transaction of a serial keyspace: up to 100 gets, or up to 100 sets, deletes, adds and checks
+    #[arg(long)]
+    atomic: bool,
+    /// Request ID that makes the transaction safe to repeat for ten minutes: a version 7 UUID
+    #[arg(long, value_name = "ID", requires = "atomic")]
+    once: Option<RequestId>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -43,7 +49,14 @@ pub(in crate::cli) async fn batch(args: BatchArgs, console: &mut Console) -> Res
     let keyspace = client.keyspace(args.keyspace.keyspace.as_str());
     let batch = LineBatch::parse(&input, &keyspace, args.level)
         .map_err(|what| Error::usage(what, NOTHING_WRITTEN))?;
-    let results: Vec<LineResult> = run(batch, console).await?;
+    let results = if args.atomic {
+        let id = args.once.unwrap_or_else(RequestId::new);
+        finish(batch.run_atomically(id), console)
+            .await?
+            .map_err(|(line, error)| not_committed(id, line, error))?
+    } else {
+        finish(batch.run(), console).await?
+    };
     client.close().await;
     if results.is_empty() {
         console.talk("warning: the input has no operations");
@@ -57,9 +70,9 @@ pub(in crate::cli) async fn batch(args: BatchArgs, console: &mut Console) -> Res
 }
 
 /// Runs the batch to its end, unless a second signal arrives.
-async fn run(batch: LineBatch, console: &mut Console) -> Result<Vec<LineResult>, Error> {
+async fn finish<T>(batch: impl Future<Output = T>, console: &mut Console) -> Result<T, Error> {
     let mut stops = Stops::listen(None)?;
-    let mut running = pin!(batch.run());
+    let mut running = pin!(batch);
     tokio::select! {
         results = &mut running => return Ok(results),
         _ = stops.next_signal() => {}
@@ -114,4 +127,24 @@ fn check_results(results: &[LineResult]) -> Result<(), Error> {
     }
     // The error of a write would add "nothing was written", which is not true of the batch.
     Err(Error::Row { place, cause: Box::new(Error::read(error.clone())) })
+}
+
+/// The error of the transaction `id`, which the operation on `line` may have caused.
+fn not_committed(id: RequestId, line: Option<usize>, error: atoll_client::Error) -> Error {
+    if error.may_have_applied() {
+        let details = vec![format!(
+            "to learn its result, repeat the command within ten minutes with --once {id}"
+        )];
+        return Error::Timeout {
+            what: format!("the transaction may have committed: {error}"),
+            details,
+        };
+    }
+    match line {
+        Some(line) => Error::Row {
+            place: format!("the transaction wrote nothing\nthe operation on line {line}"),
+            cause: Box::new(Error::read(error)),
+        },
+        None => Error::write(error),
+    }
 }

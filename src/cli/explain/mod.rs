@@ -12,6 +12,7 @@ use std::ffi::OsString;
 use atoll_admin::documents::explain::{Findings, KeyReplicas, when};
 use atoll_client::{Explanation, Name};
 use atoll_protocol::token::Token;
+use atoll_protocol::transaction::{GetLock, LockReport};
 use atoll_protocol::wire::{ReplicaReport, ReplicaState};
 use clap::Args;
 
@@ -36,6 +37,15 @@ pub(super) struct ExplainArgs {
     connect: ConnectArgs,
 }
 
+/// The JSON output.
+#[derive(serde::Serialize)]
+struct Explained {
+    #[serde(flatten)]
+    replicas: KeyReplicas,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lock: Option<LockReport>,
+}
+
 /// `atoll explain`.
 pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<(), Error> {
     let ExplainArgs { key, keyspace, output, connect: connection } = args;
@@ -46,16 +56,22 @@ pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<
         .explain_with_metadata(keyspace.keyspace.as_str(), &key)
         .await
         .map_err(Error::read)?;
+    // Older nodes do not know this call, and have no locks.
+    let lock = client.call(&GetLock::new(keyspace.keyspace.clone(), &key)).await.ok().flatten();
     client.close().await;
     let findings = Findings::of(&explained);
     match output.output {
-        ReportFormat::Json => console.json(&KeyReplicas::with_metadata(&explained, &metadata)),
+        ReportFormat::Json => console
+            .json(&Explained { replicas: KeyReplicas::with_metadata(&explained, &metadata), lock }),
         ReportFormat::Table => {
             let keyspace = &keyspace.keyspace;
             console.data(format!("key        {}   keyspace {keyspace}", brief(&key)))?;
             if !metadata.is_empty() {
                 let bytes: u64 = metadata.values().sum();
                 console.data(format!("metadata   {bytes} bytes in all versions"))?;
+            }
+            if let Some(LockReport { transaction, age_ms, .. }) = lock {
+                console.data(format!("lock       transaction {transaction}, for {age_ms} ms"))?;
             }
             print(&explained, &findings, console)
         }

@@ -1,8 +1,9 @@
 //! Batches: many operations in one request, each with its own result.
 //!
 //! Operations on one key run in their order, and different keys run concurrently, within a [`Window`].
+//! An atomic batch is one transaction instead, which fails as a whole.
 //!
-//! Invariant: once the first operation has started, the response is a 200 with the result of every write.
+//! Invariant: once the first operation of another batch has started, the response is a 200 with the result of every write.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +25,8 @@ use super::body::parse_object;
 use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, values_of};
-use super::keys::{Outcome, execute, open};
-use super::params::{Options, Param};
+use super::keys::{Outcome, execute, open, prepare};
+use super::params::{Atomicity, Options, Param};
 use super::problem::{Code, Problem};
 use super::reply::Reply;
 use super::session_tokens::SessionTokens;
@@ -49,6 +50,10 @@ pub(super) struct Batch<'a> {
     #[serde(borrow)]
     #[schemars(with = "Vec<BatchOperation>", length(max = OPERATIONS_MAX))]
     operations: Vec<&'a RawValue>,
+    /// Run all operations as one transaction of a serial keyspace: up to 100 gets, or up to 100 puts, deletes, adds and checks. It takes
+    /// an `Idempotency-Key`. If it fails, the response is a problem, and nothing was written unless that says `may_have_applied`.
+    #[serde(default)]
+    atomic: bool,
     /// `new`, or the session of an earlier response. Unlike the parameter, it may be of any length.
     #[serde(default)]
     #[schemars(schema_with = "session_schema")]
@@ -77,7 +82,7 @@ pub(super) struct BatchOperation {
     renew_ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
     context: Option<String>,
-    /// For a put or delete in a serial keyspace: write only if the key has this version.
+    /// For a put, delete or check in a serial keyspace: succeed only if the key has this version.
     #[serde(default, deserialize_with = "not_null")]
     #[schemars(with = "Integer")]
     if_version: Option<Integer>,
@@ -100,7 +105,7 @@ pub(super) struct BatchOperation {
     request_id: Option<String>,
 }
 
-/// As the request of the same name. `set` is another name for `put`.
+/// As the request of the same name. `set` is another name for `put`. `check` tests a condition, and writes nothing.
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum Verb {
@@ -111,6 +116,7 @@ enum Verb {
     Touch,
     Add,
     Edit,
+    Check,
 }
 
 /// A 64-bit integer. As a string, it is exact in every language.
@@ -148,7 +154,7 @@ pub(super) struct BatchResults {
     session: Option<String>,
 }
 
-/// The result of one operation: an `error`, or a `context`.
+/// The result of one operation: an `error`, or a `context`. That of a successful check is empty.
 #[derive(Default, Serialize, JsonSchema)]
 pub(super) struct BatchResult {
     /// For a get or touch: empty if the key does not exist; more than one are siblings.
@@ -208,6 +214,53 @@ pub(super) async fn serve(
     let keyspace = open(client, session.as_ref(), keyspace);
     let collected =
         Mutex::new(Collected { results: BTreeMap::new(), failed: 0, read_bytes: 0, memory });
+    if options.atomicity == Atomicity::Transaction {
+        run_atomically(&keyspace, operations, options, &collected).await?;
+    } else {
+        run_each(env, &keyspace, operations, options, &collected).await;
+    }
+    let Collected { results, failed, .. } = collected.into_inner();
+    let session = session.map(|session| tokens.encode(&session.token()));
+    Ok(Reply::json(&BatchResults { failed, results: results.into_values().collect(), session }))
+}
+
+async fn run_atomically(
+    keyspace: &Keyspace,
+    operations: Vec<BatchOperation>,
+    options: &Options,
+    collected: &Mutex<Collected<'_>>,
+) -> Result<(), Problem> {
+    let (mut batch, mut kinds) = (keyspace.batch(), Vec::new());
+    for (index, operation) in operations.into_iter().enumerate() {
+        let prepared = operation.validate(index, options.clone()).and_then(|step| {
+            kinds.push(step.operation);
+            prepare(keyspace, step.operation, &step.options, step.value)
+        });
+        batch = batch.with(prepared.map_err(|problem| problem.at(index))?.0);
+    }
+    let mut batch = batch.atomic();
+    if let Some(id) = options.transaction_id.clone().transpose().map_err(Problem::invalid)? {
+        batch = batch.once(id);
+    }
+    if let Some(timeout) = options.timeout {
+        batch = batch.deadline(timeout);
+    }
+    if let Some(trace) = options.trace {
+        batch = batch.trace(trace);
+    }
+    for (index, (operation, result)) in kinds.into_iter().zip(batch.await?).enumerate() {
+        collected.lock().add(index, Outcome::of(operation, None, Ok(result))?)?;
+    }
+    Ok(())
+}
+
+async fn run_each(
+    env: &Env,
+    keyspace: &Keyspace,
+    operations: Vec<BatchOperation>,
+    options: &Options,
+    collected: &Mutex<Collected<'_>>,
+) {
     let mut by_key = BTreeMap::<_, Vec<Step>>::new();
     for (index, operation) in operations.into_iter().enumerate() {
         match operation.validate(index, options.clone()) {
@@ -219,14 +272,11 @@ pub(super) async fn serve(
     let bytes = |step: &Step| keyspace.window_bytes(step.value.len(), step.options.level);
     let largest = |steps: &[Step]| steps.iter().map(bytes).max().unwrap_or(0);
     let keys: Vec<_> = by_key.into_values().map(|steps| (largest(&steps), steps)).collect();
-    let run = |slot, steps| run(env, &keyspace, slot, steps, deadline, &collected);
+    let run = |slot, steps| run(env, keyspace, slot, steps, deadline, collected);
     Window::default().run_all(keys, run).collect::<()>().await;
-    let Collected { results, failed, .. } = collected.into_inner();
-    let session = session.map(|session| tokens.encode(&session.token()));
-    Ok(Reply::json(&BatchResults { failed, results: results.into_values().collect(), session }))
 }
 
-/// Reads the operations, and puts the session into `options`.
+/// Reads the operations, and puts the other members into `options`.
 fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Problem> {
     let batch: Batch<'_> = parse_object(body, r#"{"operations": [{"op": "get", "key": "a"}]}"#)?;
     if batch.operations.len() > OPERATIONS_MAX {
@@ -239,6 +289,9 @@ fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Prob
             .map_err(|error| Problem::invalid(format!("operations[{index}]: {error}")))
     });
     let operations = operations.collect::<Result<_, _>>()?;
+    if batch.atomic {
+        options.atomicity = Atomicity::Transaction;
+    }
     if let Some(session) = batch.session {
         options.set(Param::Session, session.as_bytes())?;
     }
@@ -301,7 +354,8 @@ fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
 impl BatchOperation {
     pub(super) fn validate(self, index: usize, mut options: Options) -> Result<Step, Problem> {
         let operation = match self.op {
-            Verb::Get => Operation::Get,
+            // A check is a read with a condition.
+            Verb::Get | Verb::Check => Operation::Get,
             Verb::Put | Verb::Set => Operation::Put,
             Verb::Delete => Operation::Delete,
             Verb::Touch => Operation::Touch,
@@ -310,6 +364,11 @@ impl BatchOperation {
         };
         self.check_members(operation)?;
         options.condition = self.condition()?;
+        if matches!(self.op, Verb::Check) && options.condition == Precondition::Always {
+            return Err(Problem::invalid(
+                "a check needs `if_version`, `if_absent` or `if_present`",
+            ));
+        }
         options.set(Param::Key, &bytes_of("key", self.key, self.key_base64)?)?;
         for (param, text) in [
             (Param::Ttl, self.ttl.map(Ttl::into_text)),
@@ -344,7 +403,7 @@ impl BatchOperation {
     /// Refuses the members of other operations, except those that are parameters.
     fn check_members(&self, operation: Operation) -> Result<(), Problem> {
         let has_value = self.value.is_some() || self.value_base64.is_some();
-        let takes_condition = matches!(operation, Operation::Put | Operation::Delete);
+        let takes_condition = matches!(self.op, Verb::Put | Verb::Set | Verb::Delete | Verb::Check);
         for (member, is_given, is_taken) in [
             ("value", has_value, operation == Operation::Put),
             ("edit", self.edit.is_some(), operation == Operation::Edit),
@@ -442,6 +501,7 @@ impl BatchResult {
             },
             Outcome::Edited(written, result) => Self { edit: Some(result), ..after(&written) },
             Outcome::Deleted(context) => at(&context, None),
+            Outcome::Checked => Self::default(),
         }
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Batch, BatchRequest, Error, Keyspace, Level};
+use atoll_client::{Batch, BatchRequest, Error, Keyspace, Level, RequestId};
 use atoll_protocol::types::{EditAction, KeyEdit};
 use serde::Serialize;
 
@@ -86,6 +86,28 @@ impl LineBatch {
         let Self { batch, lines } = self;
         let results = batch.await;
         lines.into_iter().zip(results).map(|(line, result)| line.report(result)).collect()
+    }
+
+    /// Runs the batch as one transaction with the request ID `id`.
+    ///
+    /// # Errors
+    /// Its failure, with the line of the operation that has caused it, if one has.
+    pub async fn run_atomically(
+        self,
+        id: RequestId,
+    ) -> Result<Vec<LineResult>, (Option<usize>, Error)> {
+        let Self { batch, lines } = self;
+        match batch.atomic().once(id).await {
+            Ok(results) => Ok(lines
+                .into_iter()
+                .zip(results)
+                .map(|(line, result)| line.report(Ok(result)))
+                .collect()),
+            Err(Error::NotCommitted { index, cause, .. }) => {
+                Err((lines.get(index).map(|line| line.number), *cause))
+            }
+            Err(error) => Err((None, error)),
+        }
     }
 }
 

@@ -25,6 +25,7 @@ pub(super) enum Outcome {
     Deleted(Context),
     Added(Added),
     Edited(Written, EditResult),
+    Checked,
 }
 
 /// Applies to an SDK request the options that all have, and those that are named. The builders share no trait.
@@ -96,6 +97,7 @@ pub(super) async fn execute(
         BatchRequest::Touch(touch) => touch.await.map(BatchResult::Touched),
         BatchRequest::Add(add) => add.await.map(BatchResult::Added),
         BatchRequest::Edit(edit) => edit.await.map(BatchResult::Edited),
+        BatchRequest::Check(check) => check.await.map(|()| BatchResult::Checked),
         _ => unreachable!("`prepare` builds no other request"),
     };
     if let Ok(BatchResult::Found(found)) = &result {
@@ -154,6 +156,9 @@ pub(super) fn prepare(
             };
             configured!(touch, options).into()
         }
+        _ if options.condition != atoll_client::Precondition::Always => {
+            configured!(keyspace.check(key, options.condition), options).into()
+        }
         _ => configured!(keyspace.get(key).with_types(), options).into(),
     };
     Ok((request, None))
@@ -204,6 +209,7 @@ impl Outcome {
             (BatchResult::Written(written), _) => Self::Written(written),
             (BatchResult::Deleted(deleted), _) => Self::Deleted(deleted.context().clone()),
             (BatchResult::Added(added), _) => Self::Added(added),
+            (BatchResult::Checked, _) => Self::Checked,
             (BatchResult::Edited(edited), Some(changes)) => {
                 Self::Edited(edited.written().clone(), changes.into_result(&edited))
             }
@@ -214,6 +220,7 @@ impl Outcome {
     fn into_reply(self, operation: Operation) -> Reply {
         match self {
             Self::Found(found) => reply_of(found, operation),
+            Self::Checked => Reply::no_content(),
             Self::Added(added) => Reply::json(&added.sum())
                 .tagged(added.written().version())
                 .with(SUM, added.sum().to_string())

@@ -188,11 +188,11 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             all.push(describe(param, "header", HEADER_PREFIX));
         }
     }
-    if endpoint.operation.takes_request_id() {
+    if endpoint.operation.takes_request_id() || endpoint.operation == Operation::Batch {
         all.push(json!({
             "name": IDEMPOTENCY_KEY,
             "in": "header",
-            "description": "Merged keyspaces: a version 7 UUID from the last ten minutes. Additions with the same one count once. In a serial keyspace, `edit` refuses it, and `add` ignores it and responds with `Atoll-Ignored: idempotency-key`.",
+            "description": "A version 7 UUID from the last ten minutes. Atomic batches with the same one get the first result, and other batches ignore it. In a merged keyspace, additions with the same one count once. In a serial keyspace, `edit` refuses it, and `add` ignores it and responds with `Atoll-Ignored: idempotency-key`.",
             "schema": {"type": "string", "format": "uuid"},
         }));
     }

@@ -31,7 +31,7 @@ pub(super) fn request_id(
 }
 
 /// Parses `Idempotency-Key`, which may be quoted.
-fn parse_request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
+pub(super) fn parse_request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {

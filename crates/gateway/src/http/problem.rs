@@ -114,6 +114,9 @@ pub(super) struct Problem {
     /// With `condition-failed`: the version of the value, if the key has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<NonZeroU64>,
+    /// For an atomic batch: the index of the operation that has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operation: Option<u16>,
 }
 
 /// Refines a released code that is too general.
@@ -137,6 +140,7 @@ impl Problem {
             context: None,
             values: None,
             version: None,
+            operation: None,
         }
     }
 
@@ -154,8 +158,22 @@ impl Problem {
     }
 }
 
+impl Problem {
+    /// This problem, as that of the operation `index` of an atomic batch.
+    pub(super) fn at(self, index: usize) -> Self {
+        Self {
+            detail: format!("operations[{index}]: {}", self.detail),
+            operation: index.try_into().ok(),
+            ..self
+        }
+    }
+}
+
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
+        if let Error::NotCommitted { index, cause, .. } = error {
+            return Self::from(*cause).at(index);
+        }
         let mut problem = Self::new(code_of(&error), error.to_string());
         problem.may_have_applied = error.may_have_applied();
         if let Error::ConditionFailed { current: Some(version) } = error {

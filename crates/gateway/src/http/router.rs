@@ -15,7 +15,7 @@ use hyper::http::request::Parts;
 
 use super::api::{Api, Peer, Received};
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
-use super::params::{Options, Param, percent_decode};
+use super::params::{Atomicity, Options, Param, percent_decode};
 use super::problem::{Code, Problem};
 use super::reply::{JSON, Reply};
 use super::{
@@ -88,6 +88,11 @@ impl Api {
         if options.once.is_none() {
             *ignored = ignored.or(undecided);
         }
+        if operation == Operation::Batch {
+            options.transaction_id = preconditions::parse_request_id(&head.headers)
+                .map_err(|problem| problem.detail)
+                .transpose();
+        }
         let mut memory = self.reserve(&role)?;
         let body = if body.is_end_stream() {
             Bytes::new()
@@ -96,8 +101,10 @@ impl Api {
         };
         let _executing = peer.slot.execute();
         let login = Login { peer, client: self.logins.client(role.clone()).await?, role };
-        let mut reply =
-            self.execute(operation, &login, keyspace, &mut options, body, &mut memory).await?;
+        let reply =
+            self.execute(operation, &login, keyspace, &mut options, body, &mut memory).await;
+        ignored.take_if(|_| options.atomicity == Atomicity::Transaction);
+        let mut reply = reply?;
         if operation == Operation::Changes {
             // The credential may have been revoked during the wait.
             Box::pin(self.authenticate(head, self.host.env().mono())).await?;

@@ -15,7 +15,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{Operation, ScanOptions, Step};
+use atoll_protocol::redis::{Commands, Operation, ScanOptions, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Pipelines, Right};
 use atoll_protocol::types::{Reply, Rules};
@@ -261,6 +261,33 @@ impl Database {
             ))
         })
         .await
+    }
+
+    /// Whether it can run commands over several keys atomically.
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.backend.service.has_transactions(&self.open)
+    }
+
+    /// Runs `commands` as one transaction, and returns the reply of `EXEC`.
+    pub(crate) async fn transact(&self, commands: Commands) -> Result<Reply, Reply> {
+        if matches!(self.level, Some(Level::All | Level::EachQuorum)) {
+            return Err(Reply::error(
+                "a transaction over several keys runs at QUORUM; choose that level for the connection",
+            ));
+        }
+        let run = |deadline| {
+            Box::pin(self.backend.service.transact(
+                &self.identity,
+                &self.open,
+                commands.clone(),
+                deadline,
+            ))
+        };
+        let mut reply = self
+            .send(&mut Window::default().enter(0), self.at_rate_limit, Reply::size, run)
+            .await?;
+        self.share.charge(&mut reply);
+        if matches!(reply, Reply::Error(_)) { Err(reply) } else { Ok(reply) }
     }
 
     /// Returns the number of subscribers.

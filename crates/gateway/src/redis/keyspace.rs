@@ -1,12 +1,12 @@
 //! Commands that take several requests: scans, flushes and `RENAME`.
 
-use atoll_protocol::redis::{Operation, ScanOptions, Step};
+use atoll_protocol::redis::{Call, Operation, ScanOptions, Step};
 use atoll_protocol::topology::Right;
 use atoll_protocol::types::{Item, ItemStatus, Kind, Reply, Stamp};
 use bytes::Bytes;
 
 use super::Redis;
-use super::plan::{Plan, Planned, check_parts, require_across_keys};
+use super::plan::{Plan, Planned, check_parts, is_atomic, no_transactions, require_across_keys};
 use crate::pipeline::{Context, Database};
 
 /// The most keys that `KEYS` returns.
@@ -73,11 +73,23 @@ pub(super) fn flushall(redis: &mut Redis, context: &mut Context, args: &[Bytes])
     })
 }
 
-/// Writes the new key before it deletes the old one. Where writes are merged, a replica does both, unless it has an older release.
+/// Unless it is a transaction, it writes the new key before it deletes the old one. Where writes are merged, a replica does both, unless it has an older release.
 pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let ([from, to], database) = (args, redis.database.open(context)?) else {
         return Err(Reply::wrong_arity("rename"));
     };
+    if is_atomic(&database) || redis.transaction.is_open() && database.has_transactions() {
+        return Plan::across(
+            database,
+            Call::Command(vec!["rename".into(), from.clone(), to.clone()]),
+        );
+    }
+    if redis.transaction.is_open() {
+        return Err(Reply::error(format_args!(
+            "'rename' cannot be part of a transaction {}; send it outside MULTI",
+            no_transactions(&database)
+        )));
+    }
     database.require(Right::Write)?;
     args.iter().try_for_each(|key| database.check(key, &Step::Dump))?;
     if from != to {

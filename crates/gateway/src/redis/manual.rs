@@ -1,6 +1,6 @@
 //! Generates the command table of `docs/reference/redis-commands.md`.
 
-use atoll_protocol::redis::COMMANDS;
+use atoll_protocol::redis::{ACROSS_COMMANDS, COMMANDS};
 use atoll_protocol::types::Requirement;
 
 use super::table::BUILTINS;
@@ -8,8 +8,7 @@ use super::table::BUILTINS;
 /// The other commands of Redis 7.0, by group.
 const MISSING: &[(&str, &str)] = &[
     ("string", "lcs"),
-    ("key", "copy dump migrate move object randomkey renamenx restore sort sort_ro wait"),
-    ("set", "sdiffstore sinterstore smove sunionstore"),
+    ("key", "copy dump migrate move object randomkey restore sort sort_ro wait"),
     ("list", "blmove blmpop blpop brpop brpoplpush"),
     (
         "sorted set",
@@ -49,8 +48,12 @@ pub fn command_table() -> String {
         };
         (builtin.group, builtin.name, requirement)
     });
+    let across = ACROSS_COMMANDS
+        .iter()
+        .filter(|command| BUILTINS.iter().all(|builtin| builtin.name != command.name));
+    let across = across.map(|command| (command.group, command.name, Requirement::Serial));
     let (mut commands, mut table) = (
-        keyed.chain(builtins).collect::<Vec<_>>(),
+        keyed.chain(builtins).chain(across).collect::<Vec<_>>(),
         String::from(
             "| group | serial and available | available only with `--if-absent local` | serial and merged | serial only |\n|---|---|---|---|---|\n",
         ),
@@ -73,7 +76,7 @@ pub fn command_table() -> String {
     }
     let limited = COMMANDS.iter().filter(|command| command.is_limited_to_one_key());
     table += &format!(
-        "\n{}work only if all their keys are the same key.\n",
+        "\n{}take several different keys only in a serial database.\n",
         code(limited.map(|command| command.name))
     );
     table += "\n| group | not supported |\n|---|---|\n";

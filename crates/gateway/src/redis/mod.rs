@@ -23,7 +23,7 @@ use std::task::{self, Poll};
 
 use atoll_node::request::service::Closed;
 use atoll_node::server::config::GatewayConfig;
-use atoll_protocol::redis::{Command, accepts_count};
+use atoll_protocol::redis::{AcrossCommand, Call, Command, accepts_count};
 use atoll_protocol::types::Reply;
 use bytes::{Bytes, BytesMut};
 
@@ -130,7 +130,10 @@ impl Redis {
             return (command.name, plan.and_then(|plan| self.transaction.queue(plan)));
         }
         let Some(builtin) = Builtin::named(name) else {
-            return ("other", table::unknown(name, args));
+            let Some(command) = AcrossCommand::named(name) else {
+                return ("other", table::unknown(name, args));
+            };
+            return (command.name, self.plan_across(command, words, context));
         };
         let admitted = self.admit(builtin.name, builtin.arity, words.len(), context);
         let planned = admitted.and_then(|()| self.run(builtin, args, context));
@@ -140,13 +143,31 @@ impl Redis {
         (builtin.name, planned)
     }
 
+    fn plan_across(
+        &mut self,
+        command: &AcrossCommand,
+        words: Vec<Bytes>,
+        context: &mut Context,
+    ) -> Planned {
+        self.admit(command.name, command.arity, words.len(), context)?;
+        let database = self.database.open(context)?;
+        if !database.has_transactions() {
+            return Err(Reply::error(format_args!(
+                "'{}' is not supported {}",
+                command.name,
+                plan::no_transactions(&database)
+            )));
+        }
+        self.transaction.queue(Plan::across(database, Call::Command(words))?)
+    }
+
     fn run(&mut self, builtin: &Builtin, args: &[Bytes], context: &mut Context) -> Planned {
         match builtin.in_multi {
             InMulti::Queued => {
                 (builtin.run)(self, context, args).and_then(|plan| self.transaction.queue(plan))
             }
             InMulti::Refused if self.transaction.is_open() => Err(Reply::error(format_args!(
-                "'{}' cannot be part of a transaction, which runs at the replicas of one key; send it outside MULTI",
+                "'{}' cannot be part of a transaction; send it outside MULTI",
                 builtin.name
             ))),
             InMulti::Refused | InMulti::Runs => (builtin.run)(self, context, args),

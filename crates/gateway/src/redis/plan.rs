@@ -1,8 +1,8 @@
-//! Execution plans. A multi-key command is split by key, and its replies are combined.
+//! Execution plans. A multi-key command runs as a transaction, or is split by key, and its replies are combined.
 
 use std::sync::Arc;
 
-use atoll_protocol::redis::{Command, KeyPositions, Operation, Step};
+use atoll_protocol::redis::{Call, Command, Commands, KeyPositions, Operation, Step, keys_of};
 use atoll_protocol::topology::{AcrossKeys, Right};
 use atoll_protocol::types::Reply;
 use bytes::Bytes;
@@ -13,6 +13,8 @@ pub(super) enum Plan {
     Reply(Reply),
     /// A step for each key.
     Keys(Arc<Database>, Vec<(Bytes, Step)>),
+    /// A command or script that needs a transaction.
+    Across(Arc<Database>, Call),
     /// Work without a key that begins after all earlier commands, and that a transaction can queue. It holds `bytes` until then.
     Deferred {
         reply: Pending,
@@ -61,6 +63,13 @@ impl Plan {
             (command.key(&words).cloned().unwrap_or_default(), Step::Command(words))
         };
         let KeyPositions::Every(step) = command.keys() else {
+            let is_across = || {
+                keys_of(&words)
+                    .is_some_and(|(keys, _)| keys.iter().any(|key| Some(key) != keys.first()))
+            };
+            if command.is_limited_to_one_key() && is_across() && database.has_transactions() {
+                return Self::across(database, Call::Command(words));
+            }
             return Self::keys(database, vec![keyed(words)]);
         };
         let (name, mut args) = words.split_at(1);
@@ -71,6 +80,8 @@ impl Plan {
         {
             // One key, however often it is named, gets its last value atomically.
             args = args.split_at(args.len() - step).1;
+        } else if command.name == "mset" && is_atomic(&database) {
+            return Self::across(database, Call::Command(words));
         } else if command.name == "mset" {
             require_across_keys(&database, "MSET")?;
             if args
@@ -92,11 +103,28 @@ impl Plan {
         Ok(Self::Keys(database, steps))
     }
 
+    pub(super) fn across(database: Arc<Database>, call: Call) -> Planned {
+        call.keys().iter().try_for_each(|key| database.check(key, &Step::Dump))?;
+        database.require(call.right())?;
+        Ok(Self::Across(database, call))
+    }
+
     pub(super) fn begin(self, context: &mut Context) -> (Pending, Then) {
         let (database, steps) = match self {
             Self::Reply(reply) => return (Pending::Ready(reply), Then::Continue),
             Self::Other(reply, then) | Self::Deferred { reply, then, .. } => return (reply, then),
             Self::Pushes(reply) => return (reply, Then::Wait),
+            Self::Across(database, call) => {
+                let mut commands = Commands::default();
+                commands.push(call);
+                let reply = async move {
+                    match database.transact(commands).await? {
+                        Reply::Array(mut replies) => Ok(replies.pop().unwrap_or(Reply::Null)),
+                        other => Ok(other),
+                    }
+                };
+                return (Pending::lazy(reply), Then::Wait);
+            }
             Self::Keys(database, steps) => (database, steps),
         };
         let reply = match <[_; 1]>::try_from(steps) {
@@ -115,15 +143,7 @@ impl Plan {
 /// The reply of a command from those of its keys: counts are added, and arrays joined.
 pub(super) fn combine(parts: Vec<Reply>, right: Right) -> Result<Reply, Reply> {
     check_parts(&parts, right)?;
-    let combined = parts.into_iter().reduce(|left, right| match (left, right) {
-        (Reply::Integer(left), Reply::Integer(right)) => Reply::Integer(left + right),
-        (Reply::Array(mut left), Reply::Array(right)) => {
-            left.extend(right);
-            Reply::Array(left)
-        }
-        (left, _) => left,
-    });
-    Ok(combined.unwrap_or(Reply::Null))
+    Ok(Reply::combined(parts))
 }
 
 /// Fails if any part has. A client must not retry a write of which another part may have been applied.
@@ -139,14 +159,30 @@ pub(super) fn check_parts(parts: &[Reply], right: Right) -> Result<(), Reply> {
     }
 }
 
+/// Whether commands that could be split by key run as transactions instead.
+pub(super) fn is_atomic(database: &Database) -> bool {
+    database.open.database.modes.across_keys != AcrossKeys::Each && database.has_transactions()
+}
+
 pub(super) fn require_across_keys(database: &Database, command: &str) -> Result<(), Reply> {
     if database.open.database.modes.across_keys == AcrossKeys::Each {
         return Ok(());
     }
     Err(Reply::error(format_args!(
-        "{command} over several keys cannot be atomic, because keys are on different nodes; to run it key by key: atoll redis create {} {} --across-keys each",
-        database.open.database.number, database.open.keyspace.name
+        "{command} over several keys cannot be atomic {}; to run it key by key: atoll redis create {} {} --across-keys each",
+        no_transactions(database),
+        database.open.database.number,
+        database.open.keyspace.name
     )))
+}
+
+/// Why `database` has no transactions over several keys.
+pub(super) fn no_transactions(database: &Database) -> &'static str {
+    if database.open.keyspace.id.is_serial() {
+        "until `atoll upgrade finalize` has run"
+    } else {
+        "outside a serial database, because keys are on different nodes"
+    }
 }
 
 /// The first argument in lower case, and the others.

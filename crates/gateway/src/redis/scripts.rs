@@ -5,14 +5,14 @@ use std::sync::Arc;
 use atoll_lua::{SOURCE_BYTES_MAX, hex, sha1};
 use atoll_node::request::coordinator::ScriptId;
 use atoll_node::telemetry::audit::{Action, Outcome};
-use atoll_protocol::redis::{NoScripts, Script, Step};
+use atoll_protocol::redis::{Call, NoScripts, Script, Step};
 use atoll_protocol::topology::Right;
 use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use super::Redis;
 use super::keyspace::check_flush_mode;
-use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
+use super::plan::{Plan, Planned, no_transactions, subcommand, unknown_subcommand};
 use crate::pipeline::{Context, Database};
 
 /// How a command names its script.
@@ -32,10 +32,11 @@ pub(super) fn eval(
     let database = for_scripts(redis, context, "eval")?;
     let ([name, count], rest) = args.split_first_chunk().ok_or_else(Reply::syntax_error)?;
     let (keys, args) = match split_keys(count, rest) {
-        Ok(([_, _, ..], _)) => {
-            return Err(Reply::error(
-                "a script can use only one key, because keys are on different nodes; keep what changes together in one hash",
-            ));
+        Ok(([_, _, ..], _)) if !database.has_transactions() => {
+            return Err(Reply::error(format_args!(
+                "a script can use only one key {}; keep what changes together in one hash",
+                no_transactions(&database)
+            )));
         }
         Ok(split) => split,
         Err(error) => return Ok(Plan::Reply(error)),
@@ -55,6 +56,9 @@ pub(super) fn eval(
         )));
     };
     let script = Script { source, key: keys.first().cloned(), args: args.to_vec(), right };
+    if keys.len() > 1 {
+        return Plan::across(database, Call::Script(Box::new(script), keys.to_vec()));
+    }
     Plan::keys(
         database,
         vec![(script.key.clone().unwrap_or_default(), Step::Script(Box::new(script)))],

@@ -47,7 +47,7 @@ pub(super) static BUILTINS: &[Builtin] = &[
     builtin("server", "config", -2, Queued, server::config),
     builtin("server", "command", -1, Queued, command),
     builtin("server", "function", -2, Refused, scripts::function),
-    builtin("key", "rename", 3, Refused, keyspace::rename),
+    builtin("key", "rename", 3, Queued, keyspace::rename),
     builtin("key", "scan", -2, Refused, keyspace::scan),
     builtin("key", "keys", 2, Refused, keyspace::keys),
     builtin("key", "dbsize", 1, Refused, keyspace::dbsize),

@@ -1,24 +1,28 @@
-//! `MULTI`, `EXEC` and `WATCH`. The queued steps of each key become one atomic operation.
+//! `MULTI`, `EXEC` and `WATCH`. The queued steps of one key become one atomic operation, and those of several keys one transaction.
 //!
-//! Keys are submitted in the order of their first use. Commands without a key, such as `PUBLISH`, run after all keys have succeeded.
+//! With `--across-keys each`, the keys are instead submitted in the order of their first use.
+//! Commands without a key, such as `PUBLISH`, run after all keys have succeeded.
 //!
 //! Invariants
 //! - After a `WATCH` that failed or was refused, the next transaction does not run.
 //! - The gateway checks its limits for all keys before it submits any.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::{NoScripts, Operation, Step};
+use atoll_protocol::redis::{Call, Commands, NoScripts, Operation, Step};
 use atoll_protocol::topology::Right;
+use atoll_protocol::transaction::KEYS_MAX;
 use atoll_protocol::types::{Key, Merged, Reply, Stamp};
 use bytes::Bytes;
 use tokio::task::coop::consume_budget;
 
 use super::Redis;
 use super::parse::COMMAND_BYTES_MAX;
-use super::plan::{Plan, Planned, check_parts, combine, require_across_keys};
+use super::plan::{
+    Plan, Planned, check_parts, combine, is_atomic, no_transactions, require_across_keys,
+};
 use crate::memory::Share;
 use crate::pipeline::{Context, Database, Lanes, Pending, Then};
 
@@ -47,16 +51,17 @@ enum Queued {
     Deferred(Pending),
     /// It has the next step of each of these keys.
     Keys(Vec<Bytes>),
+    Across(Call),
 }
 
 #[derive(Default)]
 enum Watch {
     #[default]
     None,
-    Key {
+    /// A key without a stamp could not be read.
+    Keys {
         database: u16,
-        key: Bytes,
-        stamp: Arc<OnceLock<Stamp>>,
+        stamps: BTreeMap<Bytes, Arc<OnceLock<Stamp>>>,
     },
     Refused,
 }
@@ -99,23 +104,43 @@ impl Transaction {
                     .commands
                     .push(Queued::Keys(steps.iter().map(|(key, _)| key.clone()).collect()));
                 for (key, step) in steps {
-                    let number = database.open.database.number;
-                    if matches!(&self.watch, Watch::Key { database, key: watched, .. } if (*database, watched) != (number, &key))
-                    {
-                        return Err(one_key_only());
-                    }
+                    self.watch.check_use(&database, &key)?;
                     queue.bytes += 2 * ENTRY_BYTES + step.size();
                     queue.steps.entry(key).or_default().push(step);
                 }
                 // Scripts without a key are under the empty one.
-                if queue.steps.keys().filter(|key| !key.is_empty()).nth(1).is_some() {
+                if queue.steps.keys().filter(|key| !key.is_empty()).nth(1).is_some()
+                    && !database.has_transactions()
+                {
                     require_across_keys(&database, "MULTI")?;
                 }
+            }
+            Plan::Across(database, call) => {
+                self.watch.check_use(&database, &Bytes::new())?;
+                queue.bytes += ENTRY_BYTES + call.size();
+                queue.commands.push(Queued::Across(call));
             }
         }
         match queue.bytes {
             ..=QUEUE_BYTES_MAX => Ok(Plan::Reply(Reply::status("QUEUED"))),
             _ => Err(Reply::error("the transaction exceeds 64 MiB; split it")),
+        }
+    }
+}
+
+impl Watch {
+    /// Checks that the transaction can use `key` of `database` beside the watched keys.
+    fn check_use(&self, database: &Database, key: &Bytes) -> Result<(), Reply> {
+        match self {
+            Self::Keys { database: number, .. } if *number != database.open.database.number => {
+                Err(one_database_only())
+            }
+            Self::Keys { stamps, .. }
+                if !stamps.contains_key(key) && !database.has_transactions() =>
+            {
+                Err(one_key_only(database))
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -144,33 +169,47 @@ pub(super) fn watch(redis: &mut Redis, context: &mut Context, args: &[Bytes]) ->
     let Transaction { queue: None, watch } = &mut redis.transaction else {
         return Ok(Plan::Reply(Reply::error("WATCH inside MULTI is not allowed")));
     };
-    if matches!(watch, Watch::Key { database, key, stamp } if redis.database.number() == Ok(*database) && stamp.get().is_some() && args.iter().all(|arg| arg == key))
-    {
-        return Ok(Plan::Reply(Reply::OK));
-    }
     let (earlier, database) =
         (std::mem::replace(watch, Watch::Refused), redis.database.open(context)?);
     args.iter().try_for_each(|key| database.check(key, &Step::Watch))?;
-    let is_first = !matches!(earlier, Watch::Key { stamp, .. } if stamp.get().is_some());
-    let key = args
-        .first()
-        .filter(|first| is_first && args.iter().all(|arg| arg == *first))
-        .ok_or_else(one_key_only)?;
-    let stamp = Arc::new(OnceLock::new());
-    *watch = Watch::Key {
-        database: database.open.database.number,
-        key: Bytes::copy_from_slice(key),
-        stamp: stamp.clone(),
-    };
-    let reply = context.lanes.submit(&database, key.clone(), Operation::Single(Step::Watch));
-    Plan::barrier(async move {
-        match reply.await {
-            Reply::Item(item) => {
-                stamp.get_or_init(|| Stamp::from(&*item));
-                Ok(Reply::OK)
-            }
-            error => Err(error),
+    let (number, mut stamps) = match earlier {
+        Watch::Keys { database, mut stamps } => {
+            // A client may retry a `WATCH` that has failed.
+            stamps.retain(|_, stamp| stamp.get().is_some());
+            (database, stamps)
         }
+        _ => (database.open.database.number, BTreeMap::new()),
+    };
+    let new: BTreeSet<_> = args
+        .iter()
+        .filter(|key| !stamps.contains_key(*key))
+        .map(|key| Bytes::copy_from_slice(key))
+        .collect();
+    match stamps.len() + new.len() {
+        _ if number != database.open.database.number && !stamps.is_empty() => {
+            return Err(one_database_only());
+        }
+        2.. if !database.has_transactions() => return Err(one_key_only(&database)),
+        count if count > KEYS_MAX => {
+            return Err(Reply::error(format_args!(
+                "a transaction has at most {KEYS_MAX} keys; watch fewer"
+            )));
+        }
+        _ => {}
+    }
+    let replies =
+        context.lanes.submit_parts(&database, new.iter().map(|key| (key.clone(), Step::Watch)));
+    let reads: Vec<_> =
+        new.into_iter().map(|key| stamps.entry(key).or_default().clone()).zip(replies).collect();
+    *watch = Watch::Keys { database: database.open.database.number, stamps };
+    Plan::barrier(async move {
+        for (stamp, reply) in reads {
+            match reply.await {
+                Reply::Item(item) => _ = stamp.get_or_init(|| Stamp::from(&*item)),
+                error => return Err(error),
+            }
+        }
+        Ok(Reply::OK)
     })
 }
 
@@ -179,14 +218,24 @@ pub(super) fn exec(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Pla
         redis.transaction.queue.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
     let aborted =
         || Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned());
-    let (number, stamp) = match (std::mem::take(&mut redis.transaction.watch), is_aborted) {
+    let (number, stamps) = match (std::mem::take(&mut redis.transaction.watch), is_aborted) {
         (Watch::Refused, _) | (_, true) => return Err(aborted()),
-        (Watch::None, _) => (redis.database.number(), None),
-        (Watch::Key { database, key, stamp }, _) => {
-            steps.entry(key).or_default();
-            (Ok(database), Some(*stamp.get().ok_or_else(aborted)?))
+        (Watch::None, _) => (redis.database.number(), BTreeMap::new()),
+        (Watch::Keys { database, stamps }, _) => {
+            let read = stamps.into_iter().map(|(key, stamp)| Some((key, *stamp.get()?)));
+            (Ok(database), read.collect::<Option<_>>().ok_or_else(aborted)?)
         }
     };
+    stamps.keys().for_each(|key| _ = steps.entry(key.clone()).or_default());
+    let has_call = commands.iter().any(|command| matches!(command, Queued::Across(_)));
+    if has_call || steps.keys().filter(|key| !key.is_empty() || !stamps.is_empty()).nth(1).is_some()
+    {
+        let database = context.database(number.clone()?)?;
+        if has_call || !stamps.is_empty() || is_atomic(&database) {
+            return Plan::barrier(run_atomically(database, commands, steps, stamps));
+        }
+    }
+    let stamp = stamps.into_values().next();
     let right = steps.values().flatten().map(Step::right).max().unwrap_or(Right::Read);
     let operations = in_order_of_use(&commands, steps, stamp);
     let mut parts = Vec::new();
@@ -204,6 +253,65 @@ pub(super) fn exec(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Pla
         Pending::lazy(assemble(context.memory.share().clone(), commands, parts, right)),
         then,
     ))
+}
+
+/// Runs all commands with keys as one transaction, and then the others.
+async fn run_atomically(
+    database: Arc<Database>,
+    queued: Vec<Queued>,
+    steps: BTreeMap<Bytes, Vec<Step>>,
+    stamps: BTreeMap<Bytes, Stamp>,
+) -> Result<Reply, Reply> {
+    let mut steps: BTreeMap<_, _> =
+        steps.into_iter().map(|(key, steps)| (key, steps.into_iter())).collect();
+    let mut commands = Commands::default();
+    stamps.into_iter().for_each(|(key, stamp)| commands.watch(key, stamp));
+    for command in &queued {
+        match command {
+            Queued::Across(call) => commands.push(call.clone()),
+            Queued::Keys(keys) => keys
+                .iter()
+                .filter_map(|key| call_of(steps.get_mut(key)?.next()?))
+                .for_each(|call| commands.push(call)),
+            Queued::Reply(_) | Queued::Deferred(_) => {}
+        }
+    }
+    let refused = |error| match &error {
+        Reply::Error(text) if text.starts_with("ERR") => discarded(error),
+        _ => error,
+    };
+    let Reply::Array(replies) = database.transact(commands).await.map_err(refused)? else {
+        return Ok(Reply::NullArray);
+    };
+    let mut replies = replies.into_iter();
+    let mut all = Vec::with_capacity(queued.len());
+    for command in queued {
+        all.push(match command {
+            Queued::Reply(reply) => reply,
+            Queued::Deferred(work) => run_deferred(work, &database.share).await,
+            Queued::Keys(keys) => Reply::combined(replies.by_ref().take(keys.len()).collect()),
+            Queued::Across(_) => replies.next().unwrap_or(Reply::Null),
+        });
+    }
+    Ok(Reply::Array(all))
+}
+
+fn call_of(step: Step) -> Option<Call> {
+    match step {
+        Step::Command(words) => Some(Call::Command(words)),
+        Step::Script(script) => {
+            let keys = script.key.iter().cloned().collect();
+            Some(Call::Script(script, keys))
+        }
+        _ => None,
+    }
+}
+
+async fn run_deferred(work: Pending, share: &Arc<Share>) -> Reply {
+    let mut reply = work.await;
+    share.charge(&mut reply);
+    consume_budget().await;
+    reply
 }
 
 /// The operation of each key.
@@ -280,12 +388,8 @@ async fn assemble(
     for command in commands {
         replies.push(match command {
             Queued::Reply(reply) => reply,
-            Queued::Deferred(work) => {
-                let mut reply = work.await;
-                share.charge(&mut reply);
-                consume_budget().await;
-                reply
-            }
+            Queued::Deferred(work) => run_deferred(work, &share).await,
+            Queued::Across(_) => unreachable!("it needs a transaction"),
             Queued::Keys(keys) => {
                 combine(keys.iter().filter_map(|key| by_key.get_mut(key)?.next()).collect(), right)
                     .unwrap_or_else(|error| error)
@@ -295,8 +399,15 @@ async fn assemble(
     Ok(Reply::Array(replies))
 }
 
-fn one_key_only() -> Reply {
+fn one_key_only(database: &Database) -> Reply {
+    Reply::error(format_args!(
+        "WATCH guards one key, and its transaction can use only that key {}; keep what changes together in one hash",
+        no_transactions(database)
+    ))
+}
+
+fn one_database_only() -> Reply {
     Reply::error(
-        "WATCH guards one key, and its transaction can use only that key, because keys are on different nodes; keep what changes together in one hash",
+        "a transaction and its watched keys must be in one database; send UNWATCH before SELECT",
     )
 }

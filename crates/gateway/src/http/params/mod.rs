@@ -93,6 +93,10 @@ pub(super) struct Options {
     pub(super) at_least: Option<i64>,
     pub(super) at_most: Option<i64>,
     pub(super) once: Option<RequestId>,
+    /// For a batch: its `Idempotency-Key`, or why that is invalid. Only an atomic batch uses it.
+    pub(super) transaction_id: Option<Result<RequestId, String>>,
+    /// For a batch: what its body has asked for.
+    pub(super) atomicity: Atomicity,
     pub(super) types: Types,
     /// What a lookup asks for. It needs exactly one.
     pub(super) parts: Vec<Part>,
@@ -472,4 +476,12 @@ fn parse_token<T: FromStr<Err: Display>>(text: &str) -> Option<Result<T, Problem
     has_form.then(|| {
         T::from_str(text).map_err(|error| Problem::new(Code::TokenMismatch, error.to_string()))
     })
+}
+
+/// How the operations of a batch run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Atomicity {
+    #[default]
+    KeyByKey,
+    Transaction,
 }
