@@ -40,6 +40,7 @@ mod phantom_values;
 mod reply_claims;
 pub mod keyspaces;
 pub mod backups;
+pub(crate) mod transactions;
 pub(crate) mod snapshots;
 pub(crate) mod sums;
 pub mod fields;

@@ -255,6 +255,8 @@ pub struct DataFeatures {
     pub backups: u32,
     /// The number of clients that use a serial keyspace.
     pub serial_clients: u32,
+    /// The number of further clients that run transactions in that keyspace.
+    pub transaction_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
     /// The number of clients that use counters in a keyspace with data types. They need `d5bae545` or later on all nodes.

@@ -37,6 +37,7 @@ mod requests;
 mod scaling;
 mod steady;
 mod tables;
+mod transactions;
 mod upgrades;
 mod wan;
 

@@ -46,6 +46,7 @@ impl Plan {
     fn draw_keyspaces(&mut self, chosen: &Selection) {
         let (serial, redis) = (self.count(chosen, SERIAL, 2..=6), self.count(chosen, REDIS, 2..=6));
         self.workload.data.serial_clients = serial;
+        self.workload.data.transaction_clients = serial.min(4);
         // One client of a serial keyspace stays native.
         self.workload.data.redis_clients = if serial > 0 { redis.min(serial - 1) } else { redis };
         // Three clients are enough for a reset to race with two concurrent additions.

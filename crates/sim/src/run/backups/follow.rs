@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use atoll_backup::{
     CreateOptions, Error, ErrorKind, FollowOptions, Follower, Key, MemoryStore, PruneMode,
-    PruneOptions, Repository, RestoreOptions, RestoreTime, Retention, Scratch, Store, Window,
+    PruneOptions, Repository, RestoreOptions, RestorePoint, RestoreTime, Retention, Scratch, Store,
+    Window,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Conflict;
@@ -55,9 +56,8 @@ pub(super) struct Journal<'a> {
 }
 
 impl<'a> Journal<'a> {
-    pub(super) fn new(operator: &'a Operator, span: Duration) -> Option<Self> {
+    pub(super) fn new(operator: &'a Operator, keyspace: Name, span: Duration) -> Self {
         let machine = operator.machine.clone();
-        let keyspace = Name::new("journal").ok()?;
         let mut options = FollowOptions::new(CreateOptions {
             keyspaces: vec![keyspace.clone()],
             segment_bytes: 200,
@@ -67,7 +67,7 @@ impl<'a> Journal<'a> {
         options.pass_interval = Duration::from_millis(300);
         options.keep = if machine.below(2) == 0 { span / 4 } else { 100 * span };
         let store = machine.store();
-        Some(Self {
+        Self {
             operator,
             repository: Repository::new(
                 Arc::new(store.clone()),
@@ -78,7 +78,7 @@ impl<'a> Journal<'a> {
             store,
             writer: Writer { machine, keyspace, written: Mutex::default() },
             options,
-        })
+        }
     }
 
     pub(super) async fn run(self, span: Duration) -> Result<(), Error> {
@@ -127,6 +127,47 @@ impl<'a> Journal<'a> {
             Box::pin(self.lose_object(&follower)).await?;
         }
         Ok(())
+    }
+
+    /// Follows a keyspace of other writers while the faults last, with restarts. Then restores it to some whole marks, and returns
+    /// the names of these copies.
+    pub(super) async fn restore_whole(self, span: Duration) -> Vec<Name> {
+        let machine = &self.operator.machine;
+        while machine.has_faults() {
+            let follower = Follower::new(&self.repository, self.options.clone());
+            machine
+                .env
+                .until(
+                    machine.env.mono().after(machine.env.jitter(span)),
+                    Box::pin(self.follow(&follower, span)),
+                )
+                .await;
+        }
+        let mut copies = Vec::new();
+        let Some(window) = self.repository.windows().await.unwrap_or_default().pop() else {
+            return copies;
+        };
+        for time in [self.within(&window), RestoreTime::Latest] {
+            if let Ok(point) = self.repository.choose_whole(time, None, &[]).await {
+                let name = Name::new(&format!("whole-{}", copies.len())).expect("a legal name");
+                self.restore_point(&point, &name).await;
+                copies.push(name);
+            }
+        }
+        copies
+    }
+
+    /// Repeats the restore until the keyspace `name` exists.
+    async fn restore_point(&self, point: &RestorePoint, name: &Name) {
+        let operator = self.operator;
+        let options = RestoreOptions { rename: Some(name.clone()), ..RestoreOptions::default() };
+        let restore = || {
+            let scratch = Scratch::new(Arc::new(MemoryStore::new(operator.machine.clone())), 1_000);
+            atoll_backup::restore_at(&operator.cluster, &self.repository, point, &options, scratch)
+        };
+        while operator.run(restore()).await.is_none() && operator.look(name).await.is_none() {
+            operator.pause().await;
+        }
     }
 
     /// Deletes the second-to-last object of the change log.
@@ -257,14 +298,7 @@ impl<'a> Journal<'a> {
         let operator = self.operator;
         let point = self.repository.choose_at(time, None, &[]).await?;
         let name = Name::new(name).expect("a legal name");
-        let options = RestoreOptions { rename: Some(name.clone()), ..RestoreOptions::default() };
-        let restore = || {
-            let scratch = Scratch::new(Arc::new(MemoryStore::new(operator.machine.clone())), 1_000);
-            atoll_backup::restore_at(&operator.cluster, &self.repository, &point, &options, scratch)
-        };
-        while operator.run(restore()).await.is_none() && operator.look(&name).await.is_none() {
-            operator.pause().await;
-        }
+        self.restore_point(&point, &name).await;
         let mark = point.keyspaces.first().map(|keyspace| keyspace.mark);
         let during = mark.unwrap_or(point.time)..point.time;
         operator

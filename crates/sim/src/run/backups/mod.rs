@@ -102,8 +102,8 @@ pub(super) fn take_backups(world: &World, span: Duration) -> Option<Arc<Operator
             };
             let Some(schedule) = Schedule::new(&running) else { return };
             let journal = async {
-                match has_feeds.then(|| Journal::new(&running, span)).flatten() {
-                    Some(journal) => Box::pin(journal.run(span)).await,
+                match Name::new("journal").ok().filter(|_| has_feeds) {
+                    Some(name) => Box::pin(Journal::new(&running, name, span).run(span)).await,
                     None => Ok(()),
                 }
             };

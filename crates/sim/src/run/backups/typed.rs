@@ -15,12 +15,16 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::wire::{Pace, Reply, Request, ScanRequest, TypedRead, Wanted};
 use bytes::Bytes;
+use futures_util::future::{OptionFuture, join};
 
 use super::Operator;
+use super::follow::Journal;
 use crate::check::fields::Reach;
 use crate::check::snapshots::Snapshot;
 use crate::exec::Exec;
+use crate::plan::DataFeatures;
 use crate::run::admin::ATTEMPTS;
+use crate::run::serial::WHOLE_COPIES;
 use crate::world::World;
 
 /// The scans and backups that are attempted under faults.
@@ -47,25 +51,13 @@ pub(in crate::run) fn read_typed(
     }
     let (operator, owner) = Operator::new(world)?;
     let reader = Reader { operator: operator.clone(), exec: world.exec.clone(), keyspace };
+    let follows = data.transaction_clients > 0
+        && data.backups > 0
+        && data.feeds > 0
+        && reader.keyspace.as_str() == "serial";
     let work = async move {
-        let machine = &reader.operator.machine;
-        let mut backup = None;
-        for _ in (0..ROUNDS).take_while(|_| machine.has_faults()) {
-            machine.env.sleep(machine.env.jitter(span / (2 * ROUNDS))).await;
-            if data.scans > 0 {
-                reader.note_scan().await;
-            }
-            if data.backups > 0 {
-                backup = reader.back_up().await.or(backup);
-            }
-        }
-        while machine.has_faults() {
-            reader.operator.pause().await;
-        }
-        reader.note_scan().await;
-        if data.backups > 0 {
-            reader.note_restore(backup).await;
-        }
+        let whole = OptionFuture::from(follows.then(|| Box::pin(reader.note_whole_copies(span))));
+        join(reader.read(data, span), whole).await;
         reader.operator.is_done.store(true, Ordering::Relaxed);
     };
     world.exec.spawn(owner, "backups", Box::pin(work));
@@ -73,6 +65,52 @@ pub(in crate::run) fn read_typed(
 }
 
 impl Reader {
+    async fn read(&self, data: DataFeatures, span: Duration) {
+        let machine = &self.operator.machine;
+        let mut backup = None;
+        for _ in (0..ROUNDS).take_while(|_| machine.has_faults()) {
+            machine.env.sleep(machine.env.jitter(span / (2 * ROUNDS))).await;
+            if data.scans > 0 {
+                self.note_scan().await;
+            }
+            if data.backups > 0 {
+                backup = self.back_up().await.or(backup);
+            }
+        }
+        while machine.has_faults() {
+            self.operator.pause().await;
+        }
+        self.note_scan().await;
+        if data.backups > 0 {
+            self.note_restore(backup).await;
+        }
+    }
+
+    async fn note_whole_copies(&self, span: Duration) {
+        let journal = Journal::new(&self.operator, self.keyspace.clone(), span);
+        for copy in journal.restore_whole(span).await {
+            let values = self.scan_copy(&copy).await;
+            let snapshot = Snapshot {
+                source: "a whole mark",
+                during: 0..self.now(),
+                reach: Reach::Quorum,
+                values,
+            };
+            self.operator
+                .recorder
+                .note_snapshot(&Name::new(WHOLE_COPIES).expect("it is a name"), snapshot);
+            self.operator.recorder.reach("whole mark restored");
+        }
+    }
+
+    async fn scan_copy(&self, copy: &Name) -> BTreeMap<Bytes, Bytes> {
+        loop {
+            if let Some(values) = self.scan(copy, Level::Quorum).await {
+                return values;
+            }
+        }
+    }
+
     async fn note_scan(&self) {
         let machine = &self.operator.machine;
         let (level, reach) = if machine.has_faults() && machine.below(3) > 0 {
@@ -111,11 +149,7 @@ impl Reader {
         };
         let copy = Name::new(&format!("{}-copy", self.keyspace)).expect("it is a name");
         self.operator.restore_as(&manifest, &copy).await;
-        let values = loop {
-            if let Some(values) = self.scan(&copy, Level::Quorum).await {
-                break values;
-            }
-        };
+        let values = self.scan_copy(&copy).await;
         let snapshot = Snapshot { source: "a backup", during, reach: Reach::Quorum, values };
         self.operator.recorder.note_snapshot(&self.keyspace, snapshot);
         self.operator.recorder.reach("typed keyspace restored");

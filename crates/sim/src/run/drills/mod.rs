@@ -16,6 +16,7 @@ mod releases;
 mod serial;
 mod steps;
 mod tables;
+mod transactions;
 mod voters;
 
 use super::feeds::roll_back;
@@ -88,6 +89,12 @@ pub enum Drill {
     BusySerialKeys,
     /// Three nodes get a fourth. The plan's fault must fill the disk of the last one for 30 s.
     NewcomerBesideFullDisk,
+    /// The driver of a transaction dies with its locks, and a client with a short timeout reads the keys. Needs three nodes.
+    DeadDriversLock,
+    /// The driver dies just after its commit, and nobody uses the keys. Needs three nodes, and a `purge_after` of about 20 s.
+    UnfinishedCommit,
+    /// Three datacenters of one node run transactions on overlapping keys.
+    ContendedTransactions,
 }
 
 impl Drill {
@@ -117,6 +124,9 @@ impl Drill {
             Self::ConcurrentUpdates => counters::update_through_all_nodes,
             Self::QuorumBehindAll => serial::write_behind_all,
             Self::BusySerialKeys => serial::move_busy_keys,
+            Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
+            Self::UnfinishedCommit => transactions::leave_commit_unfinished,
+            Self::ContendedTransactions => transactions::contend,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::NewcomerBesideFullDisk => newcomers::start_beside_full_disk,

@@ -1,4 +1,4 @@
-//! Clients of a serial keyspace: conditional writes, counters, expiry and leases, while its replication factors change.
+//! Clients of a serial keyspace: conditional writes, counters, expiry, leases and transactions, while its replication factors change.
 //!
 //! Once the cluster is at rest, every key is read and written once more, and its history is judged (I23, I25).
 //!
@@ -6,6 +6,7 @@
 //! `deletes.rs`, I53; `counters`, I65 to I69).
 
 mod applications;
+mod transactions;
 mod counters;
 mod leases;
 mod deletes;
@@ -38,13 +39,15 @@ use available::Collections;
 use client::{SerialClient, keyspace};
 pub(super) use counters::Counters;
 use deletes::Deletes;
+use transactions::Transactions;
+pub(super) use transactions::WHOLE_COPIES;
 use workload::{Protocol, Workload};
 
 /// The workload, if the run has one.
 #[derive(Clone)]
 pub(super) enum Serial {
     None,
-    Keys(Arc<Workload>),
+    Keys(Arc<Workload>, Arc<Transactions>),
     Collections(Arc<Collections>, Arc<Deletes>),
 }
 
@@ -53,7 +56,7 @@ impl Serial {
     pub(super) fn keyspace(&self) -> Option<Name> {
         match self {
             Self::None => None,
-            Self::Keys(_) => Some(keyspace()),
+            Self::Keys(..) => Some(keyspace()),
             Self::Collections(..) => Some(available::keyspace()),
         }
     }
@@ -96,14 +99,17 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     }
     leases::contend(world, span);
     change_factors(world, id, span);
-    Serial::Keys(workload)
+    Serial::Keys(workload, Transactions::start(world, span))
 }
 
 /// Accesses every key once more, and checks the histories.
 pub(super) fn check_serial(world: &mut World, serial: &Serial) {
     match serial {
         Serial::None => {}
-        Serial::Keys(workload) => check_keys(world, workload),
+        Serial::Keys(workload, transactions) => {
+            check_keys(world, workload);
+            transactions.check(world);
+        }
         Serial::Collections(collections, deletes) => {
             collections.check_convergence(world);
             let last = collections.clone();

@@ -1,0 +1,174 @@
+//! Whether transactions and single operations on a group of serial keys are strictly serializable (I78), and apply once (I79).
+//!
+//! Each write adds its own bit to the numbers of its keys, so a number lists the writes that its key has had. Every read therefore
+//! orders itself against all writes of that key, and no search is needed: the history is correct if these orders and real time form no
+//! cycle.
+//!
+//! Source: Kingsbury and Alvaro, "Elle", 2020.
+
+use std::collections::BTreeMap;
+
+pub(crate) const SERIALIZABLE: &str = "I78/P12 transactions are strictly serializable";
+pub(crate) const ONCE: &str = "I79/P12 a request ID has one result";
+pub(crate) const UNLOCKED: &str = "I80/P12 no lock stays";
+pub(crate) const WHOLE: &str = "I81/P12 a restore to a whole mark tears no transaction";
+
+/// The most writes in a group. Each has two bits, so that one that applies twice shows.
+pub(crate) const WRITES_MAX: u32 = 30;
+
+/// A number for each of some keys. A missing key has 0.
+pub(crate) type Numbers = BTreeMap<usize, i64>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// It had taken effect by this time.
+    Applied(u64),
+    Refused,
+    Unknown,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    pub(crate) begin: u64,
+    pub(crate) ending: Ending,
+    /// What it adds to each key in `writes`.
+    pub(crate) bit: i64,
+    pub(crate) writes: Vec<usize>,
+    /// What its keys held just before it, if it has taken effect.
+    pub(crate) saw: Numbers,
+}
+
+/// Describes what is wrong with `history`.
+pub(crate) fn judge(history: &[Operation]) -> Option<String> {
+    let is_seen = |write: &Operation| {
+        history.iter().any(|reader| reader.saw.values().any(|number| number & write.bit != 0))
+    };
+    let has_applied = |operation: &&Operation| {
+        matches!(operation.ending, Ending::Applied(_)) || is_seen(operation)
+    };
+    let mut left: Vec<_> = history.iter().filter(has_applied).collect();
+    for operation in &left {
+        if let Some((key, number)) = operation
+            .saw
+            .iter()
+            .find(|(key, number)| **number & !possible(history, **key, u64::MAX) != 0)
+        {
+            return Some(format!(
+                "key {key} had {number:#x}, with an aborted or a repeated write: {history:#x?}"
+            ));
+        }
+    }
+    while !left.is_empty() {
+        let is_first = |operation: &&Operation| {
+            left.iter().all(|other| std::ptr::eq(*other, *operation) || !other.precedes(operation))
+        };
+        let Some(first) = left.iter().position(is_first) else {
+            return Some(format!("each of these must follow another: {left:#x?}"));
+        };
+        left.swap_remove(first);
+    }
+    None
+}
+
+/// Describes why a scan, feed or backup that ran from `begin` to `end` cannot have found `number` in `key`.
+pub(crate) fn judge_copy(
+    history: &[Operation],
+    key: usize,
+    number: i64,
+    during: &std::ops::Range<u64>,
+) -> Option<String> {
+    let is_past = |write: &&Operation| {
+        write.writes.contains(&key)
+            && matches!(write.ending, Ending::Applied(end) if end < during.start)
+    };
+    let needed: i64 = history.iter().filter(is_past).map(|write| write.bit).sum();
+    (number & needed != needed || number & !possible(history, key, during.end) != 0).then(|| {
+        format!("{number:#x} during {during:?} lacks some of {needed:#x}, or has an aborted write")
+    })
+}
+
+/// A write that only some of its keys have in `numbers`.
+pub(crate) fn find_torn<'a>(history: &'a [Operation], numbers: &Numbers) -> Option<&'a Operation> {
+    history.iter().find(|write| {
+        let has = |key: &usize| numbers.get(key).is_some_and(|number| number & write.bit != 0);
+        write.writes.iter().any(has) && !write.writes.iter().all(has)
+    })
+}
+
+/// The bits of the writes of `key` that may have taken effect by `time`.
+fn possible(history: &[Operation], key: usize, time: u64) -> i64 {
+    let may_apply = |write: &&Operation| {
+        write.writes.contains(&key) && write.ending != Ending::Refused && write.begin <= time
+    };
+    history.iter().filter(may_apply).map(|write| write.bit).sum()
+}
+
+impl Operation {
+    fn precedes(&self, later: &Self) -> bool {
+        let sightings = |reader: &Self, writer: &Self| -> Vec<bool> {
+            writer
+                .writes
+                .iter()
+                .filter_map(|key| Some(reader.saw.get(key)? & writer.bit != 0))
+                .collect()
+        };
+        matches!(self.ending, Ending::Applied(end) if end < later.begin)
+            || sightings(later, self).contains(&true)
+            || sightings(self, later).contains(&false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(bit: i64, writes: &[usize], ending: Ending) -> Operation {
+        Operation { begin: 0, ending, bit, writes: writes.to_vec(), saw: Numbers::new() }
+    }
+
+    fn read(begin: u64, numbers: [i64; 2]) -> Operation {
+        Operation {
+            begin,
+            saw: (0..).zip(numbers).collect(),
+            ..write(0, &[], Ending::Applied(begin + 1))
+        }
+    }
+
+    #[test]
+    fn torn_stale_repeated_and_aborted_writes_are_found() {
+        for (ending, reads, is_correct) in [
+            (Ending::Unknown, [[0, 0], [1, 1]], true),
+            (Ending::Unknown, [[0, 0], [0, 0]], true),
+            (Ending::Unknown, [[1, 0], [1, 1]], false),
+            (Ending::Unknown, [[1, 1], [0, 0]], false),
+            (Ending::Unknown, [[1, 1], [2, 2]], false),
+            (Ending::Applied(5), [[0, 0], [1, 1]], false),
+            (Ending::Refused, [[0, 0], [1, 1]], false),
+        ] {
+            let history = [write(1, &[0, 1], ending), read(10, reads[0]), read(20, reads[1])];
+            assert_eq!(judge(&history).is_none(), is_correct, "{ending:?} {reads:?}");
+        }
+    }
+
+    #[test]
+    fn write_skew_is_found() {
+        let skewed = |bit, key| Operation {
+            saw: read(0, [0, 0]).saw,
+            ..write(bit, &[key], Ending::Applied(9))
+        };
+        assert!(judge(&[skewed(1, 0), skewed(4, 1)]).is_some());
+    }
+
+    #[test]
+    fn a_copy_has_earlier_writes_and_a_whole_one_tears_none() {
+        let history = [write(1, &[0, 1], Ending::Applied(5))];
+        assert!(
+            judge_copy(&history, 0, 0, &(3..9)).is_none()
+                && judge_copy(&history, 0, 0, &(6..9)).is_some()
+        );
+        assert!(
+            find_torn(&history, &read(0, [1, 1]).saw).is_none()
+                && find_torn(&history, &read(0, [0, 1]).saw).is_some()
+        );
+    }
+}

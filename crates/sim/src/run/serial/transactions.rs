@@ -1,0 +1,307 @@
+//! Clients that run transactions, atomic reads and single operations on groups of three serial keys (`check::transactions`).
+//!
+//! They send at the same beats, so that they contend, and rest in every third period, so that whole marks arise.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::codec::decode_payload;
+use atoll_protocol::record::Cell;
+use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
+use atoll_protocol::transaction::{KeyWrite, Program, Results, Transaction, transaction_of};
+use atoll_protocol::types::RequestId;
+use atoll_protocol::wire::{Call, Reply, Request};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::client::{SerialClient, keyspace, number};
+use super::run_to_end;
+use crate::check::serial::Told;
+use crate::check::snapshots::Snapshot;
+use crate::check::transactions::{
+    Ending, Numbers, ONCE, Operation, SERIALIZABLE, WHOLE, WRITES_MAX, find_torn, judge, judge_copy,
+};
+use crate::run::epochs::RETRY_DELAY;
+use crate::world::World;
+
+/// The name under which restores to a whole mark are recorded.
+pub(in crate::run) const WHOLE_COPIES: &str = "serial-whole";
+
+const KEYS: usize = 3;
+const BEATS: u32 = 36;
+
+/// The beats of a period. Each period has its own group of keys, but clients also return to earlier ones.
+const PERIOD_BEATS: u32 = 6;
+
+/// How often a transaction without a result is sent.
+const SENDS_MAX: u32 = 4;
+
+/// The history of each group.
+#[derive(Default)]
+pub(in crate::run) struct Transactions(Mutex<Vec<Vec<Operation>>>);
+
+/// The versions and numbers of the keys of a group.
+type Found = Vec<(Option<Version>, i64)>;
+
+impl Transactions {
+    /// Starts the clients for `span`.
+    pub(super) fn start(world: &World, span: Duration) -> Arc<Self> {
+        let all = Arc::new(Self::default());
+        for _ in 0..world.plan().workload.data.transaction_clients {
+            let all = all.clone();
+            SerialClient::spawn(world, |client| async move { all.drive(client, span).await });
+        }
+        all
+    }
+
+    /// Reads every key once more, and judges the histories.
+    pub(super) fn check(self: &Arc<Self>, world: &mut World) {
+        let all = self.clone();
+        run_to_end(world, "a key of a transaction cannot be read", |mut client| async move {
+            let groups = all.0.lock().len();
+            for (group, key) in (0..groups).flat_map(|group| (0..KEYS).map(move |key| (group, key)))
+            {
+                while all.get(&mut client, group, key).await.is_none() {
+                    client.admin.env.sleep(RETRY_DELAY).await;
+                }
+            }
+        });
+        let recorder = &world.recorder;
+        recorder.check_snapshots(&keyspace(), "*", |snapshot| {
+            let hidden = snapshot.values.keys().find(|key| transaction_of(key).is_some())?;
+            Some(format!("{} shows the decision key {hidden:?}", snapshot.source))
+        });
+        let whole = recorder
+            .state()
+            .snapshots
+            .get(&WHOLE_COPIES.parse().expect("it is a name"))
+            .cloned()
+            .unwrap_or_default();
+        for (group, history) in self.0.lock().iter().enumerate() {
+            if let Some(detail) = judge(history) {
+                return recorder.find(SERIALIZABLE, format!("group {group}: {detail}"));
+            }
+            let number_in = |snapshot: &Snapshot, key| {
+                snapshot.value(&name(group, key)).map_or(0, |text| number(&text))
+            };
+            for key in 0..KEYS {
+                recorder.check_snapshots(&keyspace(), &name(group, key), |snapshot| {
+                    judge_copy(history, key, number_in(snapshot, key), &snapshot.during)
+                        .map(|detail| format!("{} shows {detail}", snapshot.source))
+                });
+            }
+            for snapshot in &whole {
+                let numbers: Numbers =
+                    (0..KEYS).map(|key| (key, number_in(snapshot, key))).collect();
+                if let Some(torn) = find_torn(history, &numbers) {
+                    recorder.find(
+                        WHOLE,
+                        format!("group {group} has {numbers:x?}, with a part of {torn:x?}"),
+                    );
+                }
+            }
+        }
+    }
+
+    async fn drive(&self, mut client: SerialClient, span: Duration) {
+        let began = client.admin.env.mono();
+        for beat in (0..BEATS).filter(|beat| beat / PERIOD_BEATS % 3 != 2) {
+            if !client.await_beat(began.after(span * beat / BEATS), span / BEATS).await {
+                continue;
+            }
+            let (prng, period) = (&mut client.admin.prng, (beat / PERIOD_BEATS) as usize);
+            let group = if prng.per_mille(200) { prng.index(period + 1) } else { period };
+            let mut keys: Vec<_> = (0..KEYS).collect();
+            keys.rotate_left(prng.index(KEYS));
+            let (first, choice) = (prng.index(KEYS), prng.below(10));
+            keys.truncate(2 + prng.index(2));
+            match choice {
+                0 => drop(self.get(&mut client, group, first).await),
+                1 => drop(self.add_one(&mut client, group, first).await),
+                2 | 3 => drop(self.read(&mut client, group).await),
+                4 | 5 => drop(self.update(&mut client, group, &keys).await),
+                _ => drop(self.add(&mut client, group, &keys).await),
+            }
+        }
+    }
+
+    /// Records a write of `keys`, with an unknown outcome. Returns its index and bit, unless the group is full.
+    fn begin(&self, client: &SerialClient, group: usize, keys: &[usize]) -> Option<(usize, i64)> {
+        self.with_history(group, |history| {
+            let count = history.iter().filter(|operation| operation.bit != 0).count();
+            let bit = (count < WRITES_MAX as usize).then(|| 1 << (2 * count))?;
+            let (begin, writes) = (client.exec.now().as_nanos(), keys.to_vec());
+            history.push(Operation {
+                begin,
+                ending: Ending::Unknown,
+                bit,
+                writes,
+                saw: Numbers::new(),
+            });
+            Some((history.len() - 1, bit))
+        })
+    }
+
+    fn end(&self, group: usize, index: usize, ending: Ending, saw: Numbers) {
+        self.with_history(group, |history| {
+            let operation = history.get_mut(index).expect("it has begun");
+            (operation.ending, operation.saw) = (ending, saw);
+        });
+    }
+
+    fn note_read(&self, client: &SerialClient, group: usize, begin: u64, saw: Numbers) {
+        let ending = Ending::Applied(client.exec.now().as_nanos());
+        self.with_history(group, |history| {
+            history.push(Operation { begin, ending, bit: 0, writes: Vec::new(), saw })
+        });
+    }
+
+    fn with_history<T>(&self, group: usize, work: impl FnOnce(&mut Vec<Operation>) -> T) -> T {
+        let mut groups = self.0.lock();
+        let count = groups.len().max(group + 1);
+        groups.resize_with(count, Vec::new);
+        work(groups.get_mut(group).expect("it was added"))
+    }
+
+    async fn get(&self, client: &mut SerialClient, group: usize, key: usize) -> Option<()> {
+        let begin = client.exec.now().as_nanos();
+        let found = client.read(&name(group, key), None).await?;
+        self.note_read(
+            client,
+            group,
+            begin,
+            [(key, found.map_or(0, |(_, text)| number(&text)))].into(),
+        );
+        Some(())
+    }
+
+    async fn add_one(&self, client: &mut SerialClient, group: usize, key: usize) -> Option<()> {
+        let (index, bit) = self.begin(client, group, &[key])?;
+        match client.write(&name(group, key), addition(bit), Bytes::new()).await {
+            Some(Told::Outcome(Outcome::Sum(_, sum))) => self.end(
+                group,
+                index,
+                Ending::Applied(client.exec.now().as_nanos()),
+                [(key, sum - bit)].into(),
+            ),
+            Some(_) => {}
+            None => self.end(group, index, Ending::Refused, Numbers::new()),
+        }
+        Some(())
+    }
+
+    async fn read(&self, client: &mut SerialClient, group: usize) -> Option<Found> {
+        let (begin, keys) =
+            (client.exec.now().as_nanos(), (0..KEYS).map(|key| name(group, key).into()));
+        let transaction = client.transaction(Program::Reads(keys.collect()));
+        let Ok(Results::Read(cells)) = client.send_transaction(&transaction).await else {
+            return None;
+        };
+        let state = |cell: &Cell| {
+            cell.body
+                .value()
+                .map_or((None, 0), |text| (Some(Version(cell.timestamp.0)), number(text)))
+        };
+        let found: Found = cells.iter().map(state).collect();
+        self.note_read(
+            client,
+            group,
+            begin,
+            found.iter().map(|(_, number)| *number).enumerate().collect(),
+        );
+        client.recorder.reach("atomic read");
+        Some(found)
+    }
+
+    async fn add(&self, client: &mut SerialClient, group: usize, keys: &[usize]) -> Option<()> {
+        let (index, bit) = self.begin(client, group, keys)?;
+        let writes = keys
+            .iter()
+            .map(|key| KeyWrite::new(name(group, *key).into(), addition(bit), Bytes::new()));
+        let (ending, outcomes) = client.commit(writes.collect()).await;
+        let before = |(key, outcome): (&usize, Outcome)| {
+            if let Outcome::Sum(_, sum) = outcome { Some((*key, sum - bit)) } else { None }
+        };
+        self.end(group, index, ending, keys.iter().zip(outcomes).filter_map(before).collect());
+        Some(())
+    }
+
+    /// Does what `transact` does: it reads all keys, sets some, and checks the others.
+    async fn update(&self, client: &mut SerialClient, group: usize, keys: &[usize]) -> Option<()> {
+        let (found, keys) = (self.read(client, group).await?, keys.get(1..)?);
+        let (index, bit) = self.begin(client, group, keys)?;
+        let write = |(key, (version, number)): (usize, &(Option<Version>, i64))| {
+            let action = if keys.contains(&key) { Action::Put(None) } else { Action::Read };
+            let change = Change { condition: Precondition::unchanged(*version), action };
+            KeyWrite::new(name(group, key).into(), change, (number + bit).to_string().into())
+        };
+        let (ending, _) = client.commit(found.iter().enumerate().map(write).collect()).await;
+        self.end(
+            group,
+            index,
+            ending,
+            found.iter().map(|(_, number)| *number).enumerate().collect(),
+        );
+        Some(())
+    }
+}
+
+impl SerialClient {
+    fn transaction(&self, program: Program) -> Transaction {
+        let id = RequestId::from_parts(self.admin.env.wall(), self.admin.env.random_u64().into());
+        Transaction::new(id, program).expect("the program is valid")
+    }
+
+    /// Sends `transaction` once. The error tells whether it may have applied.
+    async fn send_transaction(&mut self, transaction: &Transaction) -> Result<Results, Ending> {
+        let request = Request::Call(Call::new(&transaction.call(keyspace())));
+        match self.ask(&request, transaction.payload.clone()).await {
+            Some((Reply::Call(_), results)) => {
+                Ok(decode_payload(&results).expect("a node encoded it"))
+            }
+            Some((Reply::Failed(failure), _)) if !failure.may_have_applied() => {
+                Err(Ending::Refused)
+            }
+            _ => Err(Ending::Unknown),
+        }
+    }
+
+    /// Sends `writes` until they have a result, and sometimes again, as if its reply had been lost.
+    async fn commit(&mut self, writes: Vec<KeyWrite>) -> (Ending, Vec<Outcome>) {
+        let transaction = self.transaction(Program::Writes(writes));
+        let (mut failure, mut first) = (Ending::Refused, None::<(u64, Results)>);
+        for _ in 0..SENDS_MAX {
+            match (self.send_transaction(&transaction).await, &first) {
+                (Ok(results), None) => first = Some((self.exec.now().as_nanos(), results)),
+                (Ok(again), Some((_, results))) if again == *results => {
+                    self.recorder.reach("transaction repeated")
+                }
+                (Ok(again), _) => self.recorder.find(ONCE, format!("{again:?} after {first:?}")),
+                (Err(Ending::Unknown), _) => failure = Ending::Unknown,
+                (Err(_), _) => {}
+            }
+            if self.admin.prng.per_mille(if first.is_some() { 700 } else { 100 }) {
+                break;
+            }
+        }
+        match first {
+            Some((end, Results::Committed(outcomes))) => {
+                self.recorder.reach("transaction committed");
+                (Ending::Applied(end), outcomes)
+            }
+            Some(_) => {
+                self.recorder.reach("transaction aborted");
+                (Ending::Refused, Vec::new())
+            }
+            None => (failure, Vec::new()),
+        }
+    }
+}
+
+fn name(group: usize, key: usize) -> String {
+    format!("group-{group}-{key}")
+}
+
+fn addition(amount: i64) -> Change {
+    Change::always(Action::Add(Addition::of(amount)))
+}
