@@ -53,7 +53,7 @@ pub(crate) struct Executor {
     pub(super) retries: Retries,
     pub(super) backlog: Mutex<Backlog>,
     pub(super) writer: Writer,
-    /// Part of the names of counters. With `--verify`, it is new in each run, so that they begin at 0.
+    /// Part of the names of counters and accounts. With `--verify`, it is new in each run, so that they begin at 0.
     pub(super) counter_tag: String,
     /// The least time for which a written value lives, in nanoseconds.
     pub(super) lifetime: u64,
@@ -129,6 +129,7 @@ impl Executor {
             Op::Update => self.update(state).await,
             Op::Delete => self.delete(state).await,
             Op::Add => self.add(state).await,
+            Op::Transfer => self.transfer(state).await,
         };
         let service = self.timeline.now().saturating_sub(begun);
         if outcome.is_ok() && self.timeline.end().is_some_and(|end| begun + service > end) {
@@ -160,6 +161,10 @@ impl Executor {
 
     pub(super) fn key(&self, key: u64) -> String {
         self.plan.workload.key_format.text(key)
+    }
+
+    pub(super) fn account(&self, key: u64) -> String {
+        self.plan.workload.key_format.account(&self.counter_tag, key)
     }
 
     pub(super) fn counter(&self, key: u64) -> String {

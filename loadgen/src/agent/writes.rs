@@ -118,6 +118,19 @@ impl Executor {
         added
     }
 
+    pub(super) async fn transfer(&self, state: &mut RequestState<'_>) -> Result<(), Failure> {
+        let from = state.request.key;
+        let to =
+            state.request.batch.iter().copied().find(|key| *key != from).expect("two were drawn");
+        let (source, target) = (self.account(from), self.account(to));
+        state.facts.bytes_written = (source.len() + target.len()) as u64;
+        let moved = state.driver.transfer(&source, &target).await;
+        if self.plan.workload.verify {
+            self.ledger.lock().accounts.note(self.attempt(state, from, &moved), to);
+        }
+        moved
+    }
+
     /// Reads the key first, if a put needs its context and none is cached.
     async fn replaced_by_put(
         &self,

@@ -36,7 +36,7 @@ pub(crate) struct Request {
     /// The index of the request's statistics series.
     pub(crate) series: usize,
     pub(crate) key: u64,
-    /// For a batch, all its keys.
+    /// For a batch or a transfer, all its keys.
     pub(crate) batch: Vec<u64>,
     /// For an insert, its index within this process.
     pub(crate) insertion: Option<u64>,
@@ -114,12 +114,13 @@ impl Draws {
             (Kind::Run, _) => (self.draw_key(op, ended), None),
         };
         let batch = match op {
-            Op::Mget | Op::Mput => self.draw_batch(op, key, ended),
+            Op::Mget | Op::Mput => self.draw_batch(op, key, self.batch, ended),
+            Op::Transfer => self.draw_batch(op, key, 2, ended),
             _ => Vec::new(),
         };
         let prng = &mut self.prng;
         let length = match op {
-            Op::Get | Op::Mget | Op::Delete | Op::Add => 0,
+            Op::Get | Op::Mget | Op::Delete | Op::Add | Op::Transfer => 0,
             Op::Scan => u32::try_from(prng.between(1, SCAN_KEYS_MAX)).unwrap_or(1),
             Op::Put | Op::Mput | Op::Insert | Op::Update => self.values.length(prng),
         };
@@ -129,9 +130,9 @@ impl Draws {
     }
 
     /// Draws distinct keys. One that is already in the batch is replaced by a uniformly drawn one.
-    fn draw_batch(&mut self, op: Op, first: u64, ended: u64) -> Vec<u64> {
+    fn draw_batch(&mut self, op: Op, first: u64, count: usize, ended: u64) -> Vec<u64> {
         let mut batch = BTreeSet::from([first]);
-        while batch.len() < self.batch {
+        while batch.len() < count {
             if !batch.insert(self.draw_key(op, ended)) {
                 let key = self.keys.draw_uniformly(&mut self.prng);
                 batch.insert(self.assigned(op, key));

@@ -44,6 +44,10 @@ impl Driver for DryRun {
         answer(Some(stored()))
     }
 
+    fn transfer<'a>(&'a self, _: &'a str, _: &'a str) -> Reply<'a, ()> {
+        answer(())
+    }
+
     fn add<'a>(&'a self, _: &'a str, _: Level) -> Reply<'a, ()> {
         answer(())
     }

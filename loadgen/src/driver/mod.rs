@@ -76,6 +76,9 @@ pub(crate) trait Driver: Send + Sync {
     /// Adds 1 to a counter.
     fn add<'a>(&'a self, key: &'a str, level: Level) -> Reply<'a, ()>;
 
+    /// Subtracts 1 from the account `from`, and adds 1 to `to`, atomically. Accounts get no TTL of their own.
+    fn transfer<'a>(&'a self, from: &'a str, to: &'a str) -> Reply<'a, ()>;
+
     /// Returns the keys in `range` with their values.
     fn scan<'a>(&'a self, range: KeyRange<'a>, level: Level)
     -> Reply<'a, Vec<(Bytes, Vec<Bytes>)>>;

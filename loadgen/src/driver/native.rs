@@ -29,6 +29,8 @@ pub(super) struct Native {
     kind: KeyspaceKind,
     ttl: Option<Duration>,
     default_ttl: Option<Duration>,
+    /// `--deadline`, which also replaces the longer default of a transaction.
+    deadline: Option<Duration>,
 }
 
 /// Connects a client with the target's profile. `dc` defaults to the profile's datacenter, or else the nearest.
@@ -78,7 +80,8 @@ impl Native {
             check_keyspace(plan, kind, group_bytes)?;
         }
         let (ttl, default_ttl) = (plan.workload.ttl(), keyspace.and_then(|keyspace| keyspace.ttl));
-        Ok(Self { space: client.keyspace(name), client, kind, ttl, default_ttl })
+        let deadline = plan.target.deadline_seconds.map(|_| plan.target.deadline());
+        Ok(Self { space: client.keyspace(name), client, kind, ttl, default_ttl, deadline })
     }
 }
 
@@ -148,6 +151,14 @@ impl Driver for Native {
             with_ttl!(self, self.space.add(key, 1).level(level)).await?;
             Ok(())
         })
+    }
+
+    fn transfer<'a>(&'a self, from: &'a str, to: &'a str) -> Reply<'a, ()> {
+        let mut batch = self.space.batch().add(from, -1).add(to, 1).atomic();
+        if let Some(deadline) = self.deadline {
+            batch = batch.deadline(deadline);
+        }
+        Box::pin(async move { Ok(batch.await.map(drop)?) })
     }
 
     fn scan<'a>(

@@ -28,6 +28,12 @@ pub(super) fn check_keyspace(
              {wanted}`, and load and run with --keyspace ycsb"
         )));
     }
+    if mix.has(Op::Transfer) && kind != KeyspaceKind::Serial {
+        return Err(Error::usage(format!(
+            "`transfer` needs a serial keyspace, which `{name}` is not: run `atoll keyspace create accounts --kind serial`, and \
+             use --keyspace accounts"
+        )));
+    }
     if mix.has(Op::Add) && kind == KeyspaceKind::Plain {
         return Err(Error::usage(format!(
             "`add` needs a merged or serial keyspace, which `{name}` is not: run `atoll keyspace create counters --kind \

@@ -48,8 +48,9 @@ impl Plan {
         let workload = &self.workload;
         let mut problems: Vec<_> = workload.key_format.problem(workload.keys).into_iter().collect();
         let writers = if workload.verify { self.agents() } else { 1 };
+        let batch = if workload.has_batches() { workload.batch as u64 } else { 1 };
         let keys_needed =
-            writers.saturating_mul(if workload.has_batches() { workload.batch as u64 } else { 1 });
+            writers.saturating_mul(batch.max(1 + u64::from(workload.mix.has(Op::Transfer))));
         if workload.keys < keys_needed {
             problems.push(format!(
                 "--keys {} is too few for these batches and processes: use at least {keys_needed}",

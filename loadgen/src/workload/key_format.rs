@@ -45,6 +45,11 @@ impl KeyFormat {
         self.padded(&["c", tag].concat(), key)
     }
 
+    /// The name of an account for transfers.
+    pub(crate) fn account(&self, tag: &str, key: u64) -> String {
+        self.padded(&["a", tag].concat(), key)
+    }
+
     /// The inverse of [`text`](Self::text).
     pub(crate) fn number(&self, text: &[u8]) -> Option<u64> {
         std::str::from_utf8(text.strip_prefix(self.prefix.as_bytes())?).ok()?.parse().ok()

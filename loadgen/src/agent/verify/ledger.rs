@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
+use super::accounts::Accounts;
 use crate::agent::write_order::PendingWrite;
 use crate::workload::staleness::At;
 use crate::workload::value::{self, Writer};
@@ -39,6 +40,7 @@ pub(in crate::agent) struct Attempt {
 pub(in crate::agent) struct Ledger {
     values: BTreeMap<u64, History>,
     counters: BTreeMap<u64, (Attempt, RangeInclusive<u64>)>,
+    pub(in crate::agent) accounts: Accounts,
 }
 
 /// The writes of one key that still matter.

@@ -3,6 +3,7 @@
 //! A key is first read at the level of its last write, which works while a node is down. A doubtful one is read again in several
 //! rounds, alternately at `ALL`, so that replication that is merely late does not count as a loss.
 
+mod accounts;
 mod ledger;
 
 #[cfg(test)]
@@ -39,7 +40,17 @@ impl Executor {
             lifetime: self.lifetime,
             levels_overlap: self.levels_overlap(),
         };
-        let expected = std::mem::take(&mut *self.ledger.lock()).into_expectations();
+        let mut ledger = std::mem::take(&mut *self.ledger.lock());
+        let accounts = self.verify_accounts(&std::mem::take(&mut ledger.accounts), pause).await;
+        self.verify_keys(ledger.into_expectations(), rules, pause).await.plus(accounts)
+    }
+
+    async fn verify_keys(
+        &self,
+        expected: Vec<Expectation>,
+        rules: Rules,
+        pause: Duration,
+    ) -> Verification {
         let mut result = Verification { keys: expected.len() as u64, ..Verification::default() };
         let (retries, mut doubtful) = (
             &Retries::default(),

@@ -100,6 +100,22 @@ impl Driver for Store {
         )
     }
 
+    /// Its two halves meet their fates separately, so that it can be torn.
+    fn transfer<'a>(&'a self, from: &'a str, to: &'a str) -> Reply<'a, ()> {
+        let number = |text: Bytes| String::from_utf8_lossy(&text).parse::<i64>().unwrap();
+        let add = move |key, by: i64| {
+            self.write(
+                key,
+                Box::new(move |old| Some((old.map_or(0, number) + by).to_string().into())),
+                (),
+            )
+        };
+        Box::pin(async move {
+            add(from, -1).await?;
+            add(to, 1).await
+        })
+    }
+
     fn scan<'a>(&'a self, _: KeyRange<'a>, _: Level) -> Reply<'a, Vec<(Bytes, Vec<Bytes>)>> {
         unreachable!("these mixes have no scans")
     }
@@ -166,6 +182,22 @@ async fn the_loss_of_any_kind_of_write_is_found() {
     let (executor, store) = run(plan("delete=1", 1), (1, 1), fate).await;
     store.data.lock().insert(executor.key(0), "back again".into());
     assert_eq!(executor.verify(Duration::ZERO).await.wrong, 1);
+}
+
+#[tokio::test]
+async fn a_lost_or_torn_transfer_is_found() {
+    let found = verified(plan("transfer=1", 5), (50, 4), |_| Fate::Apply).await;
+    assert_eq!((found.keys, found.confirmed()), (5, 5));
+    let lost = verified(plan("transfer=1", 5), (50, 1), |number| {
+        if number == 7 { Fate::Lose } else { Fate::Apply }
+    })
+    .await;
+    assert!(lost.examples[0].contains("but its transfers allow"), "{lost:?}");
+    let torn = verified(plan("transfer=1", 5), (50, 1), |number| {
+        if number == 7 { Fate::Fail(ErrorKind::Unknown) } else { Fate::Apply }
+    })
+    .await;
+    assert_eq!(torn.examples, ["the accounts add up to -1 instead of 0"]);
 }
 
 #[tokio::test]

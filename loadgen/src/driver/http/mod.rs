@@ -215,6 +215,18 @@ impl Driver for Http {
         })
     }
 
+    fn transfer<'a>(&'a self, from: &'a str, to: &'a str) -> Reply<'a, ()> {
+        let operations =
+            [(from, -1), (to, 1)].map(|(key, by)| json!({ "op": "add", "key": key, "by": by }));
+        let body = json!({ "atomic": true, "operations": operations }).to_string();
+        let request = self
+            .request(Method::POST, &["batch"], &[], Level::Quorum)
+            .header(CONTENT_TYPE, "application/json");
+        Box::pin(async move {
+            self.transport.fetch::<Page>(request.body(body), Write, self.timeout).await.map(drop)
+        })
+    }
+
     fn scan<'a>(
         &'a self,
         range: KeyRange<'a>,

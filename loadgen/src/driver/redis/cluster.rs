@@ -49,7 +49,7 @@ impl Cluster {
         if let Some(certificates) = certificates {
             builder = builder.certs(certificates);
         }
-        if plan.workload.mix.has(Op::Add) {
+        if plan.workload.mix.has(Op::Add) || plan.workload.mix.has(Op::Transfer) {
             // The library would repeat an `INCR` whose connection broke.
             builder = builder.retries(0);
         }

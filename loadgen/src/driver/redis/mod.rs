@@ -79,6 +79,11 @@ impl Redis {
             }
             Op::Update => _ = self.update(key, Box::new(move |_| value()), level).await?,
             Op::Add => self.add(key, level).await?,
+            Op::Transfer => {
+                let other = format!("{key}-2");
+                self.transfer(key, &other).await?;
+                let _ = self.delete(&other, None, level).await;
+            }
         }
         // The workload needs neither of these commands, so the user may lack them.
         let left = self.send::<i64>(command("PTTL", key), Read).await;
@@ -107,9 +112,7 @@ impl Redis {
             let problem = "WATCH needs a connection of its own, which a Redis Cluster's client lacks; use `put`";
             return Err(Failure::new(ErrorKind::Invalid, problem));
         }
-        let last = |replies: Vec<Result<Value, Failure>>| {
-            replies.into_iter().try_fold(Value::Nil, |_, reply| reply)
-        };
+
         let mut lease = self.connections.lease(self.timeout).await?;
         let mut read = redis::pipe();
         // An update that failed on this connection may have left its key watched.
@@ -163,6 +166,19 @@ impl Driver for Redis {
                 expiry.map_err(|failure| Failure { may_have_applied: true, ..failure })?;
             }
             Ok(())
+        })
+    }
+
+    fn transfer<'a>(&'a self, from: &'a str, to: &'a str) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let mut write = redis::pipe();
+            write
+                .cmd("MULTI")
+                .add_command(command("DECR", from))
+                .add_command(command("INCR", to))
+                .cmd("EXEC");
+            let mut lease = self.connections.lease(self.timeout).await?;
+            parse::<(i64, i64)>(last(lease.send_all(&write, Write).await?)?).map(drop)
         })
     }
 
@@ -222,6 +238,11 @@ pub(super) fn levels_of(info: &str, database: u32) -> (Level, Level) {
         Level::LocalQuorum
     };
     (field("read_level=").and_then(|level| level.parse().ok()).unwrap_or(writes), writes)
+}
+
+/// The last reply of a pipeline, or its first failure.
+fn last(replies: Vec<Result<Value, Failure>>) -> Result<Value, Failure> {
+    replies.into_iter().try_fold(Value::Nil, |_, reply| reply)
 }
 
 fn command(name: &str, key: &str) -> Cmd {

@@ -51,11 +51,13 @@ pub(crate) enum Op {
     Mget,
     /// Overwrite a batch of keys.
     Mput,
+    /// Move 1 from one account to another, in a transaction.
+    Transfer,
 }
 
 impl Op {
     /// All operations, in report order.
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Get,
         Self::Put,
         Self::Insert,
@@ -65,6 +67,7 @@ impl Op {
         Self::Add,
         Self::Mget,
         Self::Mput,
+        Self::Transfer,
     ];
 
     /// The operation with this name.
@@ -88,6 +91,7 @@ impl Op {
             Self::Delete => "delete",
             Self::Scan => "scan",
             Self::Add => "add",
+            Self::Transfer => "transfer",
             Self::Mget => "mget",
             Self::Mput => "mput",
         }
