@@ -1,11 +1,11 @@
-//! Two datacenters race for one name in a serial keyspace while the third is killed.
+//! Two datacenters race for one name in a serial keyspace, and move money, while the third is killed.
 //!
-//! Invariant: exactly one claim wins, and every datacenter reads that claim afterwards.
+//! Invariant: exactly one claim wins, and each transfer applies once. Every datacenter reads that afterwards.
 
 use atoll_client::admin::{Grouping, KeyspaceRequest};
-use atoll_client::{Conflict, Error, Keyspace};
+use atoll_client::{BatchResult, Conflict, Error, Keyspace, RequestId};
 use atoll_protocol::ids::Name;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 
 use super::DemoError;
 use super::cluster::{DemoCluster, LOST, RETRY_MAX};
@@ -18,12 +18,18 @@ const NAMES: &str = "names";
 /// The key that both want.
 const NAME: &str = "ada";
 
+/// Each surviving datacenter moves money from the first account to one of the others.
+const ACCOUNTS: [&str; 3] = ["account/bank", "account/ada", "account/bob"];
+
+/// The amounts that each moves.
+const AMOUNTS: [i64; 2] = [30, 12];
+
 /// Runs the race, and restarts the killed datacenter.
 pub(super) async fn race(
     reporter: &mut Reporter<'_>,
     site: &DemoCluster<'_>,
 ) -> Result<(), DemoError> {
-    reporter.begin(&format!("Race for one name while {LOST} dies"))?;
+    reporter.begin(&format!("Race for one name and move money while {LOST} dies"))?;
     let admin = site.cluster.administrator(site.home())?.deadline(RETRY_MAX);
     let request = KeyspaceRequest {
         name: Name::new(NAMES).expect("a valid name"),
@@ -36,9 +42,19 @@ pub(super) async fn race(
         async { admin.connect().await?.create_serial_keyspace(request, Grouping::WholeKey).await };
     created.await.map_err(|error| reporter.failure(error.to_string()))?;
 
-    let claims = join_all(site.survivors().map(|dc| retry(site, dc, claim)));
-    let (claims, killed) = tokio::join!(claims, site.cluster.steer(Verb::Kill, LOST));
-    killed?;
+    let payers = site.survivors().zip(&ACCOUNTS[1..]);
+    let transfers = try_join_all(payers.map(|(dc, account)| pay(site, dc, account)));
+    let outage = async {
+        let claims = join_all(site.survivors().map(|dc| retry(site, dc, claim)));
+        let (claims, killed) = tokio::join!(claims, site.cluster.steer(Verb::Kill, LOST));
+        killed?;
+        site.cluster.steer(Verb::Start, LOST).await?;
+        site.cluster.wait_ready().await?;
+        Ok::<_, DemoError>(claims)
+    };
+    let (claims, paid) = tokio::join!(outage, transfers);
+    let claims = claims?;
+    paid.map_err(|error| reporter.failure(error.to_string()))?;
     let mut winners = Vec::new();
     for (dc, has_won) in site.survivors().zip(claims) {
         let has_won = has_won.map_err(|error| reporter.failure(format!("in {dc}: {error}")))?;
@@ -50,15 +66,40 @@ pub(super) async fn race(
         return Err(reporter.failure(format!("{} claims have won", winners.len())));
     };
 
-    site.cluster.steer(Verb::Start, LOST).await?;
-    site.cluster.wait_ready().await?;
-    for dc in site.dcs() {
-        let agrees = retry(site, dc, async |names, _| is_owner(names, winner).await).await;
+    let agrees = async |names: &Keyspace, _: &Name| {
+        Ok(is_owner(names, winner).await? && is_paid(names).await?)
+    };
+    for (dc, agrees) in site.dcs().zip(join_all(site.dcs().map(|dc| retry(site, dc, agrees))).await)
+    {
         if !agrees.map_err(|error| reporter.failure(format!("in {dc}: {error}")))? {
-            return Err(reporter.failure(format!("{dc} does not read the claim of {winner}")));
+            return Err(reporter
+                .failure(format!("{dc} does not read the claim of {winner} and all transfers")));
         }
     }
+    reporter.say(&format!(
+        "{} transfers between three accounts: each applied once, and the total is unchanged",
+        2 * AMOUNTS.len()
+    ))?;
     Ok(reporter.done(format!("exactly one wins: {winner}; {LOST} agrees after its restart"))?)
+}
+
+/// Moves the amounts to `account`. A request ID makes each transfer safe to repeat.
+async fn pay(site: &DemoCluster<'_>, dc: &Name, account: &str) -> Result<(), Error> {
+    for amount in AMOUNTS {
+        let (names, id) = (site.client(dc).keyspace(NAMES), RequestId::new());
+        let transfer =
+            names.batch().add(ACCOUNTS[0], -amount).add(account, amount).atomic().once(id);
+        site.retry(async || transfer.clone().await).await?;
+    }
+    Ok(())
+}
+
+/// Whether the accounts have exactly the transfers.
+async fn is_paid(names: &Keyspace) -> Result<bool, Error> {
+    let read = ACCOUNTS.iter().fold(names.batch(), |batch, account| batch.get(account));
+    let each: i64 = AMOUNTS.iter().sum();
+    let has = |(result, balance): (&BatchResult, i64)| matches!(result, BatchResult::Found(found) if found.bytes().is_some_and(|text| *text == balance.to_string()));
+    Ok(read.atomic().await?.iter().zip([-2 * each, each, each]).all(has))
 }
 
 /// Whether `dc` gets the name.
