@@ -53,7 +53,10 @@ pub fn feedback_of_error(error: &Error) -> Feedback {
     match error {
         Error::Failed { failure, .. } => Feedback::of_failure(failure),
         Error::Backlog { .. } => Feedback::Refused,
-        Error::ConditionFailed { .. } | Error::OutOfBounds { .. } => Feedback::Served(0),
+        Error::Invalid(invalid) => Feedback::of_failure(&invalid.clone().into()),
+        Error::ConditionFailed { .. } | Error::OutOfBounds { .. } | Error::NotAnInteger => {
+            Feedback::Served(0)
+        }
         _ => Feedback::Failed,
     }
 }

@@ -15,7 +15,16 @@ use crate::limits::{CONNECTION_REQUEST_BYTES_MAX, Limit};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::Level;
 use crate::time::MonoTime;
-use crate::wire::Failure;
+use crate::wire::{ErrorCode, Failure, Invalid};
+
+/// The errors that depend on a key's value.
+const ANSWERS: [ErrorCode; 5] = [
+    ErrorCode::WrongType,
+    ErrorCode::NotANumber,
+    ErrorCode::OutOfRange,
+    ErrorCode::StaleContext,
+    ErrorCode::TooManyTallies,
+];
 
 /// The initial limit: about 250 small requests, which a link of 2 Mbit/s carries in half a second.
 const BYTES_FIRST: usize = 128 << 10;
@@ -121,6 +130,9 @@ impl Feedback {
     pub fn of_failure(failure: &Failure) -> Self {
         match failure {
             Failure::Overloaded { what, .. } if *what != Limit::ClientRate => Self::Refused,
+            // The key's replicas have worked, and have found that the change does not fit its value.
+            Failure::Invalid(Invalid::TooManySiblings { .. }) => Self::Served(0),
+            _ if failure.code().is_some_and(|code| ANSWERS.contains(&code)) => Self::Served(0),
             _ => Self::Failed,
         }
     }

@@ -154,6 +154,19 @@ fn timeouts_without_a_success_stall_it_after_three_rounds() {
 }
 
 #[test]
+fn an_error_about_a_value_counts_as_a_success() {
+    use crate::wire::{ErrorCode, Failure};
+    assert_eq!(
+        Feedback::of_failure(&Failure::coded(ErrorCode::WrongType, "a map")),
+        Feedback::Served(0)
+    );
+    assert_eq!(
+        Feedback::of_failure(&Failure::nothing_acked(crate::quorum::Level::Quorum)),
+        Feedback::Failed
+    );
+}
+
+#[test]
 fn occasional_successes_prevent_a_stall() {
     for bytes in [0, 8_000, 1 << 20] {
         assert_eq!(until_stalled(2_000, bytes, |index| index % 8 == 0).1, 2_000, "{bytes}");
