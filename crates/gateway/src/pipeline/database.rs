@@ -2,7 +2,7 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use atoll_client::window::{Slot, Window};
@@ -66,19 +66,29 @@ pub(crate) struct Database {
 /// The failed command may still take effect later, or be retried, so the commands behind it would overtake it. During an outage
 /// each of them would also wait for its own timeout.
 #[derive(Default)]
-pub(super) struct Halt(AtomicBool);
+pub(super) struct Halt {
+    is_ordered: AtomicBool,
+    /// When the halt of a concurrent pipeline ends, in nanoseconds; 0 without one. A stream of commands may never pause.
+    stalled_until: AtomicU64,
+}
 
 impl Halt {
     pub(super) fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.is_ordered() || self.stalled_until.load(Ordering::Relaxed) > 0
     }
 
-    fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
+    pub(super) fn is_ordered(&self) -> bool {
+        self.is_ordered.load(Ordering::Relaxed)
     }
 
     pub(super) fn clear(&self) {
-        self.0.store(false, Ordering::Relaxed);
+        self.is_ordered.store(false, Ordering::Relaxed);
+        self.stalled_until.store(0, Ordering::Relaxed);
+    }
+
+    fn is_stalled(&self, now: impl FnOnce() -> MonoTime) -> bool {
+        let until = self.stalled_until.load(Ordering::Relaxed);
+        until > 0 && now().as_nanos() < until
     }
 }
 
@@ -94,13 +104,12 @@ impl Database {
 
     /// Fails if the pipeline is [halted](Halt).
     pub(crate) fn check_pipeline(&self) -> Result<(), Reply> {
-        if !self.halt.is_set() {
-            return Ok(());
-        }
-        let cause = if self.is_ordered() {
+        let cause = if self.halt.is_ordered() {
             "an earlier command of this ordered pipeline failed"
-        } else {
+        } else if self.halt.is_stalled(|| self.backend.host.env().mono()) {
             "the earlier commands of this pipeline kept failing"
+        } else {
+            return Ok(());
         };
         Err(Reply::Error(format!("TRYAGAIN the command did not run, because {cause}")))
     }
@@ -110,7 +119,7 @@ impl Database {
         if self.is_ordered()
             && matches!(error, Reply::Error(text) if text.starts_with("UNKNOWN") || text.starts_with("TRYAGAIN"))
         {
-            self.halt.set();
+            self.halt.is_ordered.store(true, Ordering::Relaxed);
         }
     }
 
@@ -388,12 +397,26 @@ impl Database {
                 let error = failure_reply(&failure);
                 self.note_failure(&error);
                 if slot.is_stalled(TIMEOUT) {
-                    self.halt.set();
+                    self.halt
+                        .stalled_until
+                        .store(env.mono().after(TIMEOUT).as_nanos(), Ordering::Relaxed);
                 }
                 return Err(error);
             }
             env.sleep(env.jitter(pause)).await;
             (left, pause) = (deadline.since(env.mono()), BACKOFF.after(pause));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_halt_of_a_concurrent_pipeline_ends_without_a_pause_in_its_input() {
+        let halt = Halt { stalled_until: 10.into(), ..Halt::default() };
+        assert!(halt.is_stalled(|| MonoTime::from_nanos(9)) && !halt.is_ordered());
+        assert!(!halt.is_stalled(|| MonoTime::from_nanos(10)));
     }
 }

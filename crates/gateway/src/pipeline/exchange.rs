@@ -323,7 +323,7 @@ impl<'a, P: Protocol> Exchange<'a, P> {
             P::encode(&response.format, &reply, &mut self.output);
             if matches!(reply, Reply::Error(_)) {
                 backend.traffic.errors.add(1);
-                halts_silently |= self.output.len() == start && self.context.halt.is_set();
+                halts_silently |= self.output.len() == start && self.context.halt.is_ordered();
             }
             backend.meter.record(
                 response.name,
