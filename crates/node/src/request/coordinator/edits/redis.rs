@@ -128,11 +128,20 @@ impl Coordinator {
     /// Those of [`scan`](Self::scan).
     pub async fn redis_scan(
         &self,
-        mut scan: Scan,
+        scan: Scan,
         options: &ScanOptions,
     ) -> Result<RedisScan, Failure> {
+        Ok(self.measured_redis_scan(scan, options).await?.0)
+    }
+
+    /// Also returns the bytes of all keys that it has held, whether they match or not.
+    pub(crate) async fn measured_redis_scan(
+        &self,
+        mut scan: Scan,
+        options: &ScanOptions,
+    ) -> Result<(RedisScan, usize), Failure> {
         let Some(first) = options.cursor.checked_mul(1 << CURSOR_SHIFT) else {
-            return Ok(RedisScan::default());
+            return Ok((RedisScan::default(), 0));
         };
         scan.range = StoredKey::range((Token(first), Token(u64::MAX)));
         let (began, mut items) = (self.inner.env.mono(), Vec::new());
@@ -159,11 +168,12 @@ impl Coordinator {
             }
             scan.range.start = next;
         };
+        let held = items.iter().map(|(_, key)| key.len()).sum();
         items.retain(|(token, key)| {
             end.is_none_or(|end| token.0 >> CURSOR_SHIFT < end) && options.matches(key)
         });
         let keys = items.into_iter().map(|(_, key)| key).collect();
-        Ok(RedisScan { keys, cursor: end.unwrap_or(0) })
+        Ok((RedisScan { keys, cursor: end.unwrap_or(0) }, held))
     }
 }
 

@@ -271,9 +271,9 @@ impl RedisService {
         let mut memory = reader.reserve(&deps.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
-        let found = self.0.parts.coordinator.redis_scan(scan, options).await?;
+        let (found, held) = self.0.parts.coordinator.measured_redis_scan(scan, options).await?;
         // This only updates the estimate. From here on, the gateway's own budget applies.
-        memory.settle(found.keys.iter().map(Bytes::len).sum());
+        memory.settle(held);
         Ok(found)
     }
 
