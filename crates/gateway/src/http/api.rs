@@ -1,6 +1,6 @@
 //! What all routes share: authentication, memory budgets and metrics.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use atoll_node::request::service::{ConsoleCredential, ConsoleLogin};
 use atoll_node::server::config::{GatewayConfig, GatewayProtocol};
@@ -66,6 +66,8 @@ pub(super) struct Api {
     pub(super) logins: Logins,
     pub(super) origins: Origins,
     pub(super) tokens: SessionTokens,
+    /// Set once the node stops: when its connections close, and its batches start no further operation.
+    pub(super) closes_at: OnceLock<MonoTime>,
     buffers: Budget,
     public_buffers: Budget,
     meter: Arc<GatewayMeter>,
@@ -86,6 +88,7 @@ impl Api {
                 header_bytes_max: config.session_bytes_max,
             },
             buffers: Budget::new(BUFFER_BYTES),
+            closes_at: OnceLock::new(),
             public_buffers: Budget::new(PUBLIC_BUFFER_BYTES),
             host,
             meter,

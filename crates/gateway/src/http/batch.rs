@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use atoll_client::window::{Slot, Window};
 use atoll_client::{Client, Context, Keyspace, Precondition, RequestId, Version, Written};
-use atoll_node::runtime::env::Env;
 use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::time::MonoTime;
 use base64::Engine;
@@ -21,6 +20,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::api::Api;
 use super::body::parse_object;
 use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
@@ -29,7 +29,6 @@ use super::keys::{Outcome, execute, open, prepare};
 use super::params::{Atomicity, Options, Param};
 use super::problem::{Code, Problem};
 use super::reply::Reply;
-use super::session_tokens::SessionTokens;
 use crate::login::TIMEOUT_MAX;
 use crate::memory::Reservation;
 
@@ -200,8 +199,7 @@ struct Collected<'a> {
 
 /// Serves a batch. `memory` covers the response afterwards.
 pub(super) async fn serve(
-    env: &Env,
-    tokens: &SessionTokens,
+    api: &Api,
     client: &Client,
     keyspace: &str,
     options: &mut Options,
@@ -217,10 +215,10 @@ pub(super) async fn serve(
     if options.atomicity == Atomicity::Transaction {
         run_atomically(&keyspace, operations, options, &collected).await?;
     } else {
-        run_each(env, &keyspace, operations, options, &collected).await;
+        run_each(api, &keyspace, operations, options, &collected).await;
     }
     let Collected { results, failed, .. } = collected.into_inner();
-    let session = session.map(|session| tokens.encode(&session.token()));
+    let session = session.map(|session| api.tokens.encode(&session.token()));
     Ok(Reply::json(&BatchResults { failed, results: results.into_values().collect(), session }))
 }
 
@@ -255,7 +253,7 @@ async fn run_atomically(
 }
 
 async fn run_each(
-    env: &Env,
+    api: &Api,
     keyspace: &Keyspace,
     operations: Vec<BatchOperation>,
     options: &Options,
@@ -268,11 +266,11 @@ async fn run_each(
             Err(problem) => collected.lock().fail(index, problem),
         }
     }
-    let deadline = env.mono().after(TIMEOUT_MAX);
+    let deadline = api.host.env().mono().after(TIMEOUT_MAX);
     let bytes = |step: &Step| keyspace.window_bytes(step.value.len(), step.options.level);
     let largest = |steps: &[Step]| steps.iter().map(bytes).max().unwrap_or(0);
     let keys: Vec<_> = by_key.into_values().map(|steps| (largest(&steps), steps)).collect();
-    let run = |slot, steps| run(env, keyspace, slot, steps, deadline, collected);
+    let run = |slot, steps| run(api, keyspace, slot, steps, deadline, collected);
     Window::default().run_all(keys, run).collect::<()>().await;
 }
 
@@ -299,7 +297,7 @@ fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Prob
 }
 
 async fn run(
-    env: &Env,
+    api: &Api,
     keyspace: &Keyspace,
     mut slot: Slot,
     steps: Vec<Step>,
@@ -313,7 +311,10 @@ async fn run(
             options.timeout = Some(left);
             async move { execute(keyspace, operation, &options, value).await }
         };
-        let outcome = if env.mono() >= deadline {
+        let now = api.host.env().mono();
+        let outcome = if api.closes_at.get().is_some_and(|at| now >= *at) {
+            Err(Problem::new(Code::Unavailable, "not started: the node is stopping; retry"))
+        } else if now >= deadline {
             let detail = format!("not started: the batch has run for {} s", TIMEOUT_MAX.as_secs());
             Err(Problem::new(Code::Timeout, detail))
         } else if slot.is_stalled(timeout) {
@@ -332,6 +333,18 @@ async fn run(
     }
 }
 
+/// The problems that depend on a key's value. They show that its replicas work.
+const ANSWERS: [Code; 8] = [
+    Code::ConditionFailed,
+    Code::OutOfBounds,
+    Code::NotAnInteger,
+    Code::NotANumber,
+    Code::WrongType,
+    Code::StaleContext,
+    Code::TooManySiblings,
+    Code::TooManyTallies,
+];
+
 fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
     match result {
         Ok(Outcome::Found(found)) => {
@@ -340,13 +353,7 @@ fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
         Ok(_) => Feedback::Served(0),
         // Only a refused touch may have had an effect, and it is safe to repeat.
         Err(problem) if problem.code == Code::Overloaded.name() => Feedback::Refused,
-        Err(problem)
-            if [Code::ConditionFailed, Code::OutOfBounds]
-                .map(Code::name)
-                .contains(&problem.code) =>
-        {
-            Feedback::Served(0)
-        }
+        Err(problem) if ANSWERS.map(Code::name).contains(&problem.code) => Feedback::Served(0),
         Err(_) => Feedback::Failed,
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
@@ -63,8 +63,6 @@ pub(crate) struct HttpServer {
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
     env: Env,
-    /// The end of [`STOP_GRACE`], once the stop has begun.
-    closes_at: OnceLock<MonoTime>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,7 +83,7 @@ impl HttpServer {
         let env = host.env().clone();
         let api = Arc::new(Api::new(config, host, meter, tls.clone()));
         let router = router(api.clone(), console, &tasks);
-        Self { router, api, tls, tasks, env, closes_at: OnceLock::new() }
+        Self { router, api, tls, tasks, env }
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -158,7 +156,7 @@ impl HttpServer {
             request.extensions_mut().insert(extension.clone());
             let server = server.clone();
             server.router.clone().call(request).map_ok(move |mut response| {
-                if version == Version::Http1 && server.closes_at.get().is_some() {
+                if version == Version::Http1 && server.api.closes_at.get().is_some() {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 response
@@ -214,6 +212,7 @@ impl HttpServer {
             () = peer.slot.timed_out() => return,
             () = self.tasks.cancelled() => peer.hang_up.announce(),
         }
+        self.note_stop();
         // HTTP/2 tells the client which requests were not run.
         if version == Version::Http1 {
             self.stopped().await;
@@ -223,8 +222,12 @@ impl HttpServer {
     /// Resolves [`STOP_GRACE`] after the stop has begun.
     async fn stopped(&self) {
         self.tasks.cancelled().await;
-        let closes_at = self.closes_at.get_or_init(|| self.env.mono().after(STOP_GRACE));
-        self.env.sleep_until(*closes_at).await;
+        self.env.sleep_until(self.note_stop()).await;
+    }
+
+    /// Returns when connections close.
+    fn note_stop(&self) -> MonoTime {
+        *self.api.closes_at.get_or_init(|| self.env.mono().after(STOP_GRACE))
     }
 }
 

@@ -145,16 +145,7 @@ impl Api {
                 keys::serve(&self.tokens, client, keyspace, operation, options, body).await
             }
             Operation::Batch => {
-                Box::pin(batch::serve(
-                    self.host.env(),
-                    &self.tokens,
-                    client,
-                    keyspace,
-                    options,
-                    &body,
-                    memory,
-                ))
-                .await
+                Box::pin(batch::serve(self, client, keyspace, options, &body, memory)).await
             }
             Operation::Scan => Box::pin(scan::serve(client.keyspace(keyspace), options)).await,
             Operation::Changes => {
