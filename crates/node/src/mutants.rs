@@ -943,7 +943,7 @@ atoll_seeded_bug::mutants! {
         "a key stays locked for minutes";
 
     /// The purge census ignores locks and unfinished decisions (`healing/purge/census`).
-    /// Circumstance: a dead driver, and keys that nobody uses.
+    /// Circumstance: a dead driver, and keys that no client uses.
     LocksNotSwept = "locks-not-swept", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
         "locks and decisions stay forever";
 }

@@ -132,9 +132,12 @@ fn check_results(results: &[LineResult]) -> Result<(), Error> {
 /// The error of the transaction `id`, which the operation on `line` may have caused.
 fn not_committed(id: RequestId, line: Option<usize>, error: atoll_client::Error) -> Error {
     if error.may_have_applied() {
-        let details = vec![format!(
-            "to learn its result, repeat the command within ten minutes with --once {id}"
-        )];
+        let retry =
+            format!("to learn its result, repeat the command within ten minutes with --once {id}");
+        let details = (error.code() != Some(atoll_client::ErrorCode::RequestExpired))
+            .then_some(retry)
+            .into_iter()
+            .collect();
         return Error::Timeout {
             what: format!("the transaction may have committed: {error}"),
             details,

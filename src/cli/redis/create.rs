@@ -40,7 +40,7 @@ pub(super) struct CreateArgs {
     /// Default TTL for keys written without one, such as 30d
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
-    /// With each, MSET, RENAME and MULTI over several keys run key by key, and are not atomic [default: refuse, or unchanged]
+    /// With each, MSET, RENAME and MULTI over several keys run key by key. With refuse, they are transactions in a serial database, and refused in others [default: refuse, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = ["refuse", "each"])]
     across_keys: Option<String>,
     /// With local, an available database checks SET NX in one region, so two callers can both win [default: refuse, or unchanged]

@@ -4,6 +4,7 @@
 //! - Every sending has the same request ID, so a retry gets the first result.
 //! - A refusal covers only its own sending. After an unknown outcome, only a result replaces that error.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
@@ -118,8 +119,14 @@ impl AtomicBatch {
                 .requests
                 .iter_mut()
                 .zip(cells)
-                .map(|(request, cell)| found(request.target(), keyspace, &cell))
-                .collect(),
+                .enumerate()
+                .map(|(index, (request, cell))| {
+                    found(request, keyspace, &cell).map_err(|cause| Error::NotCommitted {
+                        index,
+                        cause: Box::new(error_of(Cause::Refused(cause), &answer)),
+                    })
+                })
+                .collect::<Result<_, _>>()?,
             Results::Aborted(index, cause) => {
                 return Err(Error::NotCommitted {
                     index: index.into(),
@@ -140,12 +147,20 @@ impl AtomicBatch {
     }
 
     fn program(&mut self) -> Result<Program, Error> {
-        let (mut reads, mut writes) = (Vec::new(), Vec::new());
+        let (mut reads, mut writes, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (index, request) in self.requests.iter_mut().enumerate() {
-            let invalid = |what: &str| Error::message(&format!("operation {index} {what}"));
+            let invalid = |what: &str| Error::NotCommitted {
+                index,
+                cause: Box::new(Error::message(&format!("the operation {what}"))),
+            };
             let target = request.target().clone();
             if target.name()?.as_str() != self.keyspace.name() {
                 return Err(invalid("is for another keyspace; a transaction has one"));
+            }
+            if !keys.insert(target.key.clone()) {
+                return Err(invalid(
+                    "repeats the key of an earlier one; combine them, and put a check's condition on the write",
+                ));
             }
             if matches!(target.level, Level::All | Level::EachQuorum) {
                 return Err(invalid(
@@ -257,7 +272,19 @@ fn written(
     })
 }
 
-fn found(target: &Target, keyspace: KeyspaceId, cell: &Cell) -> BatchResult {
+fn found(
+    request: &mut BatchRequest,
+    keyspace: KeyspaceId,
+    cell: &Cell,
+) -> Result<BatchResult, Failure> {
+    let has_types = matches!(request, BatchRequest::Get(get) if get.has_types);
+    let target = request.target();
+    if let Some((value_type, _)) = cell.body.typed_value()
+        && value_type.is_collection()
+        && !has_types
+    {
+        return Err(Failure::typed_value(&target.key, value_type));
+    }
     let Cell { timestamp, expires_at, .. } = *cell;
     let value = cell.body.typed_value().map(|(value_type, bytes)| {
         let (length, dot) = (
@@ -266,10 +293,10 @@ fn found(target: &Target, keyspace: KeyspaceId, cell: &Cell) -> BatchResult {
         );
         (CellMeta { length, dot, timestamp, expires_at }, value_type.tagged(bytes))
     });
-    BatchResult::Found(Versions::from_tagged(
+    Ok(BatchResult::Found(Versions::from_tagged(
         context_of(target, keyspace, timestamp),
         value.into_iter().collect(),
-    ))
+    )))
 }
 
 fn error_of(cause: Cause, answer: &Answer) -> Error {

@@ -30,7 +30,7 @@ use crate::versions::Versions;
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Get {
     pub(super) target: Target,
-    has_types: bool,
+    pub(super) has_types: bool,
 }
 
 impl Get {

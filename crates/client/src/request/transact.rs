@@ -151,7 +151,7 @@ impl Transaction {
             let gets = reads
                 .keys()
                 .filter(|_| reads.len() > 1)
-                .map(|key| keyspace.get(key).level(level).into());
+                .map(|key| keyspace.get(key).with_types().level(level).into());
             let now = run(gets.collect()).await?.into_iter().filter_map(|result| match result {
                 BatchResult::Found(found) => Some(found.version()),
                 _ => None,

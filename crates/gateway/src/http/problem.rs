@@ -124,6 +124,8 @@ pub(super) struct Problem {
 #[serde(rename_all = "kebab-case")]
 enum Reason {
     WrongType,
+    /// A transaction has kept a key locked. Nothing was written, and a retry is safe.
+    Locked,
 }
 
 impl Problem {
@@ -176,6 +178,9 @@ impl From<Error> for Problem {
         }
         let mut problem = Self::new(code_of(&error), error.to_string());
         problem.may_have_applied = error.may_have_applied();
+        if error.code() == Some(ErrorCode::Locked) {
+            problem.reason = Some(Reason::Locked);
+        }
         if let Error::ConditionFailed { current: Some(version) } = error {
             problem.version = NonZeroU64::new(version.0);
         }

@@ -24,6 +24,7 @@ const REQUEST_EXPIRED: &str = "the request ID is not valid now: ";
 const TOO_MANY_TALLIES: &str = "too many recent additions: ";
 const STALE_CONTEXT: &str = "the context is out of date: ";
 const NEEDS_DATA_TYPES: &str = "the keyspace has no data types: ";
+const MAY_HAVE_COMMITTED: &str = "it is more than ten minutes old, and an earlier attempt may have committed; read the keys, or check the client's clock";
 
 /// Identifies a failure more precisely than its variant does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +126,16 @@ impl Failure {
     /// Ends a request that has waited too long for the lock of a transaction.
     pub fn locked(level: Level) -> Self {
         Self::Deadline { level, dc: None, needed: 0, answered: 0 }
+    }
+
+    /// Ends a transaction whose ID is so old that its decision may have been dropped.
+    #[doc(hidden)]
+    pub fn expired_transaction() -> Self {
+        Self::coded(ErrorCode::RequestExpired, MAY_HAVE_COMMITTED)
+    }
+
+    pub(super) fn is_expired_transaction(&self) -> bool {
+        matches!(self, Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(REQUEST_EXPIRED) && detail.ends_with(MAY_HAVE_COMMITTED))
     }
 
     /// An invalid request with this code.

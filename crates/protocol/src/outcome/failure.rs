@@ -194,6 +194,7 @@ impl Failure {
     /// True if the write may have been applied, now or later.
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::Unknown { .. } | Self::Internal { .. })
+            || self.is_expired_transaction()
     }
 
     /// True if a retry of the same request can succeed, later or on another node.

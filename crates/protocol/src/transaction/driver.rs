@@ -22,7 +22,7 @@ use crate::topology::Right;
 use crate::types::Reply;
 use crate::wire::Failure;
 
-/// How often a finish or a resolution is sent. After that, whoever meets a lock takes over.
+/// How often a finish or a resolution is sent. After that, a node that meets a lock takes over.
 const SENDS_MAX: u32 = 4;
 
 /// What the node must do for an attempt.

@@ -11,8 +11,8 @@ const OLDER_ROUNDS: u32 = 4;
 /// The time of a round beside its network delay: queues and a sync at each end, on a busy node.
 const ROUND_WORK: Duration = Duration::from_millis(10);
 
-/// How much longer all other requests wait. They then assume that the driver is dead.
-const DEAD_DRIVER: Duration = Duration::from_secs(1);
+/// How much longer all other requests wait. They then assume that the driver is dead. Between regions, its keys are usable within 3 s.
+const DEAD_DRIVER: Duration = Duration::from_millis(600);
 
 /// How long a proposer lets `held` stay before it resolves that attempt. `oldest` is the first lock that waits for the key.
 ///

@@ -2,7 +2,7 @@
 //!
 //! A Merkle leaf is counted after a deletion in it, or when its earliest TTL expires. The replica's purge index selects the records to
 //! read. Apart from the recount after a sweep, a partition is counted at most twice per `purge_after`, so that constant writes do not
-//! cause constant reads. The count also finds the locks and decisions of transactions that nobody else meets, and has them resolved.
+//! cause constant reads. The count also finds the locks and decisions of transactions that no request meets, and has them resolved.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

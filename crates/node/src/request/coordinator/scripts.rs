@@ -130,6 +130,15 @@ impl ScriptEngine for Timed {
         self.engine()?.run(script, call)
     }
 
+    fn run_with_keys(
+        &self,
+        script: &Script,
+        keys: &[Bytes],
+        call: &mut dyn FnMut(&[Bytes]) -> Reply,
+    ) -> Result<Reply, Reply> {
+        self.engine()?.run_with_keys(script, keys, call)
+    }
+
     fn compile(&self, source: &[u8]) -> Result<(), Reply> {
         self.engine()?.compile(source)
     }

@@ -114,5 +114,8 @@ fn the_digest_of_a_request_stays_the_same() {
         write("b", Action::Add(Addition::of(-2)), ""),
         write("c", Action::Delete, ""),
     ];
-    assert_eq!(Transaction::new(RequestId(1), Program::Writes(writes)).unwrap().digest, 0);
+    assert_eq!(
+        Transaction::new(RequestId(1), Program::Writes(writes)).unwrap().digest,
+        0x13c01ff8fc34109af908d26dcf9993c6
+    );
 }

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use super::*;
 use crate::ids::Incarnation;
+use crate::purge::{PurgeFrontier, Trimmed};
 use crate::record::{Note, Record, RoundId, Term, Verdict};
+use crate::redis::NoScripts;
 use crate::serial::{
-    Action, Change, Needs, Next, Precondition, Proposal, Proposer, Step, Work, may_use_reserve,
+    Action, Change, Needs, Next, Precondition, Proposal, Proposer, Step, StepReply, Work,
+    may_use_reserve,
 };
 use crate::time::WallTime;
 use crate::version::Dot;
@@ -122,6 +125,56 @@ fn a_resolver_with_a_slow_clock_overtakes_the_attempt() {
 }
 
 #[test]
+fn a_resolver_needs_a_majority_for_its_accept() {
+    let (mut proposal, stored) =
+        (Proposal::of(vec![step(Step::Resolve(term(1)))]), decision(Vec::new()));
+    let (now, dot, never) =
+        (WallTime::from_micros(100), Dot { incarnation: Incarnation(7), counter: 2 }, Timestamp(0));
+    let offer = proposal.offer(Proposer { stored: &stored, now, dot, floor: never, purged: never });
+    assert_eq!((offer.unwrap().verdict(), proposal.advance()), (stored.verdict(), Next::Retry));
+}
+
+#[test]
+fn a_purge_keeps_what_a_transaction_needs() {
+    let is_kept = |mut record: Record, frontier| {
+        PurgeFrontier::at(WallTime::from_micros(frontier)).trim(&mut record, None)
+            == Trimmed::Nothing
+    };
+    assert!(
+        is_kept(locked(missing()), 1_000)
+            && is_kept(decision(vec![("k".into(), value(4, "w"))]), 1_000)
+    );
+    assert!(is_kept(decision(Vec::new()), 7) && !is_kept(decision(Vec::new()), 8));
+}
+
+#[test]
+fn a_checked_key_stays_locked_until_the_commit() {
+    let write =
+        |key: &'static str, action| KeyWrite::new(key.into(), Change::always(action), Bytes::new());
+    let program =
+        Program::Writes(vec![write("checked", Action::Read), write("deleted", Action::Delete)]);
+    let transaction = Transaction::new(RequestId(5), program).unwrap();
+    let (mut driver, mut effects) = (Driver::new(&transaction, term(9)), Vec::new());
+    while let Some(effect) = driver.next_effect() {
+        effects.push(format!("{effect:?}"));
+        match effect {
+            Effect::Prepare => driver.on_prepared(&Proposal::for_attempt(term(9))),
+            Effect::Send(ticket, _, Step::Lock(..), _) => {
+                driver.on_reply(ticket, Ok(StepReply::Locked(missing(), WallTime::default())))
+            }
+            Effect::Compute(cells, now) => {
+                driver.on_computed(transaction.program.compute(cells, now, &limits(), &NoScripts))
+            }
+            _ => {}
+        }
+    }
+    assert!(
+        effects.last().unwrap().starts_with("Decide") && !effects.concat().contains("Finish"),
+        "{effects:#?}"
+    );
+}
+
+#[test]
 fn only_locks_and_new_decisions_need_free_space() {
     let (plain, cells) = (record(value(3, "v"), None), vec![("k".into(), value(4, "w"))]);
     assert_eq!(may_use_reserve(&locked(value(3, "v")), &plain), None);
@@ -142,9 +195,10 @@ fn two_reads_are_a_snapshot_only_if_no_cell_has_changed() {
 #[test]
 fn an_older_transaction_resolves_a_lock_sooner() {
     let wait = |waiting| patience(lock(5, 9), waiting, Duration::from_millis(90)).as_millis();
-    assert_eq!([wait(Some(lock(4, 9))), wait(Some(lock(6, 1))), wait(None)], [400, 1_400, 1_400]);
+    assert_eq!([wait(Some(lock(4, 9))), wait(Some(lock(6, 1))), wait(None)], [400, 1_000, 1_000]);
 }
 
+// format: record v4
 #[test]
 fn stored_locks_and_decisions_still_decode() {
     let expected = [locked(value(3, "v")), decision(vec![("k".into(), value(4, "w"))])];

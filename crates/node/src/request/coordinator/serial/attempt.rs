@@ -1,6 +1,6 @@
 //! Executes the effects of a transaction's [`Driver`].
 //!
-//! Invariant: only locks and the prepare phase have the client's deadline. The later steps run even if nobody waits for them.
+//! Invariant: only locks and the prepare phase have the client's deadline. The later steps run even if no client waits for them.
 
 use std::sync::Arc;
 use std::time::Duration;

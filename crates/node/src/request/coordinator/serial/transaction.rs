@@ -21,9 +21,9 @@ use atoll_protocol::topology::Right;
 use atoll_protocol::transaction::{
     self, Driver, Limits, Results, RunTransaction, Transaction, decision_key, is_snapshot,
 };
-use atoll_protocol::types::{RequestHorizon, RequestId};
+use atoll_protocol::types::{Reply, RequestHorizon, RequestId};
 use atoll_protocol::version::Timestamp;
-use atoll_protocol::wire::{ErrorCode, Failure, Feature, Invalid, PeerReply};
+use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -277,9 +277,7 @@ impl Coordinator {
                         .inspect(|results| self.count_results(results))
                 }
                 transaction::Answer::Snapshot(cells, now) => return snapshot = Some((cells, now)),
-                transaction::Answer::Lost(_) if is_expired => {
-                    Err(Failure::coded(ErrorCode::RequestExpired, EXPIRED))
-                }
+                transaction::Answer::Lost(_) if is_expired => Err(Failure::expired_transaction()),
                 transaction::Answer::Lost(failure) => return lost = failure,
                 transaction::Answer::Refused(failure) => Err(failure),
                 _ => Err(self.unknown_outcome(target, Level::Quorum)),
@@ -328,7 +326,10 @@ impl Coordinator {
     }
 
     fn count_results(&self, results: &Results) {
-        let is_aborted = matches!(results, Results::Aborted(..));
+        let is_aborted = matches!(
+            results,
+            Results::Aborted(..) | Results::Replied(Reply::NullArray | Reply::Error(_))
+        );
         self.inner.counters.increment(if is_aborted {
             Counter::TransactionsAborted
         } else {
@@ -375,8 +376,6 @@ impl Coordinator {
         Ok(cells)
     }
 }
-
-const EXPIRED: &str = "it is more than ten minutes old, and an earlier attempt may have committed; read the keys, or check the client's clock";
 
 /// Whether another attempt at this node would fail alike.
 fn is_lasting(failure: &Failure) -> bool {

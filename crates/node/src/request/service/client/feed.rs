@@ -80,7 +80,7 @@ impl ClientService {
         let spare = params.deadline.since(params.arrival.at).saturating_sub(READ_TIME_MIN);
         let until =
             deps.replica.poll_timeout(params.arrival.at, request.wait.min(WAIT_MAX).min(spare));
-        let mut pause = Duration::ZERO;
+        let (mut pause, mut has_transactions) = (Duration::ZERO, false);
         let page = loop {
             tokio::select! {
                 biased;
@@ -98,6 +98,7 @@ impl ClientService {
             let page = self
                 .read_page(&request.keyspace, feed.level, params.deadline, reply_to, read, size)
                 .await?;
+            has_transactions |= page.has_transactions;
             check_grant(&deps.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;
             // The client's stored cursor ages during the wait, so return a new one after an eighth of the retention period.
             let waited = deps.env.mono().since(params.arrival.at);
@@ -116,13 +117,8 @@ impl ClientService {
             }
             pause = EMPTY_PASS_PAUSE;
         };
-        let sees_decisions = feed.keyspace.id.is_serial()
-            && feed.states_max > 0
-            && request.keys == KeyFilter::default()
-            && request.segment == Segment::default();
-        let is_quiet = sees_decisions && !page.has_transactions;
         let mut reply = self.feed_reply(&feed, page)?;
-        reply.is_quiet = is_quiet;
+        reply.is_quiet = !has_transactions && lists_decisions(request, &feed);
         Ok(reply)
     }
 
@@ -238,4 +234,10 @@ fn state(feed: &Feed, changed: &Changed, now: WallTime) -> Result<FeedState, Fai
 
 fn internal(error: impl std::error::Error) -> Failure {
     Failure::Internal { detail: error.to_string() }
+}
+
+/// Whether the pages of `feed` meet all decision keys of a serial keyspace.
+fn lists_decisions(request: &ReadFeed, feed: &Feed) -> bool {
+    let is_whole = request.keys == KeyFilter::default() && request.segment == Segment::default();
+    is_whole && feed.keyspace.id.is_serial() && feed.states_max > 0
 }
