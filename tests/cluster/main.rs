@@ -70,6 +70,7 @@ mod contexts;
 mod sessions;
 mod sick_nodes;
 mod single;
+mod transactions;
 mod typed;
 mod data_types;
 

@@ -17,6 +17,7 @@ mod pubsub;
 mod round_trips;
 mod selection;
 mod tools;
+mod transactions;
 
 mod grammar;
 pub(crate) mod connection;

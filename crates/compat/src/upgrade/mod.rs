@@ -11,6 +11,7 @@
 mod backups;
 mod commands;
 mod counters;
+mod transactions;
 mod finalization;
 mod loadgen;
 mod writer;
@@ -91,12 +92,15 @@ impl Upgrade<'_> {
         let cluster = self.cluster;
         join_all(self.writers.iter().map(Writer::progress)).await;
         counters::create(cluster).await?;
+        transactions::create(cluster).await?;
+        transactions::check_refused(cluster).await?;
         commands::check(cluster, "old").await?;
         finalization::check_all_old(cluster).await?;
         self.verify("all nodes are old").await?;
         self.upgrade().await?;
         self.roll_back().await?;
         self.upgrade_again().await?;
+        transactions::check_refused(cluster).await?;
         finalization::finalize(cluster).await?;
         self.verify("the upgrade is finalized").await?;
         self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
@@ -107,6 +111,7 @@ impl Upgrade<'_> {
             self.restart(2, Build::Old).await?;
         }
         self.restart(2, Build::New).await?;
+        transactions::finish(cluster).await?;
         counters::finish(cluster).await
     }
 

@@ -28,7 +28,7 @@ fn impatient_clients_free_the_keys_of_a_dead_driver() {
 
 #[test]
 #[ignore = "slow"]
-fn the_census_finishes_a_commit_that_nobody_meets() {
+fn the_census_finishes_a_commit_that_no_request_meets() {
     Scenario::nodes(3)
         .adjusted(|plan| plan.knobs.purge_after_ms = Some(20_000))
         .seeds(1..=4)

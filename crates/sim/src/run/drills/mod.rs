@@ -91,7 +91,7 @@ pub enum Drill {
     NewcomerBesideFullDisk,
     /// The driver of a transaction dies with its locks, and a client with a short timeout reads the keys. Needs three nodes.
     DeadDriversLock,
-    /// The driver dies just after its commit, and nobody uses the keys. Needs three nodes, and a `purge_after` of about 20 s.
+    /// The driver dies just after its commit, and no client uses the keys. Needs three nodes, and a `purge_after` of about 20 s.
     UnfinishedCommit,
     /// Three datacenters of one node run transactions on overlapping keys.
     ContendedTransactions,

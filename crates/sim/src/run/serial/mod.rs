@@ -22,13 +22,14 @@ use std::time::Duration;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX};
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::Edit;
+use atoll_protocol::topology::{ClusterVersion, Edit};
 use atoll_protocol::wire::{ClusterView, KeyspaceRequest, Reply, Request};
 use bytes::Bytes;
 
 use super::epochs::RETRY_DELAY;
 use super::factors::other_factors;
 use super::keyspaces::wanted;
+use super::recovery::await_version;
 use super::visitor::PATIENCE;
 use crate::check::promise;
 use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
@@ -67,6 +68,10 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     let DataFeatures { serial_clients, redis_clients, .. } = world.plan().workload.data;
     if serial_clients == 0 {
         return if redis_clients == 0 { Serial::None } else { start_collections(world) };
+    }
+    if world.plan().workload.data.transaction_clients > 0 && world.plan().knobs.old_nodes.is_empty()
+    {
+        await_version(world, ClusterVersion::V7);
     }
     let id = id_of(world, keyspace(), Conflict::Lww).to_serial();
     create(

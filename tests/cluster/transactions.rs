@@ -1,0 +1,158 @@
+//! Transactions through the command line, the SDK and HTTP.
+
+use atoll_client::{BatchResult, Error, ErrorKind, Level, RequestId};
+use futures_util::future::try_join_all;
+use serde_json::json;
+
+use crate::gateway::Gateway;
+use crate::grants::{run, shop};
+use crate::harness::{Cli, Cluster, Outcome, Seats, until};
+use crate::serial::serial;
+
+const ORDER: &str = r#"{"op": "set", "key": "order/1", "value": "2 tea", "if_absent": true}
+{"op": "add", "key": "stock/tea", "by": -2, "at_least": 0}"#;
+
+/// Creates the serial keyspace `s`, and waits until the cluster has finalized itself.
+async fn transactional(cluster: &Cluster) -> Cli {
+    let cli = serial(cluster).await;
+    until("transactions are enabled", async || {
+        let read = atomic(&cli, r#"{"op": "get", "key": "any"}"#, &[]).await;
+        (read.code == Some(0)).then_some(()).ok_or(format!("{read:?}"))
+    })
+    .await;
+    cli
+}
+
+async fn atomic(cli: &Cli, lines: &str, options: &[&str]) -> Outcome {
+    cli.run_with_input(&[&["batch", "--atomic"], options].concat(), lines.as_bytes()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_order_takes_its_stock_once_or_not_at_all() {
+    let cluster = Cluster::single().await;
+    let cli = transactional(&cluster).await;
+    atomic(&cli, ORDER, &[]).await.expect_code(9).expect_words(&["wrote nothing", "line 2"]);
+    run(&cli, "get order/1").await.expect_code(3);
+
+    run(&cli, "set stock/tea 5").await.expect_code(0);
+    let id = RequestId::new().to_string();
+    let first = atomic(&cli, ORDER, &["--once", &id]).await.expect_code(0);
+    assert_eq!(atomic(&cli, ORDER, &["--once", &id]).await.expect_code(0).text(), first.text());
+    atomic(&cli, ORDER, &[]).await.expect_code(9).expect_words(&["line 1"]);
+    atomic(&cli, r#"{"op": "delete", "key": "stock/tea"}"#, &["--once", &id])
+        .await
+        .expect_code(2)
+        .expect_words(&["already used"]);
+    assert_eq!(run(&cli, "get stock/tea -o raw").await.text(), "3");
+    assert_eq!(run(&cli, "scan -o json").await.text().lines().count(), 2, "decisions are hidden");
+
+    run(&cli, "backup keygen key.txt").await.expect_code(0);
+    let backups = cluster
+        .cli()
+        .with_env("ATOLL_BACKUP_REPOSITORY", cluster.path("repository"))
+        .with_env("ATOLL_BACKUP_KEY_FILE", cluster.path("key.txt"));
+    run(&backups, "backup create").await.expect_code(0);
+    run(&backups, "backup restore -k s --as copy")
+        .await
+        .expect_code(0)
+        .expect_words(&["restored only in part", "--whole"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_atomic_batch_writes_nothing_and_names_the_cause() {
+    let cluster = Cluster::single().await;
+    let cli = transactional(&cluster).await;
+    let set = |key: &str| format!("{}\n", json!({"op": "set", "key": key, "value": "v"}));
+    for (lines, options, cause) in [
+        (set("a") + &set("a"), &[][..], "repeats the key"),
+        ((0..101).map(|key| set(&key.to_string())).collect(), &[], "1 to 100 keys"),
+        (set("a") + r#"{"op": "get", "key": "b"}"#, &[], "only gets"),
+        (set("a") + r#"{"op": "touch", "key": "b", "ttl": "1h"}"#, &[], "line 2"),
+        (set("a"), &["--level", "ALL"], "above QUORUM"),
+        (set("a"), &["-k", "default"], "serial keyspace"),
+    ] {
+        atomic(&cli, &lines, options).await.expect_code(2).expect_words(&[cause]);
+    }
+    run(&cli, "keyspace grant s shop read").await.expect_code(0);
+    atomic(&shop(&cluster), &set("a"), &["-k", "s"]).await.expect_code(7);
+    atomic(&shop(&cluster), r#"{"op": "get", "key": "a"}"#, &["-k", "s"]).await.expect_code(0);
+    assert_eq!(run(&cli, "scan -o json").await.text(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_repeats_the_result_of_a_key_and_names_a_failed_operation() {
+    let mut cluster = Cluster::single().await;
+    let caller = Gateway::enable(&mut cluster, "").await;
+    transactional(&cluster).await;
+    let body = json!({"atomic": true, "operations": [{"op": "check", "key": "a", "if_absent": true}, {"op": "add", "key": "b", "by": 1, "at_most": 1}]});
+    let post = async |id: RequestId| {
+        caller
+            .send(&format!("POST /v1/keyspaces/s/batch\nIdempotency-Key: {id}"), body.to_string())
+            .await
+    };
+    let id = RequestId::new();
+    let first = post(id).await.is(200).json();
+    assert_eq!(post(id).await.is(200).json(), first);
+    let refused = post(RequestId::new()).await.json();
+    assert_eq!((&refused["code"], &refused["operation"]), (&json!("out-of-bounds"), &json!(1)));
+
+    let expired = post("017f22e2-79b0-7cc3-98c4-dc0c0c07398f".parse().unwrap()).await.json();
+    assert_eq!(
+        (&expired["code"], &expired["may_have_applied"]),
+        (&json!("request-expired"), &json!(true))
+    );
+
+    caller
+        .send(
+            "POST /v1/keyspaces/s/edit/tags",
+            json!({"type": "hash", "add": {"n": 2}}).to_string(),
+        )
+        .await
+        .is(200);
+    let read = json!({"atomic": true, "operations": [{"op": "get", "key": "b"}, {"op": "get", "key": "tags"}]}).to_string();
+    assert_eq!(
+        caller.send("POST /v1/keyspaces/s/batch", read.clone()).await.json()["operation"],
+        1
+    );
+    caller.send("POST /v1/keyspaces/s/batch?types=true", read).await.is(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn concurrent_functions_keep_the_total_with_each_node_down_in_turn() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    transactional(&cluster).await;
+    let accounts = cluster.client().await.keyspace("s");
+    let number = |text: Option<&bytes::Bytes>| {
+        text.map_or(0, |text| str::from_utf8(text).unwrap().parse::<i64>().unwrap())
+    };
+    let transfer = |from: &'static str, to: &'static str| {
+        accounts.transact_within(crate::harness::PATIENCE, move |tx| async move {
+            for (key, amount) in [(from, -1), (to, 1)] {
+                tx.set(key, (number(tx.get(key).await?.as_ref()) + amount).to_string());
+            }
+            Ok::<_, Error>(())
+        })
+    };
+    for node in 0..3 {
+        cluster.kill(node);
+        try_join_all([transfer("a", "b"), transfer("b", "c"), transfer("a", "c")]).await.unwrap();
+        cluster.restart(node).await;
+    }
+    let balances = accounts.batch().get("a").get("b").get("c").atomic().await.unwrap();
+    let balance = |result: &BatchResult| {
+        if let BatchResult::Found(found) = result {
+            number(found.bytes())
+        } else {
+            panic!("{result:?}")
+        }
+    };
+    assert_eq!(balances.iter().map(balance).collect::<Vec<_>>(), [-6, 0, 6]);
+
+    let refused =
+        accounts.batch().with(accounts.get("a").level(Level::All)).atomic().await.unwrap_err();
+    assert!(
+        matches!(refused, Error::NotCommitted { index: 0, .. })
+            && refused.kind() == ErrorKind::Invalid
+    );
+}
