@@ -24,9 +24,11 @@ HEADER = f"# Generated from aio.py by `{COMMAND}`. Do not edit.\n"
 NAMES = {
     "AsyncClient": "Client",
     "AsyncCodecKeyspace": "CodecKeyspace",
+    "AsyncCodecTransaction": "CodecTransaction",
     "AsyncFeed": "Feed",
     "AsyncIterator": "Iterator",
     "AsyncKeyspace": "Keyspace",
+    "AsyncTransaction": "Transaction",
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
     "asynccontextmanager": "contextmanager",
@@ -37,6 +39,9 @@ NAMES = {
 PHRASES = {
     r"from \. import _loop\n": "",
     r"\b_loop\.run\(\s*([\w.]+),\s*": r"\1.run(",
+    r"from asyncio import sleep": "from time import sleep",
+    r"\bAwaitable, ": "",
+    r"\bAwaitable\[(\w+)\]": r"\1",
     r"The asyncio client": "The blocking client",
     r"among event loops": "among threads",
 }

@@ -6,9 +6,16 @@ Start with connect(), or with connect_async() for asyncio.
 from ._base import Session
 from ._codecs import BYTES, JSON, TEXT, Codec
 from ._native import VERSION, Lease, request_id
-from .aio import AsyncClient, AsyncCodecKeyspace, AsyncKeyspace, connect_async
+from .aio import (
+    AsyncClient,
+    AsyncCodecKeyspace,
+    AsyncCodecTransaction,
+    AsyncKeyspace,
+    AsyncTransaction,
+    connect_async,
+)
 from .arguments import DELETE, KEEP, Credentials, Decision, Level
-from .blocking import Client, CodecKeyspace, Keyspace, connect
+from .blocking import Client, CodecKeyspace, CodecTransaction, Keyspace, Transaction, connect
 from .errors import (
     AtollError,
     AuthError,
@@ -41,6 +48,7 @@ from .feeds import AsyncFeed, Feed
 from .mirrors import Mirror
 from .operations import (
     Add,
+    Check,
     Delete,
     EditMap,
     EditSet,
@@ -89,15 +97,19 @@ __all__ = [
     "AnyValue",
     "AsyncClient",
     "AsyncCodecKeyspace",
+    "AsyncCodecTransaction",
     "AsyncFeed",
     "AsyncKeyspace",
+    "AsyncTransaction",
     "AtollError",
     "AuthError",
     "BatchError",
+    "Check",
     "Client",
     "ClosedError",
     "Codec",
     "CodecKeyspace",
+    "CodecTransaction",
     "ConditionFailedError",
     "ConflictError",
     "Credentials",
@@ -146,6 +158,7 @@ __all__ = [
     "TooManyTalliesError",
     "Touch",
     "TouchTyped",
+    "Transaction",
     "TypedItem",
     "TypedValue",
     "TypedVersions",

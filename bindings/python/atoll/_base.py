@@ -15,18 +15,21 @@ from .arguments import (
     Credentials,
     Data,
     Duration,
+    RequestId,
     check_range,
     to_bytes,
     to_seconds,
+    to_text,
 )
 from .errors import (
     AtollError,
     BatchError,
     InvalidError,
     LeaseLostError,
+    WrongTypeError,
 )
-from .operations import Change, Delete, Get, GetTyped, Operation, TouchTyped
-from .results import Result, TypedVersions, Versions, Written
+from .operations import Change, Check, Delete, Get, GetTyped, Operation, TouchTyped
+from .results import Result, TouchedCollection, TypedVersions, Versions, Written
 
 T = TypeVar("T")
 Call: TypeAlias = Generator[Request, Any, T]
@@ -56,6 +59,9 @@ class Target(NamedTuple):
         return written
 
     def delete(self, operation: Delete) -> Call[None]:
+        yield Request.one(self, operation._encoded)
+
+    def check(self, operation: Check) -> Call[None]:
         yield Request.one(self, operation._encoded)
 
     def get_many(self, keys: Iterable[Data], form: Format[T]) -> Call[list[T | None]]:
@@ -91,6 +97,20 @@ class Target(NamedTuple):
         )
         error.results = results
         raise error
+
+    def atomic(self, operations: Iterable[Operation], once: RequestId | None) -> Call[list[Result]]:
+        encoded = [operation._encoded for operation in operations]
+        if () in encoded:
+            raise InvalidError(
+                f"operation {encoded.index(())} is not a get, set, delete, addition or check"
+            )
+        results: list[Result] = yield Request.atomic(self, encoded, to_text(once))
+        for index, found in enumerate(results):
+            if isinstance(found, Versions) and found and type(found.values[0]) is TouchedCollection:
+                error = WrongTypeError(f"operation {index} has read a collection; use GetTyped")
+                error.operation = index
+                raise error
+        return results
 
     def apply(self, change: Change[T]) -> Call[T]:
         reply = (yield Request.one(self, change._encoded)) if change._encoded else None

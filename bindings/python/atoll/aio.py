@@ -1,9 +1,10 @@
 """The asyncio client."""
 
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from asyncio import sleep
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from os import PathLike
-from typing import TYPE_CHECKING, Any, Generic, cast
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from . import _loop
 from ._base import BaseClient, Call, T
@@ -11,14 +12,16 @@ from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
 from ._scans import Pager, Range
+from ._transact import Round, begin
 from ._update import Resolver, Update
-from .arguments import Credentials, Data, Decision, Duration, RequestId
-from .errors import AtollError
+from .arguments import Credentials, Data, Decision, Duration, RequestId, to_bytes
+from .errors import AtollError, ConditionFailedError, InvalidError
 from .feeds import AsyncFeed, FeedSource
 from .mirrors import Mirror, load_mirror
 from .operations import (
     Add,
     Change,
+    Check,
     Delete,
     EditMap,
     EditSet,
@@ -34,6 +37,8 @@ from .results import Item, Page, Result, TypedItem, TypedVersions, Updated, Vers
 
 if TYPE_CHECKING:
     from typing_extensions import Self
+
+R = TypeVar("R")
 
 
 class AsyncKeyspace(FeedSource[AsyncFeed]):
@@ -140,6 +145,19 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
                 Delete(key, context=context, if_present=if_present, if_version=if_version)
             )
         )
+
+    async def check(
+        self,
+        key: Data,
+        *,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> None:
+        """Raise ConditionFailedError unless a key of a serial keyspace meets the condition."""
+        check = Check(key, if_absent=if_absent, if_present=if_present, if_version=if_version)
+        await self._run(self._at(level).check(check))
 
     async def add(
         self,
@@ -314,10 +332,57 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         return await self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
 
     async def batch(
-        self, operations: Iterable[Operation], *, level: str | None = None
+        self,
+        operations: Iterable[Operation],
+        *,
+        level: str | None = None,
+        atomic: bool = False,
+        once: RequestId | None = None,
     ) -> list[Result]:
-        """Run operations concurrently, not atomically; raise BatchError if any fails."""
+        """Run operations concurrently, not atomically; raise BatchError if any fails.
+
+        With atomic, they are one transaction on up to 100 keys of a serial keyspace: either only
+        gets, or only sets, deletes, additions and checks. If a condition, bound or limit fails,
+        nothing is written, and its error has the index in .operation. An unknown outcome is
+        retried, by default for 5 s. For ten minutes, every atomic batch with the same
+        once=request_id() and operations gets the first result.
+        """
+        if atomic:
+            return await self._run(self._at(level).atomic(operations, once))
+        if once is not None:
+            raise InvalidError("once= needs atomic=True; otherwise, pass it to each Add or edit")
         return await self._run(self._at(level).batch(operations))
+
+    async def transact(
+        self,
+        function: Callable[["AsyncTransaction"], Awaitable[R]],
+        *,
+        timeout: Duration | None = None,
+    ) -> R:
+        """Run function as a transaction on up to 100 keys of a serial keyspace; return its result.
+
+        Its writes take effect together, and only if no key that it has read has changed. Otherwise
+        it runs again, so it must have no other effects. If it raises, nothing is written.
+
+        timeout covers all rounds. It defaults to that of keyspace(), or else to at least 5 s. If
+        other writers keep changing the keys until then, this raises ConditionFailedError.
+        """
+        rounds = await self._run(begin(self._target, timeout))
+        while True:
+            current = Round(rounds)
+            try:
+                result = await function(AsyncTransaction(self, current))
+            except Exception:
+                # The exception may come from gets that saw different states of the keyspace.
+                conflict = None
+                with suppress(AtollError):
+                    conflict = await self._conflict_of(current, current.verify())
+                if conflict is None:
+                    raise
+            else:
+                if (conflict := await self._conflict_of(current, current.commit())) is None:
+                    return result
+            await sleep(rounds.pause_after(conflict))
 
     def scan(
         self,
@@ -403,6 +468,14 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
             for item in (await self._run(pager.next_page())).items:
                 yield item
 
+    async def _conflict_of(self, current: Round, end: Call[None]) -> ConditionFailedError | None:
+        current.close()
+        try:
+            await self._run(end)
+        except ConditionFailedError as conflict:
+            return conflict
+        return None
+
     async def _run(self, call: Call[T]) -> T:
         try:
             request = next(call)
@@ -483,6 +556,17 @@ class AsyncCodecKeyspace(Generic[T]):
         update = Update(self.raw._at(level), key, ttl, keep_ttl)
         return await self.raw._run(update.attempt(self._form, change))
 
+    async def transact(
+        self,
+        function: Callable[["AsyncCodecTransaction[T]"], Awaitable[R]],
+        *,
+        timeout: Duration | None = None,
+    ) -> R:
+        """Run function as a transaction, and return its result."""
+        return await self.raw.transact(
+            lambda raw: function(AsyncCodecTransaction(raw, self._form)), timeout=timeout
+        )
+
     def scan(
         self,
         prefix: Data = b"",
@@ -516,6 +600,48 @@ class AsyncCodecKeyspace(Generic[T]):
         keys = Range(prefix, start, end, segment, reverse=reverse)
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(await self.raw._run(pager.next_page()))
+
+
+class AsyncTransaction:
+    """What the function of transact() reads and writes through."""
+
+    def __init__(self, keyspace: AsyncKeyspace, current: Round) -> None:
+        self._keyspace = keyspace
+        self._round = current
+
+    async def get(self, key: Data) -> bytes | None:
+        """Return the value or None, including this transaction's writes. A key is read once."""
+        return await self._keyspace._run(self._round.get(key))
+
+    def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
+        """Set the key when the transaction commits."""
+        self._round.write(key, to_bytes(value), ttl)
+
+    def delete(self, key: Data) -> None:
+        """Delete the key when the transaction commits."""
+        self._round.write(key, None)
+
+
+class AsyncCodecTransaction(Generic[T]):
+    """A transaction whose values are of type T."""
+
+    def __init__(self, raw: AsyncTransaction, form: Format[T]) -> None:
+        self.raw = raw
+        """The same transaction without the codec."""
+        self._form = form
+
+    async def get(self, key: Data) -> T | None:
+        """Return the value or None, including this transaction's writes. A key is read once."""
+        data = await self.raw.get(key)
+        return None if data is None else self._form.decode(key, data)
+
+    def set(self, key: Data, value: T, *, ttl: Duration | None = None) -> None:
+        """Set the key when the transaction commits."""
+        self.raw.set(key, self._form.encode(value), ttl=ttl)
+
+    def delete(self, key: Data) -> None:
+        """Delete the key when the transaction commits."""
+        self.raw.delete(key)
 
 
 class AsyncClient(BaseClient[AsyncKeyspace]):

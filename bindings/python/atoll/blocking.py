@@ -2,23 +2,26 @@
 """The blocking client."""
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from os import PathLike
-from typing import TYPE_CHECKING, Any, Generic, cast
+from time import sleep
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from ._base import BaseClient, Call, T
 from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
 from ._scans import Pager, Range
+from ._transact import Round, begin
 from ._update import Resolver, Update
-from .arguments import Credentials, Data, Decision, Duration, RequestId
-from .errors import AtollError
+from .arguments import Credentials, Data, Decision, Duration, RequestId, to_bytes
+from .errors import AtollError, ConditionFailedError, InvalidError
 from .feeds import Feed, FeedSource
 from .mirrors import Mirror, load_mirror
 from .operations import (
     Add,
     Change,
+    Check,
     Delete,
     EditMap,
     EditSet,
@@ -34,6 +37,8 @@ from .results import Item, Page, Result, TypedItem, TypedVersions, Updated, Vers
 
 if TYPE_CHECKING:
     from typing_extensions import Self
+
+R = TypeVar("R")
 
 
 class Keyspace(FeedSource[Feed]):
@@ -138,6 +143,19 @@ class Keyspace(FeedSource[Feed]):
                 Delete(key, context=context, if_present=if_present, if_version=if_version)
             )
         )
+
+    def check(
+        self,
+        key: Data,
+        *,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> None:
+        """Raise ConditionFailedError unless a key of a serial keyspace meets the condition."""
+        check = Check(key, if_absent=if_absent, if_present=if_present, if_version=if_version)
+        self._run(self._at(level).check(check))
 
     def add(
         self,
@@ -309,9 +327,58 @@ class Keyspace(FeedSource[Feed]):
         """
         return self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
 
-    def batch(self, operations: Iterable[Operation], *, level: str | None = None) -> list[Result]:
-        """Run operations concurrently, not atomically; raise BatchError if any fails."""
+    def batch(
+        self,
+        operations: Iterable[Operation],
+        *,
+        level: str | None = None,
+        atomic: bool = False,
+        once: RequestId | None = None,
+    ) -> list[Result]:
+        """Run operations concurrently, not atomically; raise BatchError if any fails.
+
+        With atomic, they are one transaction on up to 100 keys of a serial keyspace: either only
+        gets, or only sets, deletes, additions and checks. If a condition, bound or limit fails,
+        nothing is written, and its error has the index in .operation. An unknown outcome is
+        retried, by default for 5 s. For ten minutes, every atomic batch with the same
+        once=request_id() and operations gets the first result.
+        """
+        if atomic:
+            return self._run(self._at(level).atomic(operations, once))
+        if once is not None:
+            raise InvalidError("once= needs atomic=True; otherwise, pass it to each Add or edit")
         return self._run(self._at(level).batch(operations))
+
+    def transact(
+        self,
+        function: Callable[["Transaction"], R],
+        *,
+        timeout: Duration | None = None,
+    ) -> R:
+        """Run function as a transaction on up to 100 keys of a serial keyspace; return its result.
+
+        Its writes take effect together, and only if no key that it has read has changed. Otherwise
+        it runs again, so it must have no other effects. If it raises, nothing is written.
+
+        timeout covers all rounds. It defaults to that of keyspace(), or else to at least 5 s. If
+        other writers keep changing the keys until then, this raises ConditionFailedError.
+        """
+        rounds = self._run(begin(self._target, timeout))
+        while True:
+            current = Round(rounds)
+            try:
+                result = function(Transaction(self, current))
+            except Exception:
+                # The exception may come from gets that saw different states of the keyspace.
+                conflict = None
+                with suppress(AtollError):
+                    conflict = self._conflict_of(current, current.verify())
+                if conflict is None:
+                    raise
+            else:
+                if (conflict := self._conflict_of(current, current.commit())) is None:
+                    return result
+            sleep(rounds.pause_after(conflict))
 
     def scan(
         self,
@@ -396,6 +463,14 @@ class Keyspace(FeedSource[Feed]):
         while pager.has_more():
             yield from (self._run(pager.next_page())).items
 
+    def _conflict_of(self, current: Round, end: Call[None]) -> ConditionFailedError | None:
+        current.close()
+        try:
+            self._run(end)
+        except ConditionFailedError as conflict:
+            return conflict
+        return None
+
     def _run(self, call: Call[T]) -> T:
         try:
             request = next(call)
@@ -476,6 +551,17 @@ class CodecKeyspace(Generic[T]):
         update = Update(self.raw._at(level), key, ttl, keep_ttl)
         return self.raw._run(update.attempt(self._form, change))
 
+    def transact(
+        self,
+        function: Callable[["CodecTransaction[T]"], R],
+        *,
+        timeout: Duration | None = None,
+    ) -> R:
+        """Run function as a transaction, and return its result."""
+        return self.raw.transact(
+            lambda raw: function(CodecTransaction(raw, self._form)), timeout=timeout
+        )
+
     def scan(
         self,
         prefix: Data = b"",
@@ -509,6 +595,48 @@ class CodecKeyspace(Generic[T]):
         keys = Range(prefix, start, end, segment, reverse=reverse)
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(self.raw._run(pager.next_page()))
+
+
+class Transaction:
+    """What the function of transact() reads and writes through."""
+
+    def __init__(self, keyspace: Keyspace, current: Round) -> None:
+        self._keyspace = keyspace
+        self._round = current
+
+    def get(self, key: Data) -> bytes | None:
+        """Return the value or None, including this transaction's writes. A key is read once."""
+        return self._keyspace._run(self._round.get(key))
+
+    def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
+        """Set the key when the transaction commits."""
+        self._round.write(key, to_bytes(value), ttl)
+
+    def delete(self, key: Data) -> None:
+        """Delete the key when the transaction commits."""
+        self._round.write(key, None)
+
+
+class CodecTransaction(Generic[T]):
+    """A transaction whose values are of type T."""
+
+    def __init__(self, raw: Transaction, form: Format[T]) -> None:
+        self.raw = raw
+        """The same transaction without the codec."""
+        self._form = form
+
+    def get(self, key: Data) -> T | None:
+        """Return the value or None, including this transaction's writes. A key is read once."""
+        data = self.raw.get(key)
+        return None if data is None else self._form.decode(key, data)
+
+    def set(self, key: Data, value: T, *, ttl: Duration | None = None) -> None:
+        """Set the key when the transaction commits."""
+        self.raw.set(key, self._form.encode(value), ttl=ttl)
+
+    def delete(self, key: Data) -> None:
+        """Delete the key when the transaction commits."""
+        self.raw.delete(key)
 
 
 class Client(BaseClient[Keyspace]):

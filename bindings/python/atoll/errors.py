@@ -11,6 +11,9 @@ if TYPE_CHECKING:
 class AtollError(Exception):
     """The base class of all errors."""
 
+    operation: int | None = None
+    """After an atomic batch: the index of the operation whose condition, bound or limit failed."""
+
     def __init__(
         self,
         message: str,

@@ -147,6 +147,22 @@ class Delete(Operation):
         )
 
 
+class Check(Operation):
+    """Test one condition on a key of a serial keyspace, and write nothing. The result is None."""
+
+    def __init__(
+        self,
+        key: Data,
+        *,
+        if_absent: bool = False,
+        if_present: bool = False,
+        if_version: Expected = ...,
+    ) -> None:
+        super().__init__(
+            "check", key, if_absent=if_absent, if_present=if_present, if_version=if_version
+        )
+
+
 class Touch(Operation):
     """Extend a key's TTL. The result is a Versions."""
 

@@ -25,7 +25,7 @@ fn version_of(context: &str) -> Option<u64> {
     Some(context.parse::<atoll_client::Context>().ok()?.version()?.0)
 }
 
-/// Return a new ID for once=. Additions with the same ID count once, for ten minutes.
+/// Return a new ID for once=. Additions and atomic batches with the same ID apply once, for ten minutes.
 #[pyfunction]
 fn request_id() -> String {
     atoll_client::RequestId::new().to_string()

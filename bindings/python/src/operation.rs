@@ -36,6 +36,7 @@ enum Verb {
     Set,
     Put,
     Delete,
+    Check,
     Touch(Duration),
     TouchTyped(Duration),
 }
@@ -152,6 +153,10 @@ impl Plain {
             "set" => Verb::Set,
             "put" => Verb::Put,
             "delete" => Verb::Delete,
+            "check" if condition == Precondition::Always => {
+                return Err(invalid("a check needs if_absent, if_present or if_version"));
+            }
+            "check" => Verb::Check,
             "touch" => Verb::Touch(required_ttl()?),
             "touch_typed" => Verb::TouchTyped(required_ttl()?),
             other => return Err(invalid(format!("unknown operation `{other}`"))),
@@ -186,6 +191,7 @@ impl Plain {
         match verb {
             Verb::Get => read!(keyspace.get(key)),
             Verb::GetTyped => read!(keyspace.get(key).with_types()),
+            Verb::Check => read!(keyspace.check(key, self.condition)),
             Verb::Touch(ttl) => read!(keyspace.touch(key, *ttl)),
             Verb::TouchTyped(ttl) => read!(keyspace.touch(key, *ttl).with_types()),
             Verb::Set => write!(with!(

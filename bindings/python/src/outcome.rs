@@ -103,8 +103,15 @@ impl Outcome {
                     error.is_retryable(),
                     retry_after,
                 );
-                let exception = class_of(py, &error)?.call1(arguments)?;
-                match error {
+                let (cause, operation) = match error {
+                    Error::NotCommitted { index, cause, .. } => (*cause, Some(index)),
+                    error => (error, None),
+                };
+                let exception = class_of(py, &cause)?.call1(arguments)?;
+                if let Some(index) = operation {
+                    exception.setattr("operation", index)?;
+                }
+                match cause {
                     Error::ConditionFailed { current } => {
                         exception.setattr("version", current.map(|version| version.0))?
                     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{Batch, Cursor, Error, Keyspace};
+use atoll_client::{Batch, BatchResult, Cursor, Error, Keyspace, RequestId};
 use pyo3::prelude::*;
 
 use crate::feed::{Feed, NextPage};
@@ -28,6 +28,7 @@ pub(crate) enum Plan {
 pub(crate) enum Work {
     One(Operation),
     Batch(Vec<Operation>),
+    Atomic(Vec<Operation>, Option<RequestId>),
     Page(Range),
     FeedPage(NextPage),
     Mirror { prefix: Vec<u8>, bytes_max: usize, max_staleness: Duration },
@@ -73,6 +74,16 @@ impl Request {
             target,
             Work::Batch(operations.iter().map(Operation::parse).collect::<PyResult<_>>()?),
         )
+    }
+
+    #[staticmethod]
+    fn atomic(
+        target: RawTarget,
+        operations: Vec<Bound<'_, PyAny>>,
+        once: Option<String>,
+    ) -> PyResult<Self> {
+        let operations = operations.iter().map(Operation::parse).collect::<PyResult<_>>()?;
+        Self::data(target, Work::Atomic(operations, parse(once)?))
     }
 
     #[staticmethod]
@@ -171,15 +182,13 @@ impl Work {
                 Ok(operation.outcome(result))
             }
             Self::Batch(operations) => {
-                let requests =
-                    operations.iter().map(|operation| operation.build(keyspace, options));
-                let batch = requests.fold(keyspace.batch(), Batch::with);
-                let results = batch.await;
-                let outcomes = operations
-                    .iter()
-                    .zip(results)
-                    .map(|(operation, result)| operation.outcome(result));
-                Ok(Outcome::Batch(outcomes.collect()))
+                Ok(outcomes_of(operations, batch_of(operations, keyspace, options).await))
+            }
+            Self::Atomic(operations, once) => {
+                let batch = batch_of(operations, keyspace, options).atomic();
+                let batch =
+                    with!(batch, once(*once), deadline(options.timeout), trace(options.trace));
+                Ok(outcomes_of(operations, batch.await?.into_iter().map(Ok)))
             }
             Self::Lookup(lookup) => lookup.execute(keyspace, options).await,
             Self::Timeout => {
@@ -227,4 +236,18 @@ impl Work {
             }
         }
     }
+}
+
+fn batch_of(operations: &[Operation], keyspace: &Keyspace, options: &Options) -> Batch {
+    let requests = operations.iter().map(|operation| operation.build(keyspace, options));
+    requests.fold(keyspace.batch(), Batch::with)
+}
+
+fn outcomes_of(
+    operations: &[Operation],
+    results: impl IntoIterator<Item = Result<BatchResult, Error>>,
+) -> Outcome {
+    let outcomes =
+        operations.iter().zip(results).map(|(operation, result)| operation.outcome(result));
+    Outcome::Batch(outcomes.collect())
 }

@@ -42,3 +42,8 @@ async def results_follow_the_arguments(keys: atoll.AsyncKeyspace) -> None:
     assert_type(await numbers.get("key"), int | None)
     assert_type((await numbers.scan_page()).items, list[tuple[bytes, int]])
     await numbers.set("key", "text")  # type: ignore[arg-type]
+
+
+def a_transaction_has_the_types_of_its_codec(keys: atoll.Keyspace) -> None:
+    assert_type(keys.transact(lambda tx: tx.get("key")), bytes | None)
+    assert_type(keys.with_codec(atoll.TEXT).transact(lambda tx: tx.get("key")), str | None)
