@@ -2,7 +2,7 @@
 
 import { AtollError, type Problem, UNKNOWN_DETAIL } from "./errors.js";
 import type { Parts, Request } from "./gateway.js";
-import { effectOf, type Step } from "./operations.js";
+import { effectOf, isRead, type Step } from "./operations.js";
 import { parse, type WireResult } from "./wire.js";
 
 type Results = [results: WireResult[], token?: string];
@@ -20,7 +20,23 @@ export function batchOf(steps: Step[], session: string | undefined): BatchReques
   return { ...request(steps, session, isRefusal), parts: partsOf(steps, session) };
 }
 
-function request(steps: Step[], session: string | undefined, failsAttempt: (error: Problem) => boolean): BatchRequest {
+/** One transaction. Its ID makes it safe to repeat, and it has no parts: the results of attempts are never merged. */
+export function atomicBatchOf(steps: Step[], session: string | undefined, id: string): BatchRequest {
+  return {
+    ...request(steps, session, () => true, { atomic: true }),
+    headers: { "idempotency-key": id },
+    effect: steps.every(isRead) ? "read" : "idempotent",
+    // A gateway also names the operation that it finds invalid, which says nothing about other attempts.
+    isResult: ({ operation, code }) => operation !== undefined && code !== "invalid-request",
+  };
+}
+
+function request(
+  steps: Step[],
+  session: string | undefined,
+  failsAttempt: (error: Problem) => boolean,
+  members: { atomic?: true } = {},
+): BatchRequest {
   const operations = steps.map(({ op, key, value, edit, params }) => {
     return { op, key_base64: key.toString("base64"), value_base64: value?.toString("base64"), edit, ...params };
   });
@@ -29,7 +45,7 @@ function request(steps: Step[], session: string | undefined, failsAttempt: (erro
     method: "POST",
     route: "batch",
     params: { types: true },
-    body: JSON.stringify({ operations, session }),
+    body: JSON.stringify({ ...members, operations, session }),
     effect: effectOf(steps),
     decode({ body }) {
       const { results, session } = parse<{ results: WireResult[]; session?: string }>(body);
@@ -42,7 +58,8 @@ function request(steps: Step[], session: string | undefined, failsAttempt: (erro
 }
 
 function partsOf(steps: Step[], session: string | undefined): Parts<Results> {
-  const isWrite = (index: number): boolean => steps[index]?.op !== "get";
+  const writes = steps.map((step) => !isRead(step));
+  const isWrite = (index: number): boolean => writes[index] ?? false;
   return {
     // Two tokens cannot be merged, and a session must cover every result that it returns.
     isIncomplete: ([results]) => session === undefined && results.some(({ error }, index) => error && isWrite(index)),

@@ -8,6 +8,7 @@ export interface Problem {
   may_have_applied?: boolean;
   retry_after?: number;
   version?: string;
+  operation?: number;
 }
 
 export const UNKNOWN_DETAIL = "the write may or may not have been applied; read the key before you repeat it";
@@ -25,6 +26,8 @@ export class AtollError extends Error {
   readonly retryAfterMs: number | undefined;
   /** With `condition-failed`: the current version, or null if the key has no value. */
   readonly version: bigint | null;
+  /** After an atomic batch: the index of the operation that has failed, if the error is that of one. */
+  readonly operation: number | undefined;
 
   constructor(problem: Problem, cause?: unknown) {
     super(problem.detail, cause === undefined ? {} : { cause });
@@ -33,6 +36,7 @@ export class AtollError extends Error {
     this.mayHaveApplied = problem.may_have_applied ?? false;
     this.retryAfterMs = problem.retry_after === undefined ? undefined : problem.retry_after * 1000;
     this.version = problem.version ? BigInt(problem.version) : null;
+    this.operation = problem.operation;
   }
 
   /** For `JSON.stringify`, which refuses a bigint: versions and sums become decimal text. */

@@ -20,6 +20,8 @@ const BACKOFF_MS_MAX = 1000;
 
 /** How a gateway of an earlier release refuses what its batches lack. It has run none of the operations. */
 const UNKNOWN_IN_BATCH = /^operations\[\d+\]: unknown (field `if_(version|absent|present)`|variant `(add|edit)`)/;
+const UNKNOWN_TRANSACTION =
+  /^(the body must be JSON .*: unknown field `atomic`|operations\[\d+\]: unknown variant `check`)/;
 
 export class Flight<R> {
   readonly #hedgeMs: number;
@@ -57,6 +59,7 @@ export class Flight<R> {
         if (cancel() && request.effect !== "read") this.#mayHaveApplied = true;
     }
     if (result) return this.#mayHaveApplied && request.parts ? request.parts.doubt(result.value) : result.value;
+    if (this.#last && request.isResult?.(this.#last)) throw this.#last;
     const error = selector.isClosed ? invalid("the client is closed") : deadline.error(this.#last);
     throw this.#mayHaveApplied ? unknownOutcome(error) : error;
   }
@@ -132,9 +135,9 @@ export class Flight<R> {
       this.request.feed?.refusing.add(gateway);
       if (hasOthers()) return true;
     }
-    const isOldBatch = error.code === "invalid-request" && UNKNOWN_IN_BATCH.test(error.message);
-    this.#last = isOldBatch ? needsUpgrade(gateway, error) : error;
-    if (isOldBatch || error.code === "route-not-found") {
+    const lacking = lackingFeature(error);
+    this.#last = lacking ? needsUpgrade(gateway, lacking, error) : error;
+    if (lacking || error.code === "route-not-found") {
       // During an upgrade, another gateway may have the feature.
       selector.failed(gateway, error);
       return hasOthers();
@@ -158,7 +161,13 @@ export class Flight<R> {
   }
 }
 
-function needsUpgrade({ url }: Gateway, cause: AtollError): AtollError {
-  const detail = `${url} is too old for conditions, additions and edits in a batch, and wrote nothing; upgrade its node`;
+function lackingFeature({ code, message }: AtollError): string | undefined {
+  if (code !== "invalid-request") return undefined;
+  if (UNKNOWN_TRANSACTION.test(message)) return "atomic batches and checks";
+  return UNKNOWN_IN_BATCH.test(message) ? "conditions, additions and edits in a batch" : undefined;
+}
+
+function needsUpgrade({ url }: Gateway, feature: string, cause: AtollError): AtollError {
+  const detail = `${url} is too old for ${feature}, and wrote nothing; upgrade its node`;
   return new AtollError({ code: cause.code, status: cause.status, detail }, cause);
 }

@@ -32,6 +32,8 @@ export interface Request<R> {
   /** Shared by the polls of one feed. */
   feed?: FeedRoute;
   parts?: Parts<R>;
+  /** Whether an error is the stored result of the request's ID, and so the result of every attempt. */
+  isResult?(error: AtollError): boolean;
   /** Converts a success. It may throw an `AtollError` to fail the attempt. */
   decode(reply: Reply): R;
 }

@@ -5,10 +5,19 @@ export { bytes, type Codec, type Data, json, text } from "./codecs.js";
 export type { Collection, Entry, SiblingRule } from "./entry.js";
 export { AtollError, BatchError } from "./errors.js";
 export type { Attempt, AttemptHook, AttemptResult } from "./hook.js";
-export type { FeedOptions, FeedPage, Keyspace, KeyspaceOptions, ScanOptions, ScanPage } from "./keyspace.js";
+export type {
+  BatchOptions,
+  FeedOptions,
+  FeedPage,
+  Keyspace,
+  KeyspaceOptions,
+  ScanOptions,
+  ScanPage,
+} from "./keyspace.js";
 export type {
   Added,
   AddOptions,
+  Check,
   Condition,
   Edit,
   Edited,
@@ -21,4 +30,5 @@ export type {
 export { requestId } from "./operations.js";
 export type { CallOptions, Level } from "./scope.js";
 export { Session } from "./session.js";
+export type { Transaction } from "./transact.js";
 export { DELETE, KEEP, type UpdateOptions, type Updater } from "./update.js";

@@ -8,6 +8,7 @@ import type { FeedRoute } from "./gateway.js";
 import type {
   Added,
   AddOptions,
+  Check,
   Condition,
   Edit,
   Edited,
@@ -17,10 +18,11 @@ import type {
   SetOptions,
   Written,
 } from "./operations.js";
-import { isSkipped, resultOf, stepOf } from "./operations.js";
-import { type CallOptions, lookup, runBatch, runOne, type Scope, send } from "./scope.js";
+import { isRead, isSkipped, resultOf, stepOf } from "./operations.js";
+import { type CallOptions, lookup, runAtomic, runBatch, runOne, type Scope, send } from "./scope.js";
 import type { Selector } from "./selector.js";
 import type { Session } from "./session.js";
+import { type Transaction, transact } from "./transact.js";
 import { Update, type UpdateOptions, type Updater } from "./update.js";
 import {
   bytesOf,
@@ -45,6 +47,13 @@ export interface KeyspaceOptions<T> extends Omit<CallOptions, "signal" | "tracep
   siblings?: SiblingRule<T>;
   /** It covers all calls except scans and feeds. */
   session?: Session;
+}
+
+export interface BatchOptions extends CallOptions {
+  /** Run the batch as one transaction of a serial keyspace. */
+  atomic?: boolean;
+  /** From `requestId()`. For ten minutes, every atomic batch with this ID and the same operations gets the first result. */
+  once?: string;
 }
 
 interface PageOptions extends CallOptions {
@@ -91,6 +100,8 @@ export interface FeedPage<T> {
 
 type Order = CallOptions & { lowestFirst?: boolean };
 type Results<T, O extends readonly Operation<T>[]> = { -readonly [I in keyof O]: Result<T, O[I]["op"]> };
+type Checked<T, O extends readonly (Operation<T> | Check)[]> = { -readonly [I in keyof O]: ResultOf<T, O[I]["op"]> };
+type ResultOf<T, Op> = Op extends Operation<T>["op"] ? Result<T, Op> : undefined;
 
 /** A handle for one keyspace, with values of type `T`. Handles are cheap, and share their client's connections. */
 export class Keyspace<T> {
@@ -143,6 +154,11 @@ export class Keyspace<T> {
     return this.#run({ op: "touch", key, ttlMs }, options);
   }
 
+  /** Throws `condition-failed` unless a key of a serial keyspace meets the condition. It writes nothing. */
+  async check(key: Data, options: Omit<Condition, "context"> & CallOptions): Promise<void> {
+    await this.#run({ op: "check", key }, options);
+  }
+
   /** Adds to a counter in a merged or serial keyspace. */
   add(key: Data, by: number | bigint, options: AddOptions & CallOptions = {}): Promise<Added> {
     // biome-ignore lint/complexity/noArguments: an omitted amount is 1, but an undefined one is refused.
@@ -163,24 +179,49 @@ export class Keyspace<T> {
     return new Update(scope, this.#format, toBuffer(key), change, rest).run();
   }
 
-  /** Runs up to 1,000 operations, not atomically. Throws a `BatchError` with all results if some fail. */
-  async batch<const O extends readonly Operation<T>[]>(
-    operations: O,
-    options: CallOptions = {},
-  ): Promise<Results<T, O>> {
+  /**
+   * Runs `run` as a transaction on up to 100 keys of a serial keyspace, at `QUORUM`, and returns its result.
+   *
+   * Its writes take effect together, and only if no key that it has read has changed. Otherwise it runs again, so it must
+   * have no other effects. If it throws, nothing is written. Conflicts that last until the timeout are `condition-failed`.
+   */
+  async transact<R>(
+    run: (transaction: Transaction<T>) => R | Promise<R>,
+    options: Omit<CallOptions, "level"> = {},
+  ): Promise<R> {
     const [scope, unknown] = this.#begin(options);
+    refuseUnknown("level" in options ? { level: options.level } : unknown);
+    return transact(scope, this.#format, run);
+  }
+
+  /** Runs up to 1,000 operations, not atomically. Throws a `BatchError` with all results if some fail. */
+  batch<const O extends readonly Operation<T>[]>(operations: O, options?: CallOptions): Promise<Results<T, O>>;
+  /**
+   * With `atomic`, runs one transaction on up to 100 keys: either only gets, or only sets, deletes, additions and checks.
+   * If a condition, bound or limit fails, nothing is written, and its `AtollError` has the index in `operation`.
+   */
+  batch<const O extends readonly (Operation<T> | Check)[]>(
+    operations: O,
+    options?: BatchOptions,
+  ): Promise<Checked<T, O>>;
+  async batch(operations: readonly (Operation<T> | Check)[], options: BatchOptions = {}): Promise<unknown> {
+    const [scope, { atomic = false, once, ...unknown }] = this.#begin(options);
     refuseUnknown(unknown);
+    if (typeof atomic !== "boolean")
+      throw invalid(`\`atomic\` must be true or false, not ${JSON.stringify(String(atomic))}`);
+    if (once !== undefined && !atomic)
+      throw invalid("`once` needs `atomic: true`; otherwise, pass it with each addition");
     const steps = operations.map((operation) => stepOf(operation, this.#format.codec));
-    const replies = await runBatch(scope, steps);
+    const replies = await (atomic ? runAtomic(scope, steps, once) : runBatch(scope, steps));
     const results = steps.map((step, index) => {
       const reply = replies[index] ?? {};
       return reply.error ? new AtollError(reply.error) : resultOf(step, reply, this.#format);
     });
     const errors = results.filter((result) => result instanceof AtollError);
-    if (!errors[0]) return results as Results<T, O>;
+    if (!errors[0]) return results;
     const detail = `${errors.length} of ${steps.length} operations failed; the first: ${errors[0].message}`;
     const may_have_applied = steps.some(
-      (step, index) => replies[index]?.error?.may_have_applied ?? (step.op !== "get" && !isSkipped(step)),
+      (step, index) => replies[index]?.error?.may_have_applied ?? (!isRead(step) && !isSkipped(step)),
     );
     throw new BatchError({ code: "batch", detail, may_have_applied }, results);
   }
@@ -305,12 +346,12 @@ export class Keyspace<T> {
     return [{ selector: this.#selector, keyspace: this.name, level, session, deadline, traceparent }, rest];
   }
 
-  async #run<O extends Operation<T>>(operation: O, options: CallOptions): Promise<Result<T, O["op"]>> {
+  async #run<O extends Operation<T> | Check>(operation: O, options: CallOptions): Promise<ResultOf<T, O["op"]>> {
     const [scope, rest] = this.#begin(options);
     const step = stepOf({ ...rest, ...operation }, this.#format.codec);
     // The gateway would take it for an unconditional write.
     if (step.params.context === null) throw invalid("`context` is null; pass that of a read, or omit the option");
-    return resultOf(step, await runOne(scope, step), this.#format) as Result<T, O["op"]>;
+    return resultOf(step, await runOne(scope, step), this.#format) as ResultOf<T, O["op"]>;
   }
 
   #lookup(key: Data, params: Params, options: Order): Promise<WireLookup> {

@@ -58,6 +58,12 @@ export type Operation<T> = { key: Data } & (
   | ({ op: "edit"; edit: Edit } & EditOptions)
 );
 
+/** An operation of a batch that tests one condition in a serial keyspace, and writes nothing. Its result is undefined. */
+export interface Check extends Omit<Condition, "context"> {
+  op: "check";
+  key: Data;
+}
+
 export interface Written {
   context: string;
   /** The new version, in a serial keyspace. */
@@ -91,7 +97,7 @@ export type Result<T, Op extends Operation<T>["op"] = Operation<T>["op"]> = {
 
 /** An encoded operation. `params` have the names that a batch uses. */
 export interface Step {
-  op: Operation<unknown>["op"];
+  op: Operation<unknown>["op"] | Check["op"];
   key: Buffer;
   value?: Buffer;
   edit?: object;
@@ -100,7 +106,7 @@ export interface Step {
   params: Record<string, string | number | boolean | undefined>;
 }
 
-type AnyOperation<T> = Pick<Operation<T>, "op" | "key"> &
+type AnyOperation<T> = Pick<Operation<T> | Check, "op" | "key"> &
   SetOptions &
   AddOptions & { value?: T; by?: Amount; edit?: Edit };
 type AnyEdit = {
@@ -150,13 +156,22 @@ export function isSkipped({ op, isEmptyEdit = false }: Step): boolean {
   return isEmptyEdit && op === "edit";
 }
 
+export function isRead({ op }: Step): boolean {
+  return op === "get" || op === "check";
+}
+
 export function effectOf(steps: Step[]): Request<unknown>["effect"] {
-  if (steps.every(({ op }) => op === "get")) return "read";
-  const isIdempotent = ({ op, params }: Step): boolean => op === "get" || op === "touch" || !!params.request_id;
+  if (steps.every(isRead)) return "read";
+  const isIdempotent = (step: Step): boolean => isRead(step) || step.op === "touch" || !!step.params.request_id;
   return steps.every(isIdempotent) ? "idempotent" : "write";
 }
 
-export function resultOf<T>({ op, key, isEmptyEdit }: Step, result: WireResult, format: Format<T>): Result<T> {
+export function resultOf<T>(
+  { op, key, isEmptyEdit }: Step,
+  result: WireResult,
+  format: Format<T>,
+): Result<T> | undefined {
+  if (op === "check") return undefined;
   if (isEmptyEdit) return resultOf({ op: "edit", key, params: {} }, { edit: { sums: {}, repeated: false } }, format);
   const { context = "", version, siblings = 0, sum, repeated = false, edit } = result;
   if (op === "get" || op === "touch") return new Entry(key, result, format);

@@ -1,11 +1,11 @@
 // The requests of one call: they share its keyspace, level, session and deadline.
 
-import { batchOf, batchOfOne } from "./batch.js";
+import { atomicBatchOf, batchOf, batchOfOne } from "./batch.js";
 import type { Deadline } from "./deadline.js";
-import { hasCode } from "./errors.js";
+import { AtollError, hasCode, invalid } from "./errors.js";
 import { Flight } from "./failover.js";
 import type { Reply, Request } from "./gateway.js";
-import { effectOf, isSkipped, type Step } from "./operations.js";
+import { effectOf, isSkipped, requestId, type Step } from "./operations.js";
 import { type Selector, settingsOf } from "./selector.js";
 import { inTurn, type Session } from "./session.js";
 import { type Params, parse, type WireLookup, type WireResult } from "./wire.js";
@@ -39,6 +39,9 @@ type InSession<R> = Routed<[R, token?: string]>;
 /** A gateway accepts a longer session token only in the body of a batch. */
 const HEADER_TOKEN_BYTES_MAX = 8000;
 
+/** Enough to be a valid header. The gateway checks the version and the time. */
+const UUID = /^[\da-f-]{32,36}$/i;
+
 export function send<R>({ selector, keyspace, level, deadline, traceparent }: Scope, request: Routed<R>): Promise<R> {
   const params = { ...request.params, level };
   return new Flight(selector, { ...request, keyspace, params, traceparent }, deadline).run();
@@ -70,6 +73,16 @@ export async function runBatch(scope: Scope, steps: Step[]): Promise<WireResult[
   return steps.map((step) => (isSkipped(step) ? {} : (results.shift() ?? {})));
 }
 
+export async function runAtomic(scope: Scope, steps: Step[], id = requestId()): Promise<WireResult[]> {
+  if (typeof id !== "string" || !UUID.test(id)) throw invalid(`\`once\` must be the result of requestId(), not ${id}`);
+  const operation = steps.findIndex(({ isEmptyEdit }) => isEmptyEdit);
+  if (operation >= 0) {
+    const detail = `operation ${operation} is not a get, set, delete, addition or check`;
+    throw new AtollError({ code: "invalid-request", detail, operation });
+  }
+  return inSession(scope, (token) => send(scope, atomicBatchOf(steps, token, id)));
+}
+
 export function lookup(scope: Scope, params: Params): Promise<WireLookup> {
   const request: Routed<WireLookup> = {
     operation: "lookup",
@@ -85,6 +98,7 @@ export function lookup(scope: Scope, params: Params): Promise<WireLookup> {
 function needsBatch({ op, params }: Step, token = ""): boolean {
   // A proxy repeats a PUT or DELETE whose reply is lost, but not a POST.
   if (op === "set" || op === "delete") return true;
+  if (op === "check") return true;
   // The gateway refuses a condition on other operations, so it must see it.
   if (params.if_version ?? params.if_absent ?? params.if_present) return true;
   // A batch enforces or refuses an ID. The route of `add` may ignore it, and a retry would count twice.

@@ -1,0 +1,155 @@
+// Atomic batches and `transact`, against scripted gateways.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { requestId } from "atoll";
+import { batch, gateways, hangUp, ok, problem, silence, written } from "./gateways.js";
+
+/** @import { Answer } from "./gateways.js" */
+
+const ORDER = /** @type {const} */ ([
+  { op: "check", key: "user", ifVersion: 7n },
+  { op: "add", key: "stock", by: -2, min: 0 },
+]);
+const committed = batch({}, { context: "A", sum: "3" });
+const UNKNOWN = { code: "outcome-unknown", mayHaveApplied: true, operation: undefined };
+
+/** @type {(status: number, code: string, more?: object) => Answer} */
+const final = (status, code, more) => problem(status, code, { retry_after: undefined, ...more });
+const conflict = final(412, "condition-failed", { operation: 0 });
+const tooOld = final(400, "invalid-request", {
+  detail:
+    'the body must be JSON such as {"operations": []}: unknown field `atomic`, expected `operations` or `session`',
+});
+/** @type {(value: string, version: number) => Answer} */
+const found = (value, version) => ok(value, { etag: `"${version}"` });
+const missing = final(404, "key-not-found");
+/** @type {Answer} */
+const absent = (response) => missing(response.setHeader("atoll-context", "A"));
+
+/** @type {(received: { request: import("node:http").IncomingMessage }[]) => unknown[]} */
+const ids = (received) => [...new Set(received.flatMap(({ request }) => request.headers["idempotency-key"] ?? []))];
+
+test("an atomic batch is repeated whole, with the same ID", async (t) => {
+  const unknown = problem(504, "outcome-unknown", { may_have_applied: true });
+  const { keys, received } = await gateways(t, hangUp, unknown, problem(504, "timeout"), committed);
+  const [checked, { sum }] = await keys.batch(ORDER, { atomic: true });
+  assert.deepEqual([checked, sum, received.length], [undefined, 3n, 4]);
+  assert.match(ids(received).join(), /^[\da-f-]{14}7[\da-f-]{21}$/);
+  assert.equal(new Set(received.map(({ body }) => body)).size, 1);
+  assert.equal(JSON.parse(received[0]?.body ?? "").atomic, true);
+});
+
+test("a silent gateway is overtaken, with the caller's ID", async (t) => {
+  const { keys, received, asked } = await gateways(t, silence, committed);
+  const once = requestId();
+  await keys.batch(ORDER, { atomic: true, once, timeoutMs: 3000 });
+  assert.deepEqual([asked(), ids(received)], ["ab", [once]]);
+});
+
+test("only a stored result replaces an unknown outcome", async (t) => {
+  const { keys, script } = await gateways(t);
+  for (const [answer, expected] of /** @type {[Answer, object][]} */ ([
+    [conflict, { code: "condition-failed", mayHaveApplied: false, operation: 0 }],
+    [final(507, "quota-exceeded", { operation: 1 }), { code: "quota-exceeded", mayHaveApplied: false, operation: 1 }],
+    [final(507, "quota-exceeded"), UNKNOWN],
+    [final(403, "denied"), UNKNOWN],
+    [final(400, "request-expired"), UNKNOWN],
+    [final(400, "invalid-request", { operation: 1 }), UNKNOWN],
+  ])) {
+    script.push(hangUp, answer);
+    await assert.rejects(keys.batch(ORDER, { atomic: true }), expected);
+  }
+});
+
+test("an old gateway gets no other form of an atomic batch", async (t) => {
+  const { keys, received } = await gateways(t, tooOld, committed, tooOld, tooOld);
+  await keys.batch(ORDER, { atomic: true });
+  await assert.rejects(keys.batch(ORDER, { atomic: true }), { message: /too old for atomic/, mayHaveApplied: false });
+  assert.deepEqual([received.length, new Set(received.map(({ body }) => body)).size], [4, 1]);
+});
+
+test("wrong options of an atomic batch send nothing", async (t) => {
+  const { keys, received } = await gateways(t);
+  for (const options of /** @type {object[]} */ ([
+    { once: requestId() },
+    { atomic: "true" },
+    { atomic: null },
+    { atomic: true, once: "" },
+    { atomic: true, once: "order\n91" },
+  ])) {
+    await assert.rejects(keys.batch(ORDER, options), { code: "invalid-request" });
+  }
+  const empty = /** @type {const} */ ({ op: "edit", key: "tags", edit: { type: "set" } });
+  await assert.rejects(keys.batch([...ORDER, empty], { atomic: true }), { code: "invalid-request", operation: 2 });
+  await assert.rejects(
+    keys.transact(() => {}, /** @type {object} */ ({ level: "ONE" })),
+    { code: "invalid-request" },
+  );
+  assert.equal(received.length, 0);
+});
+
+test("a transaction checks its gets, and has a new ID after a conflict", async (t) => {
+  const script = [found("1", 5), absent, conflict, found("2", 6), absent, batch({}, {}, {})];
+  const { keys, received } = await gateways(t, ...script);
+  const result = await keys.transact(async (tx) => {
+    tx.set("a", `${await tx.get("a")}${await tx.get("a")}${(await tx.get("b")) ?? ""}`, { ttlMs: 5 });
+    tx.delete("c");
+    return [await tx.get("a"), await tx.get("c")];
+  });
+  assert.deepEqual([result, ids(received).length], [["22", undefined], 2]);
+  assert.ok(received.every(({ request }) => request.url?.includes("level=QUORUM")));
+  assert.deepEqual(JSON.parse(received[5]?.body ?? "").operations, [
+    { op: "set", key_base64: btoa("a"), value_base64: btoa("22"), ttl: "5ms", if_version: "6" },
+    { op: "delete", key_base64: btoa("c") },
+    { op: "check", key_base64: btoa("b"), if_absent: true },
+  ]);
+});
+
+test("an exception counts only if the gets belong to one state", async (t) => {
+  const round = [found("1", 5), absent];
+  const { keys, received } = await gateways(
+    t,
+    ...round,
+    batch({ version: 6 }, {}),
+    ...round,
+    batch({ version: 5 }, {}),
+  );
+  let rounds = 0;
+  const run = keys.transact(async (tx) => {
+    tx.set("c", `${await tx.get("a")}${await tx.get("b")}`);
+    throw new Error(`round ${++rounds}`);
+  });
+  await assert.rejects(run, { message: "round 2" });
+  assert.ok(received.every(({ body }) => !body.includes('"set"')));
+});
+
+test("a function does not run again after an unknown outcome", async (t) => {
+  const { keys } = await gateways(t, hangUp, final(403, "denied"));
+  let rounds = 0;
+  await assert.rejects(
+    keys.transact((tx) => tx.set("a", String(++rounds))),
+    UNKNOWN,
+  );
+  assert.equal(rounds, 1);
+});
+
+test("the timeout ends conflicts, and a function that hangs", async (t) => {
+  const { keys, received, script } = await gateways(t, ...Array(200).fill(conflict));
+  await assert.rejects(
+    keys.transact((tx) => tx.delete("a"), { timeoutMs: 1500 }),
+    { code: "condition-failed", mayHaveApplied: false },
+  );
+  assert.ok(received.length > 1 && script.length > 0);
+  await assert.rejects(
+    keys.transact(() => new Promise(() => {}), { timeoutMs: 20 }),
+    { code: "timeout" },
+  );
+});
+
+test("a transaction cannot be used after its function", async (t) => {
+  const { keys } = await gateways(t, written);
+  const tx = await keys.transact((tx) => tx);
+  assert.throws(() => tx.set("a", "x"), { message: /has ended/ });
+  await assert.rejects(tx.get("a"), { message: /has ended/ });
+});
