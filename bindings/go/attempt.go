@@ -41,7 +41,9 @@ type request[R any] struct {
 	effect effect
 	wait   time.Duration // of a long poll
 	feed   *feedRoute    // shared by the polls of one feed
-	parts  parts[R]      // nil unless it is a batch
+	parts  parts[R]      // nil unless it is a batch that is not atomic
+	// isResult reports whether an error is the stored result of the request's ID, and so that of every attempt. It may be nil.
+	isResult func(*Error) bool
 	// decode converts a success. It may return an *Error to fail the attempt.
 	decode func(reply) (R, error)
 }

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Batch collects up to 1,000 operations for one request. It is not atomic; operations on one key run in order.
+// Batch collects operations for one request, which [Batch.Run] runs key by key, and [Batch.RunAtomic] as a transaction.
 type Batch[T any] struct {
 	keyspace   Keyspace[T]
 	operations []operation
 }
 
-// Result is the result of one operation of a batch: Err, or the field for its kind.
+// Result is the result of one operation of a batch: Err, or the field for its kind. A check has only Err.
 type Result[T any] struct {
 	Err     error
 	Entry   Entry[T]
@@ -55,13 +55,44 @@ func (b *Batch[T]) Edit(key string, edit Edit, options ...Option) *Batch[T] {
 	return b.push(editOperation(key, edit, options))
 }
 
-// Run returns a result for each operation, in their order. If some fail, it returns all results
+// Check appends a [Keyspace.Check].
+func (b *Batch[T]) Check(key string, condition Option) *Batch[T] {
+	return b.push(newOperation("check", key, nil, condition))
+}
+
+// Run runs up to 1,000 operations, not atomically; those on one key run in order.
+// It returns a result for each operation, in their order. If some fail, it returns all results
 // and [ErrBatch]. With any other error, there are no results.
 func (b *Batch[T]) Run(ctx context.Context) ([]Result[T], error) {
 	responses, err := b.keyspace.scope.runBatch(ctx, b.operations)
 	if err != nil {
 		return nil, err
 	}
+	return b.results(responses)
+}
+
+// RunAtomic runs the batch as one transaction on up to 100 keys of a serial keyspace: either only reads, or only sets,
+// deletes, additions and checks. If a condition, bound or limit fails, nothing is written, there are no results, and
+// [FailedOperation] returns the index.
+//
+// An unknown outcome is retried until the timeout. The only option is [Once]: for ten minutes, every batch with the
+// same ID and operations gets the first result.
+func (b *Batch[T]) RunAtomic(ctx context.Context, options ...Option) ([]Result[T], error) {
+	id := NewRequestID()
+	for _, option := range options {
+		if option.name != "request_id" {
+			return nil, ErrInvalid.with("RunAtomic takes only Once, not %s", option.name)
+		}
+		id, _ = option.value.(string)
+	}
+	responses, err := b.keyspace.scope.runAtomic(ctx, b.operations, id)
+	if err != nil {
+		return nil, err
+	}
+	return b.results(responses)
+}
+
+func (b *Batch[T]) results(responses []response) ([]Result[T], error) {
 	results, mayHaveApplied := make([]Result[T], len(responses)), false
 	var failures []error
 	for i, r := range responses {
@@ -78,6 +109,7 @@ func (b *Batch[T]) Run(ctx context.Context) ([]Result[T], error) {
 		switch r.Key = o.key; o.op {
 		case "get", "touch":
 			results[i].Entry = b.keyspace.format.entry(r)
+		case "check":
 		case "add":
 			results[i].Added = Added{r.Sum, r.Repeated}
 		case "edit":

@@ -8,8 +8,18 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 )
+
+// Enough to be a valid header. The gateway checks the version and the time.
+var uuidSyntax = regexp.MustCompile(`^[\da-fA-F-]{32,36}$`)
+
+type batchBody struct {
+	Atomic     bool             `json:"atomic,omitempty"`
+	Operations []map[string]any `json:"operations"`
+	Session    string           `json:"session,omitempty"`
+}
 
 type batchResponse struct {
 	Results []response
@@ -27,7 +37,7 @@ type batchParts struct {
 func (s scope) runBatch(ctx context.Context, operations []operation) (results []response, err error) {
 	sent := slices.DeleteFunc(slices.Clone(operations), operation.isSkipped)
 	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
-		r, err := batchRequest(sent, token, func(r response) bool {
+		r, err := batchRequest(sent, batchBody{Session: token}, func(r response) bool {
 			return r.Error == nil || r.Error.RetryAfterSeconds == 0 || r.Error.MayHaveApplied
 		})
 		if err != nil {
@@ -49,9 +59,38 @@ func (s scope) runBatch(ctx context.Context, operations []operation) (results []
 	return results, nil
 }
 
+// runAtomic runs one transaction. Its ID makes it safe to repeat, and the results of attempts are never merged.
+func (s scope) runAtomic(ctx context.Context, operations []operation, id string) (results []response, err error) {
+	if !uuidSyntax.MatchString(id) {
+		return nil, ErrInvalid.with("Once needs the result of NewRequestID, not %q", id)
+	}
+	if i := slices.IndexFunc(operations, func(o operation) bool { return o.isEmptyEdit }); i >= 0 {
+		failure := ErrInvalid.with("operation %d is not a get, set, delete, addition or check", i)
+		failure.operation = &i
+		return nil, failure
+	}
+	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
+		r, err := batchRequest(operations, batchBody{Atomic: true, Session: token}, response.hasSucceeded)
+		if err != nil {
+			return "", err
+		}
+		// With the canonical spelling, net/http would resend the request itself, and hide that it may have been applied.
+		r.header = http.Header{"idempotency-key": {id}}
+		r.effect = min(r.effect, idempotent)
+		// A gateway also names the operation that it finds invalid, which says nothing about other attempts.
+		r.isResult = func(failure *Error) bool { return failure.operation != nil && failure.Code != ErrInvalid }
+		batch, err := r.send(ctx, s)
+		if err == nil {
+			results = batch.Results
+		}
+		return batch.Session, err
+	})
+	return results, err
+}
+
 // sendBatchOfOne lets the operation's error fail the attempt, as on a route of its own.
 func (s scope) sendBatchOfOne(ctx context.Context, o operation, token string) (batchResponse, error) {
-	r, err := batchRequest([]operation{o}, token, func(r response) bool { return r.Error == nil })
+	r, err := batchRequest([]operation{o}, batchBody{Session: token}, response.hasSucceeded)
 	if err != nil {
 		return batchResponse{}, err
 	}
@@ -60,7 +99,7 @@ func (s scope) sendBatchOfOne(ctx context.Context, o operation, token string) (b
 }
 
 // batchRequest returns a request whose attempt fails if no result isDecided.
-func batchRequest(operations []operation, token string, isDecided func(response) bool) (r request[batchResponse], err error) {
+func batchRequest(operations []operation, body batchBody, isDecided func(response) bool) (r request[batchResponse], err error) {
 	r = request[batchResponse]{name: "batch", method: http.MethodPost, route: "batch", query: url.Values{"types": {"true"}}}
 	for _, o := range operations {
 		if o.err != nil {
@@ -78,13 +117,12 @@ func batchRequest(operations []operation, token string, isDecided func(response)
 		}
 		return batch, err
 	}
-	body := map[string]any{"operations": convert(operations, operation.members)}
-	if token != "" {
-		body["session"] = token
-	}
+	body.Operations = convert(operations, operation.members)
 	r.body, err = json.Marshal(body)
 	return r, err
 }
+
+func (r response) hasSucceeded() bool { return r.Error == nil }
 
 func (p batchParts) isIncomplete(batch batchResponse) bool {
 	for i, o := range p.operations {

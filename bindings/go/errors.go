@@ -59,13 +59,23 @@ type Error struct {
 	// Version is the current version after ErrConditionFailed, or 0 if the key has no value.
 	Version uint64
 
-	cause error
+	operation *int
+	cause     error
 }
 
 // MayHaveApplied reports whether the call that returned err may have written something.
 func MayHaveApplied(err error) bool {
 	var failure *Error
 	return errors.As(err, &failure) && failure.MayHaveApplied
+}
+
+// FailedOperation returns the index of the operation that has failed an atomic batch, if err is the error of one.
+func FailedOperation(err error) (index int, ok bool) {
+	var failure *Error
+	if !errors.As(err, &failure) || failure.operation == nil {
+		return 0, false
+	}
+	return *failure.operation, true
 }
 
 func (c Code) Error() string { return "atoll: " + string(c) }
@@ -102,9 +112,11 @@ func (e *Error) because(cause error) *Error {
 type problem struct {
 	Error
 	RetryAfterSeconds int `json:"retry_after"`
+	Operation         *int
 }
 
 func (p problem) failure() *Error {
 	p.RetryAfter = time.Duration(p.RetryAfterSeconds) * time.Second
+	p.operation = p.Operation
 	return &p.Error
 }

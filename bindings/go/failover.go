@@ -28,6 +28,8 @@ const (
 // How a gateway of an earlier release refuses what its batches lack. It has run none of the operations.
 var unknownInBatch = regexp.MustCompile("^operations\\[\\d+\\]: unknown (field `(if_version|if_absent|if_present|by|edit)`|variant `(add|edit)`)")
 
+var unknownTransaction = regexp.MustCompile("^(the body must be JSON .*: unknown field `atomic`|operations\\[\\d+\\]: unknown variant `check`)")
+
 // scope is what the requests of a handle share.
 type scope struct {
 	client   *Client
@@ -101,6 +103,9 @@ func (r request[R]) send(ctx context.Context, s scope) (R, error) {
 		} else if late.failure == nil && r.parts != nil {
 			value = r.parts.merge(value, late.value)
 		}
+	}
+	if err != nil && f.last != nil && r.isResult != nil && r.isResult(f.last) {
+		return value, f.last
 	}
 	if f.mayHaveApplied && err == nil && r.parts != nil {
 		value = r.parts.doubt(value)
@@ -203,14 +208,13 @@ func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
 			return true
 		}
 	}
-	isOldBatch := failure.Code == ErrInvalid && unknownInBatch.MatchString(failure.Detail)
-	if f.last = failure; isOldBatch {
-		const detail = "%s is too old for conditions, additions and edits in a batch, and wrote nothing; upgrade its node"
-		f.last = ErrInvalid.with(detail, g.url)
+	lacking := lackingFeature(failure)
+	if f.last = failure; lacking != "" {
+		f.last = ErrInvalid.with("%s is too old for %s, and wrote nothing; upgrade its node", g.url, lacking)
 		f.last.Status = failure.Status
 	}
 	switch {
-	case isOldBatch, failure.Code == errRouteNotFound:
+	case lacking != "", failure.Code == errRouteNotFound:
 		// During an upgrade, another gateway may have the feature.
 		c.failed(g, failure)
 		return hasOthers()
@@ -224,6 +228,17 @@ func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
 		c.failed(g, failure)
 	}
 	return true
+}
+
+func lackingFeature(failure *Error) string {
+	switch {
+	case failure.Code != ErrInvalid:
+	case unknownTransaction.MatchString(failure.Detail):
+		return "atomic batches and checks"
+	case unknownInBatch.MatchString(failure.Detail):
+		return "conditions, additions and edits in a batch"
+	}
+	return ""
 }
 
 // pause is positive after a refusal for load, and whenever every gateway has had its turn.

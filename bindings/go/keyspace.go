@@ -104,6 +104,13 @@ func (k Keyspace[T]) Delete(ctx context.Context, key string, options ...Option) 
 	return err
 }
 
+// Check fails with [ErrConditionFailed] unless a key of a serial keyspace meets the condition, which is [IfVersion],
+// [IfAbsent] or [IfPresent]. It writes nothing.
+func (k Keyspace[T]) Check(ctx context.Context, key string, condition Option) error {
+	_, err := k.scope.runOne(ctx, newOperation("check", key, nil, condition))
+	return err
+}
+
 // Add adds to a counter in a merged or serial keyspace.
 func (k Keyspace[T]) Add(ctx context.Context, key string, amount int64, options ...Option) (Added, error) {
 	result, err := k.scope.runOne(ctx, newOperation("add", key, options, Option{"by", amount}))

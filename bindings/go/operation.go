@@ -63,7 +63,7 @@ func (o operation) isSkipped() bool {
 
 func (o operation) effect() effect {
 	switch {
-	case o.op == "get", o.op == "lookup", o.isSkipped():
+	case o.op == "get", o.op == "check", o.op == "lookup", o.isSkipped():
 		return reads
 	case o.op == "touch", o.params["request_id"] != nil && (o.op == "add" || o.op == "edit"):
 		return idempotent
@@ -99,6 +99,9 @@ func (s scope) runOne(ctx context.Context, o operation) (result response, err er
 func (o operation) needsBatch(token string) bool {
 	// A proxy repeats a PUT or DELETE whose reply is lost, but not a POST.
 	if o.op == "set" || o.op == "delete" {
+		return true
+	}
+	if o.op == "check" {
 		return true
 	}
 	// A batch enforces or refuses an ID. The route of add may ignore it, and a retry would count twice.

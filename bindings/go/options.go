@@ -56,6 +56,7 @@ func LowestFirst() Option { return Option{"lowest_first", true} }
 
 // Once gives an Add or Edit in a merged keyspace an ID from [NewRequestID].
 // Additions with the same ID count once, so the client retries them after an unknown outcome.
+// It also sets the ID of [Batch.RunAtomic].
 func Once(id string) Option { return Option{"request_id", id} }
 
 // NewRequestID creates an ID for [Once]: a version 7 UUID, valid for ten minutes.
