@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_client::{
-    BatchResult, BoxError, Client, Collection, Context, Decision, Error, ErrorCode, ErrorKind,
-    Keyspace, Level, Precondition, Profile, ProfileFile, RequestId, Role, Session, Value, Version,
+    BatchRequest, BatchResult, BoxError, Client, Collection, Context, Decision, Error, ErrorCode,
+    ErrorKind, Keyspace, Level, Precondition, Profile, ProfileFile, RequestId, Role, Session,
+    Transaction, Value, Version,
 };
 use bytes::Bytes;
 use serde::Deserialize;
@@ -39,6 +41,7 @@ struct Request {
     mode: String,
     cursor: String,
     session: String,
+    operations: String,
     level: String,
     timeout: String,
     /// Only with `connect`.
@@ -91,6 +94,7 @@ async fn serve(socket: UnixStream) {
                 "error": kind(&error),
                 "may_have_applied": error.may_have_applied(),
                 "detail": error.to_string(),
+                "operation": failed_operation(&error),
             }),
         };
         output.write_all(format!("{reply}\n").as_bytes()).await.unwrap();
@@ -112,9 +116,11 @@ impl Request {
         let keys = keys.with(Profile::new().level(level).deadline(seconds(&self.timeout).unwrap()));
         let mut results: Vec<String> = match self.op.as_str() {
             "new-id" => vec![RequestId::new().to_string()],
-            "set" | "put" | "delete" | "touch" | "update" => self.write(&keys).await?,
+            "set" | "put" | "delete" | "check" | "touch" | "update" => self.write(&keys).await?,
             "add" | "edit-map" | "edit-set" | "edit-zset" | "remove" => self.edit(&keys).await?,
             "batch" => self.batch(&keys).await,
+            "atomic" => Box::pin(self.atomic(&keys)).await?,
+            "transact" => Box::pin(self.transact(&keys)).await?,
             "scan" | "page" => Box::pin(self.scan(&keys)).await?,
             "changes" => Box::pin(self.changes(&keys)).await?,
             _ => self.read(&keys).await?,
@@ -125,12 +131,7 @@ impl Request {
 
     async fn write(&self, keys: &Keyspace) -> Results {
         let (key, value) = (bytes_of(&self.key), bytes_of(&self.value));
-        let condition: Precondition = match self.condition.as_str() {
-            "" => Precondition::Always,
-            "absent" => Precondition::Absent,
-            "present" => Precondition::Present,
-            version => Precondition::Version(Version(version.parse().unwrap())),
-        };
+        let condition = condition_of(&self.condition);
         match self.op.as_str() {
             "set" => {
                 let mut set = keys.set(key, value).only_if(condition);
@@ -144,6 +145,7 @@ impl Request {
                 keys.put(key, value).after(&context).await.map(nothing)
             }
             "delete" => keys.delete(key).only_if(condition).await.map(nothing),
+            "check" => keys.check(key, condition).await.map(nothing),
             "touch" => keys.touch(key, seconds(&self.ttl).unwrap()).await.map(nothing),
             _ => {
                 let lists = keys.json::<BTreeSet<String>>().newest();
@@ -240,6 +242,44 @@ impl Request {
             .collect()
     }
 
+    async fn atomic(&self, keys: &Keyspace) -> Results {
+        let operations = self.operations.split_terminator(';');
+        let mut batch =
+            operations.fold(keys.batch(), |batch, text| batch.with(operation(keys, text))).atomic();
+        if let Ok(id) = self.once.parse::<RequestId>() {
+            batch = batch.once(id);
+        }
+        Ok(texts(batch.await?.iter().map(|result| match result {
+            BatchResult::Found(found) => found.bytes().map_or_else(|| "missing".to_owned(), show),
+            BatchResult::Written(written) => written.version().unwrap().0.to_string(),
+            BatchResult::Added(added) => added.sum().to_string(),
+            _ => "done".to_owned(),
+        })))
+    }
+
+    async fn transact(&self, keys: &Keyspace) -> Results {
+        let rounds = AtomicU32::new(0);
+        keys.transact(|tx| self.round(keys, tx, rounds.fetch_add(1, Ordering::Relaxed) + 1)).await
+    }
+
+    async fn round(&self, keys: &Keyspace, tx: Transaction, round: u32) -> Results {
+        let integer =
+            |found: Option<Bytes>| found.map_or(0, |text| show(text).parse::<i64>().unwrap());
+        let sum_key = format!("{}sum", self.key);
+        let step = integer(tx.get(&self.key).await?);
+        if round == 1 && !self.value.is_empty() {
+            keys.set(&self.key, self.value.clone()).await?;
+        }
+        let sum = integer(tx.get(&sum_key).await?);
+        if self.mode != "keep" {
+            tx.set(&sum_key, (sum + step).to_string());
+        }
+        if self.mode == "fail" && step == 1 {
+            return Err(Error::Aborted { cause: BoxError::from("aborted").into() });
+        }
+        Ok(texts([step, integer(tx.get(&sum_key).await?), round.into()]))
+    }
+
     async fn scan(&self, keys: &Keyspace) -> Results {
         let mut scan = keys.scan().prefix(bytes_of(&self.key)).page_size(2);
         if self.mode == "reverse" {
@@ -283,11 +323,43 @@ impl Request {
     }
 }
 
+fn operation(keys: &Keyspace, text: &str) -> BatchRequest {
+    let mut parts = text.split(',');
+    let [op, key, guard, value] = std::array::from_fn(|_| parts.next().unwrap_or_default());
+    let key = bytes_of(key);
+    match op {
+        "get" => keys.get(key).into(),
+        "set" => keys.set(key, bytes_of(value)).only_if(condition_of(guard)).into(),
+        "delete" => keys.delete(key).only_if(condition_of(guard)).into(),
+        "check" => keys.check(key, condition_of(guard)).into(),
+        _ => {
+            keys.add(key, value.parse().unwrap()).at_least(guard.parse().unwrap_or(i64::MIN)).into()
+        }
+    }
+}
+
+fn condition_of(text: &str) -> Precondition {
+    match text {
+        "" => Precondition::Always,
+        "absent" => Precondition::Absent,
+        "present" => Precondition::Present,
+        version => Precondition::Version(Version(version.parse().unwrap())),
+    }
+}
+
+fn failed_operation(error: &Error) -> Option<usize> {
+    match error {
+        Error::NotCommitted { index, .. } => Some(*index),
+        _ => None,
+    }
+}
+
 fn kind(error: &Error) -> &'static str {
     match error.kind() {
         _ if error.is_typed_value() || error.code() == Some(ErrorCode::WrongType) => "wrong-type",
         _ if matches!(error, Error::Codec { .. }) => "codec",
         _ if matches!(error, Error::Siblings { .. }) => "siblings",
+        _ if error.code() == Some(ErrorCode::QuotaExceeded) => "quota-exceeded",
         ErrorKind::Aborted => "aborted",
         ErrorKind::ConditionFailed => "condition",
         ErrorKind::Conflict => "conflict",

@@ -20,6 +20,7 @@ KINDS = {
     atoll.WrongTypeError: "wrong-type",
     atoll.ConditionFailedError: "condition",
     atoll.UnknownOutcomeError: "unknown",
+    atoll.QuotaExceededError: "quota-exceeded",
     atoll.InvalidError: "invalid",
     Exception: "other",
 }
@@ -80,6 +81,49 @@ def batch(keys: atoll.Keyspace, key: str, amount: int) -> list[object]:
     return [results[0], results[1].sum, results[2].single(), results[3].sums[b"n"]]
 
 
+def operation(text: str) -> atoll.Operation:
+    op, name, guard, value = [*text.split(","), "", ""][:4]
+    key = name.encode("latin-1")
+    match op:
+        case "get":
+            return atoll.Get(key)
+        case "set":
+            return atoll.Set(key, value.encode("latin-1"), **condition(guard))
+        case "add":
+            return atoll.Add(key, int(value), at_least=number(guard))
+    return {"delete": atoll.Delete, "check": atoll.Check}[op](key, **condition(guard))
+
+
+def outcome(result: object) -> object:
+    match result:
+        case atoll.Versions():
+            return result.single() if result else "missing"
+        case atoll.Written():
+            return result.version
+        case atoll.Added():
+            return result.sum
+    return "done"
+
+
+def transact(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+    rounds = 0
+
+    def run(tx: atoll.CodecTransaction[Any]) -> list[object]:
+        nonlocal rounds
+        rounds += 1
+        step = tx.get(r.key) or 0
+        if r.value and rounds == 1:
+            keys.set(r.key, r.value)
+        total = tx.get(r.key + "sum") or 0
+        if r.mode != "keep":
+            tx.set(r.key + "sum", total + step)
+        if r.mode == "fail" and step == 1:
+            raise AbortedError
+        return [step, tx.get(r.key + "sum") or 0, rounds]
+
+    return keys.with_codec(atoll.JSON).transact(run)
+
+
 def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
     key, value, field = (text.encode("latin-1") for text in (r.key, r.value, r.field))
     match r.op:
@@ -117,6 +161,13 @@ def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
             return keys.top(key, 2)
         case "batch":
             return batch(keys, r.key, int(value))
+        case "check":
+            keys.check(key, **condition(r.condition))
+        case "atomic":
+            operations = map(operation, filter(None, r.operations.split(";")))
+            return list(map(outcome, keys.batch(operations, atomic=True, once=r.once or None)))
+        case "transact":
+            return transact(keys, r)
         case "scan":
             return list(keys.keys(key, page_size=2, reverse=r.mode == "reverse"))
         case "page":
@@ -137,7 +188,8 @@ def answer(client: atoll.Client, r: SimpleNamespace) -> dict[str, object]:
         results = execute(scope.keyspace(r.keyspace, level=r.level, timeout=int(r.timeout)), r)
     except (atoll.AtollError, AbortedError) as error:
         applied = getattr(error, "may_have_applied", False)
-        return {"error": show(error), "may_have_applied": applied, "detail": str(error)}
+        reply = {"error": show(error), "may_have_applied": applied, "detail": str(error)}
+        return reply | {"operation": getattr(error, "operation", None)}
     results.append(scope.token if r.session else None)
     return {"ok": [show(result) for result in results if result is not None]}
 

@@ -100,11 +100,11 @@ class Cluster:
         created = eventually(lambda: self.cli("password create client -o json"))
         self.password: str = json.loads(created)["password"]
         for kind in KINDS:
-            self.create_keyspace(kind)
+            self.create_keyspace(kind, kind)
 
-    def create_keyspace(self, kind: str) -> None:
-        eventually(lambda: self.cli(f"keyspace create {kind} --kind {kind} --group-by /"))
-        eventually(lambda: self.cli(f"set ready yes -k {kind} --level ALL"))
+    def create_keyspace(self, kind: str, name: str) -> None:
+        eventually(lambda: self.cli(f"keyspace create {name} --kind {kind} --group-by /"))
+        eventually(lambda: self.cli(f"set ready yes -k {name} --level ALL"))
 
     def wait_until_healthy(self) -> None:
         eventually(lambda: self.cli("status --check"))

@@ -202,6 +202,105 @@ def a_batch_has_a_result_for_each_operation(sdk: Sdk, key: str) -> None:
         sdk.expect(sdk("batch", "serial", key, value=LARGE), [first, total, "x", total])
 
 
+@each
+def an_atomic_batch_commits_and_is_read_at_once(sdk: Sdk, key: str) -> None:
+    for name in ("user", "cart"):
+        sdk("set", "serial", key + name, value="x")
+    user = Read(sdk, "serial", key + "user").version
+    [once] = sdk("new-id", "serial")
+    order = [
+        f"check,{key}user,{user}",
+        f"set,{key}\xff,absent,\xfe",
+        f"add,{key}sum,0,{LARGE}",
+        f"delete,{key}cart,present",
+        f"check,{key}missing,absent",
+    ]
+    first = sdk.atomic("serial", *order, once=once)
+    version = Read(sdk, "serial", key + "\xff").version
+    sdk.expect(first, ["done", version, str(LARGE), "done", "done"])
+    sdk.expect(sdk.atomic("serial", *order, once=once), first)
+    sdk.expect(sdk.refused("serial", *order[1:], once=once).kind, "invalid")
+    gets = [f"get,{key}{name}" for name in ("user", "\xff", "sum", "cart")]
+    sdk.expect(sdk.atomic("serial", *gets), ["x", "\xfe", str(LARGE), "missing"])
+    sdk.expect(Read(sdk, "serial", key + "user").version, user)
+    sdk.expect(sdk.atomic("serial"), [])
+
+
+@each
+def an_aborted_batch_names_its_operation_and_writes_nothing(sdk: Sdk, key: str) -> None:
+    sdk("set", "serial", key, value=1)
+    others = [f"set,{key}a,,x", f"add,{key}b,,1"]
+    for index, kind, operation in [
+        (0, "condition", f"check,{key},absent"),
+        (1, "condition", f"set,{key},absent,2"),
+        (2, "condition", f"delete,{key},1"),
+        (2, "condition", f"add,{key},0,-2"),
+        (1, "invalid", f"set,{key},,{'x' * 20_000}"),
+    ]:
+        failure = sdk.refused("serial", *others[:index], operation, *others[index:])
+        sdk.expect((failure.kind, failure.operation), (kind, index))
+    gets = [f"get,{key}{name}" for name in ("", "a", "b")]
+    sdk.expect(sdk.atomic("serial", *gets), ["1", "missing", "missing"])
+
+
+@each
+def a_bad_atomic_batch_is_refused_with_its_cause(sdk: Sdk, key: str) -> None:
+    write = f"set,{key},,x"
+    for keyspace, more, arguments, cause in [
+        ("serial", [f"delete,{key},"], {}, "repeats the key"),
+        ("serial", [f"get,{key}a"], {}, "only gets"),
+        ("serial", [f"set,{key}{number},,x" for number in range(100)], {}, "100 keys"),
+        ("serial", ["set,,,x"], {}, "key"),
+        ("serial", [], {"level": "ALL"}, "QUORUM"),
+        ("siblings", [], {}, "serial"),
+        ("merged", [], {}, "serial"),
+    ]:
+        failure = sdk.refused(keyspace, write, *more, **arguments)
+        assert failure.kind == "invalid" and cause in failure.detail, failure
+        sdk.expect(sdk("get", keyspace, key), [])
+    sdk("set", "siblings", key, value=2)
+    sdk.fails("invalid", "transact", "siblings", key)
+    sdk.expect(sdk("get", "siblings", key + "sum"), [])
+
+
+@each
+def a_check_alone_tests_its_condition(sdk: Sdk, key: str) -> None:
+    sdk("check", "serial", key, condition="absent")
+    sdk.fails("condition", "check", "serial", key, condition="present")
+    sdk("set", "serial", key, value="x")
+    version = Read(sdk, "serial", key).version
+    sdk("check", "serial", key, condition=version)
+    sdk.fails("condition", "check", "serial", key, condition=int(version) + 1)
+    sdk.fails("invalid", "check", "siblings", key, condition="absent")
+
+
+@each
+def a_transaction_runs_again_if_a_key_that_it_read_has_changed(sdk: Sdk, key: str) -> None:
+    sdk("set", "serial", key, value=1)
+    sdk.expect(sdk("transact", "serial", key, level="ONE"), ["1", "1", "1"])
+    sdk.fails("aborted", "transact", "serial", key, mode="fail")
+    sdk.expect(sdk("transact", "serial", key, mode="keep"), ["1", "1", "1"])
+    # Each first round reads 1, which is then replaced by 2.
+    for mode, total in (("", "3"), ("keep", "3"), ("fail", "5")):
+        sdk("set", "serial", key, value=1)
+        sdk.expect(sdk("transact", "serial", key, mode=mode, value=2), ["2", total, "2"])
+        sdk.expect(sdk("get", "serial", key + "sum"), [total])
+
+
+@together
+def concurrent_transactions_lose_no_increment(_: Cluster, sdks: list[Sdk]) -> None:
+    sums: list[int] = []
+
+    def increment(sdk: Sdk) -> None:
+        for _ in range(10):
+            sums.append(int(sdk("transact", "serial", "step", timeout=30)[1]))
+
+    sdks[0]("set", "serial", "step", value=1)
+    at_once(sdks, increment)
+    assert sorted(sums) == list(range(1, 10 * len(sdks) + 1)), sums
+    sdks[0].expect(sdks[0]("get", "serial", "stepsum"), [str(len(sums))])
+
+
 def create_group(sdk: Sdk, prefix: str) -> list[str]:
     keys = [prefix + suffix for suffix in "\0abc\xff"]
     for key in keys:
@@ -299,6 +398,61 @@ def a_lost_reply_with_a_request_id_counts_once(cluster: Cluster, sdks: list[Sdk]
         assert outcome in permitted, f"{sdk.name}: {outcome}"
         eventually(partial(sdk, "add", "merged", key, value=1, once=once))
         expect_sum(sdk, "merged", key, 11)
+
+
+@contextmanager
+def losing_an_atomic_reply(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
+    """A new client, because the previous one may avoid or wait for the node of an earlier loss."""
+    sdk.connect(cluster, [node.relayed_url for node in cluster.nodes])
+    with losing_a_reply(cluster, sdk):
+        yield
+
+
+@together
+def a_transaction_whose_reply_is_lost_commits_once(cluster: Cluster, sdks: list[Sdk]) -> None:
+    for sdk in sdks:
+        key = f"{sdk.name}:atomic"
+        # A second execution would fail its own condition.
+        order = [f"add,{key},,1", f"set,{key}order,absent,{MARK}"]
+        with losing_an_atomic_reply(cluster, sdk):
+            results = sdk.atomic("serial", *order)
+        sdk.expect(results, ["1", Read(sdk, "serial", key + "order").version])
+        with losing_an_atomic_reply(cluster, sdk):
+            failure = sdk.refused("serial", *order)
+        sdk.expect((failure.kind, failure.operation), ("condition", 1))
+        sdk.expect(sdk("get", "serial", key), ["1"])
+        # Only the commit has both keys, and is then as large as a marked request.
+        key += MARK[: len(MARK) // 2]
+        sdk("set", "serial", key, value=1)
+        with losing_an_atomic_reply(cluster, sdk):
+            sdk.expect(sdk("transact", "serial", key), ["1", "1", "1"])
+        sdk.expect(sdk("get", "serial", key + "sum"), ["1"])
+
+
+@together
+def a_retry_at_the_quota_gets_the_first_result(cluster: Cluster, sdks: list[Sdk]) -> None:
+    def order(sdk: Sdk) -> list[str]:
+        return [f"delete,{sdk.name}:cart,", f"set,{sdk.name}:order,,{MARK}"]
+
+    def expect_full() -> None:
+        # Each node learns the size by itself, and the ID selects the node that decides.
+        for _ in range(20):
+            sdks[0].refused("full", "set,more,,x")
+
+    cluster.create_keyspace("serial", "full")
+    ids = {sdk: sdk("new-id", "full")[0] for sdk in sdks}
+    first = {
+        sdk: eventually(partial(sdk.atomic, "full", *order(sdk), once=ids[sdk])) for sdk in sdks
+    }
+    cluster.cli("keyspace alter full --quota 1")
+    eventually(expect_full)
+    for sdk in sdks:
+        with losing_an_atomic_reply(cluster, sdk):
+            sdk.expect(sdk.atomic("full", *order(sdk), once=ids[sdk]), first[sdk])
+        with losing_an_atomic_reply(cluster, sdk):
+            failure = sdk.refused("full", *order(sdk))
+        sdk.expect((failure.kind, failure.operation), ("quota-exceeded", 1))
+        sdk.expect(Read(sdk, "full", f"{sdk.name}:order").version, first[sdk][1])
 
 
 @contextmanager

@@ -15,14 +15,22 @@ HERE = Path(__file__).resolve().parent
 SOURCES = {"typescript": "test/driver.js", "go": "internal/driver/main.go"}
 
 # Every request has all of these, so that drivers need no defaults.
-ARGUMENTS = "key value field ttl renew condition context max once mode cursor session"
+ARGUMENTS = "key value field ttl renew condition context max once mode cursor session operations"
 DEFAULTS = dict.fromkeys(ARGUMENTS.split(), "") | {"level": "QUORUM", "timeout": "10"}
 
 
 class Failure(AssertionError):
-    def __init__(self, call: str, error: str, may_have_applied: bool, detail: str) -> None:
+    def __init__(
+        self,
+        call: str,
+        error: str,
+        may_have_applied: bool,
+        detail: str,
+        operation: int | None = None,
+    ) -> None:
         super().__init__(f"{call}: {error}: {detail}")
         self.kind, self.may_have_applied = error, may_have_applied
+        self.detail, self.operation = detail, operation
 
 
 class Sdk:
@@ -67,6 +75,18 @@ class Sdk:
             self.expect((failure.kind, failure.may_have_applied), (kind, kind == "unknown"))
         else:
             self.expect(result, f"the error {kind}")
+
+    def atomic(self, keyspace: str, *operations: str, **arguments: object) -> list[str]:
+        return self("atomic", keyspace, operations=";".join(operations), **arguments)
+
+    def refused(self, keyspace: str, *operations: str, **arguments: object) -> Failure:
+        """Return the error of an atomic batch that must be known to have written nothing."""
+        try:
+            results = self.atomic(keyspace, *operations, **arguments)
+        except Failure as failure:
+            assert not failure.may_have_applied, failure
+            return failure
+        raise AssertionError(f"{self.name}: expected an error, found {results!r}")
 
     def expect(self, found: object, expected: object) -> None:
         assert found == expected, f"{self.name}: expected {expected!r}, found {found!r}"

@@ -4,7 +4,7 @@ import { createInterface } from "node:readline";
 import { AtollError, BatchError, Client, DELETE, json, KEEP, requestId, Session, text } from "atoll";
 
 /** @typedef {"op" | "keyspace" | "key" | "value" | "field" | "ttl" | "renew" | "condition" | "context"} Argument */
-/** @typedef {Record<Argument | "max" | "once" | "mode" | "cursor", string>} Request */
+/** @typedef {Record<Argument | "max" | "once" | "mode" | "cursor" | "operations", string>} Request */
 /** @typedef {import("atoll").Keyspace<Uint8Array>} Keys */
 
 const ABORTED = new Error("aborted");
@@ -46,6 +46,43 @@ async function batch(keys, key, by) {
   return [written instanceof AtollError ? written : "written", added.sum, found.value(), edited.sum("n")];
 }
 
+/** @type {(text: string) => Omit<import("atoll").Condition, "context">} */
+const conditionOf = (text) =>
+  /^\d/.test(text) ? { ifVersion: BigInt(text) } : { ifAbsent: text === "absent", ifPresent: text === "present" };
+
+/** @type {(text: string) => import("atoll").Operation<Uint8Array> | import("atoll").Check} */
+function operationOf(text) {
+  const [op, name = "", guard = "", value = ""] = text.split(",");
+  const key = Buffer.from(name, "latin1");
+  if (op === "get") return { op, key };
+  if (op === "set") return { op, key, value: Buffer.from(value, "latin1"), ...conditionOf(guard) };
+  if (op === "add") return { op, key, by: BigInt(value), min: guard ? BigInt(guard) : undefined };
+  return { op: op === "check" ? op : "delete", key, ...conditionOf(guard) };
+}
+
+/** @type {(keys: Keys, r: Request) => Promise<unknown[]>} */
+async function atomic(keys, r) {
+  const operations = r.operations.split(";").filter(Boolean).map(operationOf);
+  const results = await keys.batch(operations, { atomic: true, once: r.once || undefined });
+  return results.map((result, index) => {
+    if (!result || operations[index]?.op === "delete") return "done";
+    return "value" in result ? (result.value() ?? "missing") : "sum" in result ? result.sum : result.version;
+  });
+}
+
+/** @type {(numbers: import("atoll").Keyspace<number>, r: Request) => Promise<unknown[]>} */
+function transact(numbers, r) {
+  let rounds = 0;
+  return numbers.transact(async (tx) => {
+    const step = (await tx.get(r.key)) ?? 0;
+    if (++rounds === 1 && r.value) await numbers.set(r.key, Number(r.value));
+    const sum = (await tx.get(`${r.key}sum`)) ?? 0;
+    if (r.mode !== "keep") tx.set(`${r.key}sum`, sum + step);
+    if (r.mode === "fail" && step === 1) throw ABORTED;
+    return [step, (await tx.get(`${r.key}sum`)) ?? 0, rounds];
+  });
+}
+
 /** @type {(client: Client, r: Request, options: object) => Record<string, () => Promise<unknown>>} */
 function calls(client, r, options) {
   const keys = client.keyspace(r.keyspace, options);
@@ -56,11 +93,7 @@ function calls(client, r, options) {
   const field = Buffer.from(r.field, "latin1");
   const [ttlMs, renewTtlMs] = [r.ttl, r.renew].map((seconds) => Number(seconds) * 1000 || undefined);
   const [cursor, once] = [r.cursor || undefined, r.once || undefined];
-  const [max, ifVersion] = [r.max, r.condition].map((digits) => (/^\d/.test(digits) ? BigInt(digits) : undefined));
-  const condition =
-    ifVersion !== undefined
-      ? { ifVersion }
-      : { ifAbsent: r.condition === "absent", ifPresent: r.condition === "present" };
+  const [max, condition] = [r.max ? BigInt(r.max) : undefined, conditionOf(r.condition)];
   return {
     connect: async () => [],
     "new-id": async () => [requestId()],
@@ -80,6 +113,9 @@ function calls(client, r, options) {
     rank: async () => [await keys.rank(key, field)],
     top: () => keys.top(key, 2),
     batch: () => batch(keys, r.key, BigInt(r.value)),
+    check: () => keys.check(key, condition),
+    atomic: () => atomic(keys, r),
+    transact: () => transact(client.keyspace(r.keyspace, { ...options, codec: json() }), r),
     async "edit-map"() {
       const edited = await keys.edit(key, { type: "map", add: new Map([[field, BigInt(r.value)]]) }, { renewTtlMs });
       return [edited.sum(field)];
@@ -125,6 +161,7 @@ for await (const line of createInterface({ input: process.stdin })) {
       error: error === ABORTED ? "aborted" : show(error),
       may_have_applied: !!error.mayHaveApplied,
       detail: error.message,
+      operation: error.operation,
     }),
   );
   console.log(JSON.stringify(reply));

@@ -40,6 +40,8 @@ func main() {
 		case "update":
 			lists := open(client, session, r, atoll.JSON[[]string]()).WithNewest()
 			results, err = one(lists.Update(ctx, r.bytes("key"), r.decide, atoll.KeepTTL()))
+		case "transact":
+			results, err = r.transact(open(client, session, r, atoll.JSON[int64]()))
 		default:
 			results, err = r.write(open(client, session, r, atoll.Text()))
 		}
@@ -49,6 +51,9 @@ func main() {
 		reply := map[string]any{"ok": show(results)}
 		if err != nil {
 			reply = map[string]any{"error": kind(err), "may_have_applied": atoll.MayHaveApplied(err), "detail": err.Error()}
+		}
+		if index, ok := atoll.FailedOperation(err); ok {
+			reply["operation"] = index
 		}
 		if err := output.Encode(reply); err != nil {
 			log.Fatal(err)
@@ -84,6 +89,10 @@ func (r request) write(keys atoll.Keyspace[string]) (results []any, err error) {
 		_, err = keys.Edit(ctx, key, atoll.SetEdit{Remove: []string{field}})
 	case "edit-zset":
 		_, err = keys.Edit(ctx, key, atoll.SortedSetEdit{Set: map[string]float64{field: float64(amount)}})
+	case "check":
+		err = keys.Check(ctx, key, r.options()[0])
+	case "atomic":
+		return r.atomic(keys)
 	case "batch":
 		batch := keys.Batch().Set(key, "1", atoll.IfAbsent()).Add(key+"sum", amount).Read(key + "text")
 		all, err := batch.Edit(key+"map", atoll.MapEdit{Add: map[string]int64{"n": amount}}).Run(ctx)
@@ -96,6 +105,60 @@ func (r request) write(keys atoll.Keyspace[string]) (results []any, err error) {
 		return r.read(keys, key, field)
 	}
 	return nil, err
+}
+
+func (r request) atomic(keys atoll.Keyspace[string]) (results []any, err error) {
+	var ops []string
+	batch := keys.Batch()
+	for _, text := range strings.FieldsFunc(r["operations"], func(c rune) bool { return c == ';' }) {
+		parts := strings.Split(text+",,", ",")
+		op, o := parts[0], request{"key": parts[1], "condition": parts[2], "value": parts[3]}
+		switch ops = append(ops, op); op {
+		case "get":
+			batch.Read(o.bytes("key"))
+		case "set":
+			batch.Set(o.bytes("key"), o.bytes("value"), o.options()...)
+		case "delete":
+			batch.Delete(o.bytes("key"), o.options()...)
+		case "check":
+			batch.Check(o.bytes("key"), o.options()[0])
+		case "add":
+			batch.Add(o.bytes("key"), o.number("value"), request{"min": parts[2]}.options()...)
+		}
+	}
+	all, err := batch.RunAtomic(ctx, r.options()...)
+	for i, result := range all {
+		value, _ := result.Entry.Value()
+		byOp := map[string]any{"get": cmp.Or(value, "missing"), "set": result.Written.Version, "add": result.Added.Sum}
+		results = append(results, cmp.Or[any](byOp[ops[i]], "done"))
+	}
+	return results, err
+}
+
+func (r request) transact(numbers atoll.Keyspace[int64]) (results []any, err error) {
+	key, rounds := r["key"], 0
+	err = numbers.Transact(ctx, func(ctx context.Context, tx *atoll.Transaction[int64]) (err error) {
+		get := func(key string) int64 {
+			number, failure := tx.Get(ctx, key)
+			if !errors.Is(failure, atoll.ErrNotFound) {
+				err = cmp.Or(err, failure)
+			}
+			return number
+		}
+		step := get(key)
+		if rounds++; rounds == 1 && r["value"] != "" && err == nil {
+			_, err = numbers.Set(ctx, key, r.number("value"))
+		}
+		if sum := get(key + "sum"); r["mode"] != "keep" && err == nil {
+			err = tx.Set(key+"sum", sum+step)
+		}
+		if r["mode"] == "fail" && step == 1 {
+			return errors.New("aborted")
+		}
+		results = []any{step, get(key + "sum"), rounds}
+		return err
+	})
+	return results, err
 }
 
 func (r request) read(keys atoll.Keyspace[string], key, field string) (results []any, err error) {
@@ -172,6 +235,7 @@ func (r request) options() (options []atoll.Option) {
 		"ttl":       atoll.TTL(r.seconds("ttl")),
 		"renew":     atoll.RenewTTL(r.seconds("renew")),
 		"context":   atoll.Replacing(r["context"]),
+		"min":       atoll.AtLeast(r.number("min")),
 		"max":       atoll.AtMost(r.number("max")),
 		"once":      atoll.Once(r["once"]),
 		"condition": cmp.Or(named[r["condition"]], atoll.IfVersion(version)),
