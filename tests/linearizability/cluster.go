@@ -16,16 +16,29 @@ const keyspace = "serial"
 // Each has one node at first, and one replica of each key. Clients in different datacenters use different proposers.
 var datacenters = []string{"ap", "eu", "us"}
 
+// The round-trip times of topology/three-dcs.toml.
+const links = `[[link]]
+between = ['eu', 'us']
+rtt = '80ms'
+[[link]]
+between = ['eu', 'ap']
+rtt = '120ms'
+[[link]]
+between = ['us', 'ap']
+rtt = '100ms'
+`
+
 // cluster is a running `atoll dev`.
 type cluster struct {
 	atoll, dir string
 	supervisor *exec.Cmd
-	urls       []string
-	password   string
+	// A gateway of each datacenter, in their order.
+	urls     []string
+	password string
 }
 
 type node struct {
-	ID      string
+	ID, DC  string
 	Pid     int
 	DataDir string `json:"data_dir"`
 }
@@ -36,10 +49,14 @@ func (c *cluster) start(ctx context.Context, mutant string) error {
 	for _, dc := range datacenters {
 		topology += fmt.Sprintf("[[dc]]\nname = '%s'\nreplication_factor = 1\n[[node]]\nid = '%[1]s-1'\ndc = '%[1]s'\nrack = 'a'\n", dc)
 	}
+	start := "dev --topology topology.toml"
+	if *wan {
+		topology, start = topology+links, start+" --wan"
+	}
 	if err := os.WriteFile(filepath.Join(c.dir, "topology.toml"), []byte(topology), 0o600); err != nil {
 		return err
 	}
-	supervisor := c.command(context.Background(), "dev --topology topology.toml")
+	supervisor := c.command(context.Background(), start)
 	if mutant != "" {
 		supervisor.Env = append(supervisor.Env, "ATOLL_MUTANT="+mutant)
 	}
@@ -50,9 +67,14 @@ func (c *cluster) start(ctx context.Context, mutant string) error {
 	if err := c.run(ctx, "status --check", "keyspace create "+keyspace+" --conflict serial", "dev env"); err != nil {
 		return err
 	}
-	exports, err := c.exports(ctx, "dev env")
-	c.urls, c.password = strings.Split(exports["ATOLL_HTTP_ALL"], ","), exports["ATOLL_PASSWORD"]
-	return err
+	for _, dc := range datacenters {
+		exports, err := c.exports(ctx, "dev env --dc "+dc)
+		if err != nil {
+			return err
+		}
+		c.urls, c.password = append(c.urls, exports["ATOLL_HTTP"]), exports["ATOLL_PASSWORD"]
+	}
+	return nil
 }
 
 // exports returns the variables that a command prints for a shell.

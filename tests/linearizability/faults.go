@@ -5,14 +5,16 @@ import (
 	"fmt"
 	"math/rand"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
 
 var faults = []string{"partition", "kill", "pause", "add a node", "empty a disk", "kill all", "remove the node"}
 
-// injectFaults runs whole cycles of all faults for at least span. The cluster recovers between two faults.
-func (c *cluster) injectFaults(ctx context.Context, w *workload, span time.Duration, random *rand.Rand) error {
+// injectFaults runs whole cycles of the faults for at least span. The cluster recovers between two faults. A partition also asks
+// stale proposers for the keys of w, unless that is nil.
+func (c *cluster) injectFaults(ctx context.Context, faults []string, w *workload, span time.Duration, random *rand.Rand) error {
 	for began, cycle := time.Now(), 2; time.Since(began) < span; cycle++ {
 		extra := fmt.Sprintf("%s-%d", datacenters[random.Intn(len(datacenters))], cycle)
 		for _, fault := range faults {
@@ -40,8 +42,15 @@ func (c *cluster) inject(ctx context.Context, w *workload, fault string, victim 
 	}
 	begin, end := []string{"dev kill " + victim.ID}, []string{"dev start " + victim.ID}
 	switch fault {
+	case "cut a link":
+		// Both ends still reach the third datacenter.
+		other := datacenters[(slices.Index(datacenters, victim.DC)+1)%len(datacenters)]
+		begin, end = []string{"fault partition " + victim.DC + " " + other}, []string{"fault heal"}
 	case "partition":
-		askStaleProposers := w.prepareStaleProposers()
+		askStaleProposers := func() {}
+		if w != nil {
+			askStaleProposers = w.prepareStaleProposers()
+		}
 		if err := c.run(ctx, "fault partition "+victim.ID); err != nil {
 			return err
 		}

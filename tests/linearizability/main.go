@@ -24,6 +24,11 @@ var (
 	viaRedis  = flag.Bool("redis", false, "send GET, SET, SET NX, DEL and INCR with go-redis instead of HTTP requests")
 	pipelines = flag.Bool("pipelines", false, "check pipelines over two keys in both pipeline modes, without faults")
 	mutant    = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
+	wan       = flag.Bool("wan", false, "emulate round trips of 80 to 120 ms between the datacenters")
+
+	transactions = flag.Bool("transactions", false, "check transfers, atomic reads and operations on single keys")
+	orders       = flag.Bool("orders", false, "check that orders keep the stock exact through ten kills")
+	unusableMax  = flag.Duration("unusable-max", 3*time.Second, "with -orders, the longest time for which a kill may block a key")
 )
 
 func main() {
@@ -41,8 +46,15 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) error {
-	if *pipelines {
+	switch {
+	case (*transactions || *orders) && (*viaRedis || *mutant != ""):
+		return errors.New("-transactions and -orders take neither -redis nor -mutant")
+	case *pipelines:
 		return checkPipelines(ctx, dir)
+	case *transactions:
+		return checkTransactions(ctx, dir)
+	case *orders:
+		return checkOrders(ctx, dir)
 	}
 	w, err := record(ctx, &cluster{atoll: *atoll, dir: dir})
 	if err != nil {
@@ -94,7 +106,7 @@ func record(ctx context.Context, c *cluster) (*workload, error) {
 			w.runClient(loadCtx, id, own)
 		}()
 	}
-	err := c.injectFaults(ctx, w, time.Duration(*seconds)*time.Second, random)
+	err := c.injectFaults(ctx, faults, w, time.Duration(*seconds)*time.Second, random)
 	endLoad()
 	running.Wait()
 	if err == nil {
