@@ -30,8 +30,8 @@ REQUESTS = {
 }
 
 
-class Etcd:
-    """A new cluster that holds the keys, and runs until `stack` closes."""
+class Members:
+    """A new, empty cluster, which runs until `stack` closes."""
 
     def __init__(self, stack: ExitStack) -> None:
         addresses = [f"127.0.0.1:{port}" for port in free_ports(6)]
@@ -49,24 +49,8 @@ class Etcd:
             stack.callback(process.kill)  # A leader would wait for a handover.
             self.pids.append(process.pid)
         register(stack, lambda: self.pids)
-        leader = self._leader()
-        self._send(f"{REQUESTS['put']} --sequential-keys", leader, 1, KEYS_REPLICATED)
-        # The tool does not report misses.
-        _ask(leader, "kv/put", key=b"key", value=os.urandom(VALUE_BYTES))
-        if "kvs" not in _ask(leader, "kv/range", key=b"key"):
-            raise SystemExit("etcd: the key to read is missing")
 
-    def shapes(self, operation: str) -> Shapes:
-        """One or four connections, to the leader or to all members."""
-        send = partial(self._send, REQUESTS[operation])
-        targets = {"leader": self._leader(), "all": ",".join(self.members)}
-        return {
-            f"{name} x {count}": Counted(partial(send, target, count), 5000)
-            for name, target in targets.items()
-            for count in (1, 4)
-        }
-
-    def _leader(self) -> str:
+    def leader(self) -> str:
         """Waits until all members answer and one of them leads."""
         leaders: list[str] = []
         for _ in attempts("a leader of etcd"):
@@ -76,6 +60,29 @@ class Etcd:
             if leaders:
                 break
         return leaders[0]
+
+
+class Etcd(Members):
+    """A new cluster that holds the keys."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        super().__init__(stack)
+        leader = self.leader()
+        self._send(f"{REQUESTS['put']} --sequential-keys", leader, 1, KEYS_REPLICATED)
+        # The tool does not report misses.
+        _ask(leader, "kv/put", key=b"key", value=os.urandom(VALUE_BYTES))
+        if "kvs" not in _ask(leader, "kv/range", key=b"key"):
+            raise SystemExit("etcd: the key to read is missing")
+
+    def shapes(self, operation: str) -> Shapes:
+        """One or four connections, to the leader or to all members."""
+        send = partial(self._send, REQUESTS[operation])
+        targets = {"leader": self.leader(), "all": ",".join(self.members)}
+        return {
+            f"{name} x {count}": Counted(partial(send, target, count), 5000)
+            for name, target in targets.items()
+            for count in (1, 4)
+        }
 
     def _send(self, request: str, endpoints: str, connections: int, requests: int) -> Sample:
         options = f"--endpoints {endpoints} --conns {connections} --clients {IN_FLIGHT}"
