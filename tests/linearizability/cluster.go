@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -122,7 +123,11 @@ func (c *cluster) nodes() (nodes []node, err error) {
 	if err == nil {
 		err = json.Unmarshal(roster, &nodes)
 	}
-	return nodes, err
+	// The roster still lists a node that was removed, but its folder is gone.
+	return slices.DeleteFunc(nodes, func(n node) bool {
+		_, err := os.Stat(filepath.Dir(n.DataDir))
+		return os.IsNotExist(err)
+	}), err
 }
 
 func retry(ctx context.Context, attempt func() error) error {
