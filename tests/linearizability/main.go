@@ -47,8 +47,8 @@ func main() {
 
 func run(ctx context.Context, dir string) error {
 	switch {
-	case (*transactions || *orders) && (*viaRedis || *mutant != ""):
-		return errors.New("-transactions and -orders take neither -redis nor -mutant")
+	case (*transactions || *orders) && *viaRedis, *orders && *mutant != "":
+		return errors.New("-transactions and -orders do not take -redis, and -orders does not take -mutant")
 	case *pipelines:
 		return checkPipelines(ctx, dir)
 	case *transactions:

@@ -65,14 +65,19 @@ func checkTransactions(ctx context.Context, dir string) error {
 	for group, history := range b.histories {
 		result, info := porcupine.CheckOperationsVerbose(groupModel, history, time.Minute)
 		results[result]++
-		if result == porcupine.Illegal {
+		if result == porcupine.Illegal && *mutant == "" {
 			if err := porcupine.VisualizePath(groupModel, info, filepath.Join(dir, group+".html")); err != nil {
 				return err
 			}
 		}
 	}
 	fmt.Printf("requests: %v\ngroups: %v\n", b.counts, results)
-	if results[porcupine.Ok] < len(b.histories) {
+	switch {
+	case *mutant != "" && results[porcupine.Illegal] > 0:
+		return os.RemoveAll(dir)
+	case *mutant != "":
+		return fmt.Errorf("the history of %s was not rejected; is this a debug build?", *mutant)
+	case results[porcupine.Ok] < len(b.histories):
 		return errors.New("the history was not accepted")
 	}
 	required := slices.Clone(requiredAnswers)
@@ -89,7 +94,7 @@ func checkTransactions(ctx context.Context, dir string) error {
 
 func (b *bank) recordAll(ctx context.Context) error {
 	defer b.cluster.stop()
-	if err := b.cluster.start(ctx, ""); err != nil {
+	if err := b.cluster.start(ctx, *mutant); err != nil {
 		return err
 	}
 	random := rand.New(rand.NewSource(*seed))
