@@ -160,7 +160,9 @@ class Generator:
 
     def interference(self) -> list[Command]:
         """What another connection does between WATCH and EXEC."""
-        kinds = self.random.choices([WRITES, ACROSS, READS], [3, 2, 1], k=self.random.randint(0, 4))
+        # A documented difference: Redis caches the count of one key in its value, which is a write.
+        reads = [template for template in READS if template != "PFCOUNT $p"]
+        kinds = self.random.choices([WRITES, ACROSS, reads], [3, 2, 1], k=self.random.randint(0, 4))
         return [self._draw(templates) for templates in kinds]
 
     def multi(self) -> list[Command]:

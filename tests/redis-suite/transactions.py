@@ -31,6 +31,8 @@ START_SECONDS_MAX = 10
 REPORTS_MAX = 10
 # Atoll appends this to Redis's message.
 UNKNOWN_COMMAND_HINT = "(COMMAND LIST shows what Atoll supports)"
+# Redis appends this when a command fails in a script, also in one with a single key.
+SCRIPT_LINE = ", on @user_script:1."
 UNORDERED = {"SMEMBERS", "SINTER", "SUNION", "SDIFF"}
 READS = {
     "none": "EXISTS {}",
@@ -81,7 +83,7 @@ class Connection:
             raise ConnectionError("the server has closed the connection")
         kind, rest = line[0], line[1:-2]
         if kind not in "$*~%" or rest == "-1":
-            return kind, rest.removesuffix(UNKNOWN_COMMAND_HINT)
+            return kind, rest.removesuffix(UNKNOWN_COMMAND_HINT).removesuffix(SCRIPT_LINE)
         if kind != "$":
             return kind, [self._read() for _ in range(int(rest) * (2 if kind == "%" else 1))]
         text = self.reader.read(int(rest) + 2)[:-2].decode("latin-1")
