@@ -92,7 +92,7 @@ pub use batch::{Batch, Purpose};
 pub use cache::{CacheStatistics, CacheUsage};
 pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 pub use engine::{
-    Budget, ChangePage, Debt, DigestPage, Engine, INGEST_SEQUENCE_GAP, Ingest, LengthPage,
+    Budget, ChangePage, Debt, DigestPage, Engine, Expunge, INGEST_SEQUENCE_GAP, Ingest, LengthPage,
     LevelShape, Pending, PreparedIngest, Progress, Reclaim, Remains, Revision, Salvaged, ScanLimit,
     ScanPage, ScrubPosition, ScrubStep, Snapshot, Statistics, Status, Survey, TagScan, ValueSizes,
     Work,

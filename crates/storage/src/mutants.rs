@@ -217,6 +217,11 @@ atoll_seeded_bug::mutants! {
     RewriteIgnoresSpace = "rewrite-ignores-space", "sorted values", "P9", Tests("engine", "rewrite::"),
         "converting existing data fills the disk";
 
+    /// An expunge pass keeps the latest dictionary, and copies compressed values with theirs (`storage/engine/compactor`).
+    /// Circumstance: a dictionary was trained on values that are deleted before the pass, and other values still use it.
+    DictionaryReused = "dictionary-reused", "residency Atoll design", "P6", Tests("engine", "expunge::"),
+        "fragments of deleted values survive an expunge pass in a dictionary";
+
     /// The buffer of recently written keys is not cleared after an ingestion, so it appears complete although it lacks the
     /// ingested keys (`storage/engine/recent`).
     /// Circumstance: a bulk transfer while a change feed is read.

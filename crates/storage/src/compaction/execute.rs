@@ -22,7 +22,7 @@ use bytes::Bytes;
 use crate::dropped::DroppedRange;
 use crate::entry::Payload;
 use crate::error::Error;
-use crate::fold::{Floor, Stack};
+use crate::fold::{Floor, Fold, Stack};
 use crate::manifest::TableRecord;
 use crate::merge::MergeOperator;
 use crate::mutants::{Mutant, seeded_bug};
@@ -49,6 +49,52 @@ pub(crate) struct Job<'a> {
     pub(crate) files_to_empty: &'a BTreeSet<u64>,
     /// Key ranges that were deleted as a whole. Entries written before the deletion are left out of the output.
     pub(crate) dropped: &'a Arc<[DroppedRange]>,
+    /// What a running expunge pass requires.
+    pub(crate) expunging: Expunging,
+}
+
+/// The requirements of an expunge pass (`engine/compactor/expunge.rs`) on every job that runs during it.
+pub(crate) enum Expunging {
+    No,
+    /// The pass has merged `level` down up to `key`. No new table of that level may span the key: a merge begins at the first key
+    /// of its table, so the pass would repeat its work.
+    Merging {
+        level: usize,
+        key: Bytes,
+    },
+    /// The tombstones up to `sequence` hide nothing any more. Their keys must not reach a new file.
+    Rewriting {
+        sequence: u64,
+    },
+}
+
+impl Job<'_> {
+    /// Folds the entries of `key`.
+    pub(super) fn fold(&self, key: &[u8], stack: &mut Stack, floor: Floor) -> Result<Fold, Error> {
+        let floor = if self.is_expunged(stack) { Floor::Bottom } else { floor };
+        stack.fold(key, floor, self.merge, self.context.values)
+    }
+
+    /// Whether `stack` is only a tombstone that an expunge pass removes.
+    fn is_expunged(&self, stack: &Stack) -> bool {
+        let Expunging::Rewriting { sequence } = self.expunging else { return false };
+        stack.payloads().next().is_none()
+            && stack.sequence().is_some_and(|newest| newest <= sequence)
+    }
+
+    /// The key at which the next unit continues. It is stored in the manifest, so expunged tombstones are skipped first.
+    fn stop_key(&self, merged: &mut MergedRuns) -> Result<Option<Bytes>, Error> {
+        if !matches!(self.expunging, Expunging::Rewriting { .. }) {
+            return Ok(merged.peek_key().map(Bytes::copy_from_slice));
+        }
+        let mut stack = Stack::default();
+        while merged.next_key(&mut stack)?.is_some() {
+            if !self.is_expunged(&stack) {
+                return Ok(Some(Bytes::copy_from_slice(merged.key())));
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// The changes to the set of tables that one compaction or relocation has produced, ready to be committed.
@@ -206,7 +252,7 @@ pub(crate) fn merge_piece(
         runs.push(chain(&uppers, piece)?);
     }
     runs.push(chain(&lowers, piece)?);
-    merge_runs(job, runs, inputs.floor, piece.budget_bytes(job))
+    merge_runs(job, runs, inputs.level + 1, inputs.floor, piece.budget_bytes(job))
 }
 
 /// Combines the results of a unit's pieces, given in key order.
@@ -227,11 +273,14 @@ pub(crate) fn relocate_piece(
     first: TableAt,
     piece: &Piece,
 ) -> Result<PieceOutput, Error> {
-    // Deeper levels were not checked for older entries, so tombstones must be kept.
-    let assumes_bottom = seeded_bug(Mutant::RelocationTakesBottom);
+    // An expunge pass rewrites the whole deepest level, which would grow without the compression of bottommost tables.
+    let is_bottom = matches!(job.expunging, Expunging::Rewriting { .. })
+        && first.level == version.level_deepest();
+    // Otherwise, deeper levels were not checked for older entries, so tombstones must be kept.
+    let assumes_bottom = is_bottom || seeded_bug(Mutant::RelocationTakesBottom);
     let floor = if assumes_bottom { Floor::Bottom } else { Floor::Maybe };
     let runs = vec![chain(&relocated_tables(version, first, job.files_to_empty), piece)?];
-    merge_runs(job, runs, floor, piece.budget_bytes(job))
+    merge_runs(job, runs, first.level, floor, piece.budget_bytes(job))
 }
 
 /// Combines the results of a relocation's pieces, given in key order.
@@ -262,10 +311,11 @@ fn relocated_tables(
     following.take_while(is_input).cloned().collect()
 }
 
-/// Merges `runs` into new tables.
+/// Merges `runs` into new tables of `level`.
 fn merge_runs(
     job: &Job<'_>,
     runs: Vec<Run>,
+    level: usize,
     floor: Floor,
     budget_bytes: u64,
 ) -> Result<PieceOutput, Error> {
@@ -283,15 +333,22 @@ fn merge_runs(
     let mut outputs = Outputs::new(job.context, rules);
     let mut stack = Stack::default();
     let (mut taken_bytes, mut moved_bytes) = (0, 0);
+    let mut boundary = match &job.expunging {
+        Expunging::Merging { level: swept, key } if *swept == level => Some(key),
+        _ => None,
+    };
     while let Some(key_bytes) = merged.next_key(&mut stack)? {
-        let fold = stack.fold(merged.key(), floor, job.merge, job.context.values)?;
+        if boundary.take_if(|key| key.as_ref() <= merged.key()).is_some() {
+            outputs.end_table();
+        }
+        let fold = job.fold(merged.key(), &mut stack, floor)?;
         moved_bytes += outputs.add(merged.key(), fold)?;
         taken_bytes += key_bytes;
         if taken_bytes + moved_bytes >= budget_bytes {
             break;
         }
     }
-    let stopped_at = merged.peek_key().map(Bytes::copy_from_slice);
+    let stopped_at = job.stop_key(&mut merged)?;
     assert!(taken_bytes > 0 || stopped_at.is_none(), "a unit moves at least one key");
     Ok(PieceOutput { finished: outputs.finish()?, taken_bytes, stopped_at })
 }

@@ -14,7 +14,8 @@
 //! - A unit reads and writes at most about its budget, whatever the overlap of the tables.
 //! - For each key, newer entries stay above older ones: the inputs from level 0 are its oldest tables, and all
 //!   overlapping tables of the level below take part.
-//! - Tombstones are discarded, and operands turned into puts, only if no deeper level overlaps the inputs.
+//! - Tombstones are discarded, and operands turned into puts, only if no deeper level overlaps the inputs. An expunge pass also
+//!   discards the tombstones that it has merged into the deepest level.
 //!
 //! Source: LevelDB's leveled compaction; the trimming is ours, in the spirit of TigerBeetle's paced compaction.
 
@@ -29,7 +30,7 @@ mod relocation;
 mod outputs;
 
 pub(crate) use execute::{
-    Job, Outcome, Piece, PieceOutput, TableAt, combine, combine_relocation, merge_piece,
+    Expunging, Job, Outcome, Piece, PieceOutput, TableAt, combine, combine_relocation, merge_piece,
     relocate_piece, split, split_relocation,
 };
 pub(crate) use outputs::{Counts, FileIds, OutputContext, OutputRules, Outputs, Values};

@@ -185,6 +185,11 @@ impl<'a> Outputs<'a> {
         }
     }
 
+    /// Ends the current table, so that the next key starts a new one.
+    pub(crate) fn end_table(&mut self) {
+        self.finished.extend(self.writer.take());
+    }
+
     /// Completes all files, durably, and opens the tables.
     pub(crate) fn finish(mut self) -> Result<Finished, Error> {
         self.counts.encoded_values = self.sorted.encoded_values();
@@ -336,7 +341,7 @@ impl<'a> Outputs<'a> {
     /// Ends the current table if it has reached the target size.
     fn make_room(&mut self) {
         if self.writer.as_ref().is_some_and(|writer| writer.bytes() >= self.rules.table_bytes) {
-            self.finished.extend(self.writer.take());
+            self.end_table();
         }
     }
 

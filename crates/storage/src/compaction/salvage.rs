@@ -106,7 +106,7 @@ fn copy_between(
         let mut stack = Stack::default();
         while let Some(key_bytes) = merged.next_key(&mut stack)? {
             // Deeper levels were not checked for older entries, so tombstones must be kept (`Floor::Maybe`).
-            let fold = stack.fold(merged.key(), Floor::Maybe, job.merge, job.context.values)?;
+            let fold = job.fold(merged.key(), &mut stack, Floor::Maybe)?;
             outputs.add(merged.key(), fold)?;
             taken_bytes += key_bytes;
         }
@@ -116,7 +116,7 @@ fn copy_between(
                 Ok(()) | Err(Error::Corrupt { .. }) => {}
                 Err(error) => return Err(error),
             }
-            outputs.add(key, stack.fold(key, Floor::Maybe, job.merge, job.context.values)?)?;
+            outputs.add(key, job.fold(key, &mut stack, Floor::Maybe)?)?;
         }
         start = next;
     }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Engine;
+use super::compactor::OVERDUE_PERCENT;
 use crate::options::Options;
 
 /// The initial pause per byte written. It limits a writer to 250 MB/s.
@@ -16,9 +17,6 @@ const PAUSE_NANOS_PER_BYTE: u64 = 4;
 
 /// Number of throttling steps before level 0 is full. Each doubles the pause, and the last limits a writer to 4 MB/s.
 const PAUSE_STEPS: usize = 7;
-
-/// Sorting and compressing values is overdue once its backlog reaches this percentage of the size that throttles writers.
-const OVERDUE_PERCENT: u64 = 50;
 
 /// The flush and compaction backlog. Writers stall when it reaches its limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -16,7 +16,7 @@
 //! 1. Writes go to the [`Writer`]. Reads (`read.rs`) take a point-in-time view from the [`Store`], without locks.
 //! 2. [`maintain`](Engine::maintain) does one bounded unit of background work per call.
 //! 3. `scrub.rs` finds damaged files, `survey.rs` says which keys cannot be read because of them, and the [`Compactor`] replaces them.
-//! 4. `reclaim/` decides when deleted data is worth a flush and a compaction of its own.
+//! 4. `reclaim/` decides when deleted data is worth a flush and a compaction of its own, and expunges it on request.
 //! 5. `ingest.rs` adds finished files, and `recovery.rs` opens a store.
 //!
 //! Invariants
@@ -104,7 +104,7 @@ pub use health::Status;
 pub use ingest::{INGEST_SEQUENCE_GAP, Ingest, PreparedIngest};
 pub use lengths::LengthPage;
 pub use progress::{Budget, Pending, Progress, Work};
-pub use reclaim::Reclaim;
+pub use reclaim::{Expunge, Reclaim};
 pub(crate) use recovery::{live_segments, refuse_headless_store};
 pub use remains::Remains;
 pub use scan::{DigestPage, ScanLimit, ScanPage};
@@ -287,7 +287,7 @@ impl Engine {
         self.maintain_with(budget, None)
     }
 
-    /// Like [`maintain`](Engine::maintain), but postpones the rewrite of values in key order.
+    /// Like [`maintain`](Engine::maintain), but postpones the rewrite of values in key order, and an expunge pass.
     ///
     /// # Errors
     /// As [`maintain`](Engine::maintain).

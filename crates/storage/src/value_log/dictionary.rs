@@ -3,6 +3,7 @@
 //! Each file stores its own copy, so it depends on no other file. Files with equal dictionaries share one in memory.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub(crate) struct Dictionaries {
     loaded: Mutex<BTreeMap<u64, Weak<Dictionary>>>,
     /// The most recently trained dictionary, and the number of new files that it has been offered to for reuse.
     latest: Mutex<Option<(Trained, u32)>>,
+    /// The lowest id of a file whose dictionary may be offered. Accessed under the lock of `latest`.
+    file_id_min: AtomicU64,
 }
 
 /// A dictionary for compression.
@@ -76,13 +79,27 @@ impl Dictionaries {
         Some(trained.clone())
     }
 
-    pub(super) fn publish(&self, trained: Trained) {
-        *self.latest.lock() = Some((trained, 1));
+    /// Offers the dictionary that was trained for file `file_id` to later files.
+    pub(super) fn publish(&self, trained: Trained, file_id: u64) {
+        let mut latest = self.latest.lock();
+        if file_id >= self.file_id_min.load(Ordering::Relaxed) {
+            *latest = Some((trained, 1));
+        }
     }
 
     /// Stops offering the last dictionary, which may contain fragments of deleted values.
     pub(crate) fn retire(&self) {
         *self.latest.lock() = None;
+    }
+
+    /// Like `retire`, but also for the dictionaries that unfinished files are about to train. Returns the result of
+    /// `next_file_id`: no file from that id on is offered the dictionary of an earlier one.
+    pub(crate) fn retire_all(&self, next_file_id: impl FnOnce() -> u64) -> u64 {
+        let mut latest = self.latest.lock();
+        *latest = None;
+        let floor = next_file_id();
+        self.file_id_min.store(floor, Ordering::Relaxed);
+        floor
     }
 }
 

@@ -189,7 +189,7 @@ impl SortedWriter {
             let mut encoder = cheapest_encoder(self.effort, &bytes, samples);
             let per_mille = per_mille(&mut encoder, samples);
             self.adopt(encoder, &bytes)?;
-            self.dictionaries.publish(Trained { bytes, per_mille });
+            self.dictionaries.publish(Trained { bytes, per_mille }, self.file.file_id());
         }
         Ok(())
     }

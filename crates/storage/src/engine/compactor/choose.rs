@@ -7,7 +7,8 @@
 //!    in the deepest level.
 //! 4. Value files with much garbage are emptied: they are chosen once, then the tables that point into them are
 //!    rewritten, one bounded unit after the other, until none does.
-//! 5. Last, values are rewritten in key order in the same way (`rewrite.rs`).
+//! 5. Last, values are rewritten in key order in the same way (`rewrite.rs`). An expunge pass (`expunge.rs`) shares this
+//!    priority. It goes before the next such rewrite, unless that is overdue.
 //!
 //! Invariants
 //! - The set of files to empty is fixed for a pass, so that a pass ends.
@@ -23,7 +24,8 @@ use crate::engine::demand::Rewriting;
 use crate::options::Options;
 use crate::version::{LEVELS, LiveTable, Version};
 
-use super::rewrite::{Plan, Rewrite, short_runs};
+use super::expunge::{Need, Pass};
+use super::rewrite::{OVERDUE_PERCENT, Plan, Rewrite, fitting_files, short_runs, single_file};
 use super::stage::Stage;
 
 /// Without writes, level 0 is merged down once it holds this percentage of all data. Until then, the values that it shadows still
@@ -73,6 +75,14 @@ impl Situation {
     }
 }
 
+/// The work that competes for the lowest priority.
+#[derive(Clone, Copy)]
+pub(super) struct Backlog<'a> {
+    /// The unsorted values, as a percentage of the size at which writers are throttled.
+    pub(super) unsorted_percent: u64,
+    pub(super) expunge: Option<&'a Pass>,
+}
+
 /// A unit of background work.
 pub(super) enum Unit {
     /// Merge tables of one level into the next.
@@ -95,6 +105,7 @@ pub(super) fn choose_unit(
     reclaiming: &mut Option<u64>,
     version: &Version,
     situation: Situation,
+    backlog: Backlog<'_>,
 ) -> Option<Unit> {
     if situation.is_short() && emptying.rewrite.pass.len() > 1 || reclaiming.is_some() {
         // Cancel the sorting of value files, because garbage collection skips files that are being sorted, and they may hold the
@@ -102,7 +113,7 @@ pub(super) fn choose_unit(
         emptying.rewrite.pass.clear();
     }
     let unit = choose_next(options, emptying, reclaiming, version, situation)
-        .or_else(|| choose_rewrite(options, emptying, version, situation));
+        .or_else(|| choose_last(options, emptying, version, situation, backlog));
     let RelocationState { stage, files_to_empty, rewrite, .. } = emptying;
     stage.release_unless(|id| {
         !situation.is_short() && (files_to_empty.contains(id) || rewrite.pass.contains(id))
@@ -173,18 +184,59 @@ fn choose_next(
     table.map(Unit::Relocate)
 }
 
+/// Chooses among the work that yields to the caller's requests.
+fn choose_last(
+    options: &Options,
+    emptying: &mut RelocationState,
+    version: &Version,
+    situation: Situation,
+    Backlog { unsorted_percent, expunge }: Backlog<'_>,
+) -> Option<Unit> {
+    if situation.rewriting == Rewriting::Paused || emptying.rewrite.damaged_table.is_some() {
+        return None;
+    }
+    if let Some(table) = next_relocation(version, &emptying.rewrite.pass) {
+        return Some(Unit::Rewrite(table));
+    }
+    if unsorted_percent >= OVERDUE_PERCENT {
+        choose_rewrite(options, emptying, version, situation)
+            .or_else(|| choose_expunge(expunge?, emptying, version, situation))
+    } else {
+        expunge
+            .and_then(|pass| choose_expunge(pass, emptying, version, situation))
+            .or_else(|| choose_rewrite(options, emptying, version, situation))
+    }
+}
+
+fn choose_expunge(
+    pass: &Pass,
+    RelocationState { rewrite, damaged, .. }: &mut RelocationState,
+    version: &Version,
+    situation: Situation,
+) -> Option<Unit> {
+    match pass.need(version, damaged)? {
+        Need::Merge { level, at } => {
+            let levels = shapes(version);
+            let inputs = move_down(&levels, level, at);
+            Some(Unit::Merge(limit_level_0(&levels, inputs, situation.free_bytes / 2)))
+        }
+        Need::Empty(files) => {
+            rewrite.pass = fitting_files(version, files.iter().copied(), situation.rewrite_room());
+            if rewrite.pass.is_empty() {
+                rewrite.pass.extend(single_file(version, files.into_iter(), situation));
+            }
+            next_relocation(version, &rewrite.pass).map(Unit::Rewrite)
+        }
+        Need::Rewrite(table) => Some(Unit::Relocate(table)),
+    }
+}
+
 fn choose_rewrite(
     options: &Options,
     RelocationState { rewrite, damaged, .. }: &mut RelocationState,
     version: &Version,
     situation: Situation,
 ) -> Option<Unit> {
-    if situation.rewriting == Rewriting::Paused || rewrite.damaged_table.is_some() {
-        return None;
-    }
-    if let Some(table) = next_relocation(version, &rewrite.pass) {
-        return Some(Unit::Rewrite(table));
-    }
     let room = situation.rewrite_room();
     rewrite.pass = short_runs(options, version, damaged, room).unwrap_or_default();
     match rewrite.plan(options, version, situation) {

@@ -10,9 +10,12 @@
 //!
 //! Invariants
 //! - One unit, drop or salvage runs at a time.
-//! - No state needs to survive a restart: an emptied value file simply has no references.
+//! - No state needs to survive a restart: an emptied value file simply has no references. The caller stores the progress of
+//!   an expunge pass.
 
 mod choose;
+
+mod expunge;
 
 mod stage;
 
@@ -31,7 +34,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::batch::Purpose;
-use crate::compaction::{Demand, Job, Outcome, Piece, split, split_relocation};
+use crate::compaction::{Demand, Expunging, Job, Outcome, Piece, split, split_relocation};
 use crate::dropped::DroppedRange;
 use crate::entry::Payload;
 use crate::error::Error;
@@ -47,9 +50,11 @@ use super::progress::{Budget, Pending, Work};
 use super::store::{Change, Store, unlink};
 use super::view::ValueReader;
 
+pub(super) use expunge::{Horizon, Pass, Sweep};
+pub(super) use rewrite::OVERDUE_PERCENT;
 pub use salvage::Salvaged;
 
-use choose::{RelocationState, Situation, Unit, choose_unit};
+use choose::{Backlog, RelocationState, Situation, Unit, choose_unit};
 use share::{SharedUnit, Task};
 use stage::Frames;
 
@@ -83,6 +88,8 @@ pub(super) struct Compactor {
     /// Set while the space of deleted data is being reclaimed. Tables with entries up to this sequence number are then merged
     /// into the deepest level.
     reclaiming: Mutex<Option<u64>>,
+    /// The latest expunge pass. Locked after `running` and `reclaiming`, and never during I/O.
+    pub(super) expunge: Mutex<Option<Pass>>,
     /// The running unit, if it is split into key ranges (pieces) that other threads may work on.
     offered: Mutex<Option<Arc<SharedUnit>>>,
     /// The number of `maintain` calls since the last merge began that found the compactor busy. It estimates how many threads are
@@ -108,6 +115,7 @@ impl Compactor {
         Compactor {
             running: Mutex::default(),
             reclaiming: Mutex::default(),
+            expunge: Mutex::default(),
             offered: Mutex::default(),
             helpers_seen: AtomicUsize::new(0),
             helpers: OnceLock::new(),
@@ -211,7 +219,12 @@ impl Compactor {
     ) -> Option<(Unit, Arc<Version>)> {
         let Store { options, tree, .. } = &*self.store;
         let mut reclaiming = self.reclaiming.lock();
+        // Lock before loading the tree, which then has the memtable that the pass has sealed.
+        let mut expunge = self.expunge.lock();
         let tree = tree.load_full();
+        if let Some(pass) = &mut *expunge {
+            pass.advance(&self.store, &tree, &mut emptying.stage);
+        }
         // Postpone the reclamation pass until the memtables that it covers have been flushed.
         let oldest = tree.sealed.last().map(|memtable| memtable.sequence_last());
         let waits = oldest.is_some() && oldest <= *reclaiming;
@@ -219,8 +232,10 @@ impl Compactor {
         let backlog = emptying.rewrite.update(options, &tree.version, &emptying.damaged);
         // Report no backlog if the disk has no room for sorting values, because throttling writers would not help then.
         let has_room = situation.rewrite_room() >= options.wal_segment_bytes_max;
-        self.backlog_percent.store(if has_room { backlog } else { 0 }, Ordering::Relaxed);
-        let unit = choose_unit(options, emptying, pass, &tree.version, situation)?;
+        let unsorted_percent = if has_room { backlog } else { 0 };
+        self.backlog_percent.store(unsorted_percent, Ordering::Relaxed);
+        let backlog = Backlog { unsorted_percent, expunge: expunge.as_ref() };
+        let unit = choose_unit(options, emptying, pass, &tree.version, situation, backlog)?;
         Some((unit, Arc::clone(&tree.version)))
     }
 
@@ -274,7 +289,7 @@ impl Compactor {
             Unit::Relocate(table) | Unit::Rewrite(table) => {
                 let RelocationState { files_to_empty, rewrite, stage, .. } = &mut *emptying;
                 let (files_to_empty, frames) = match unit {
-                    Unit::Rewrite(_) => (&rewrite.pass, Frames::Keep),
+                    Unit::Rewrite(_) => (&rewrite.pass, self.rewrite_frames()),
                     _ => (&*files_to_empty, Frames::Renew),
                 };
                 // Subtract the expected size of the output from the disk space that staging (a temporary sorted copy) may use.
@@ -312,6 +327,18 @@ impl Compactor {
         store.install(outcome.into(), None)?;
         store.sweep();
         Ok(Some(work))
+    }
+
+    fn expunging(&self) -> Expunging {
+        self.expunge.lock().as_ref().map_or(Expunging::No, Pass::rules)
+    }
+
+    /// A rewrite keeps compressed values and their dictionaries, unless an expunge pass is removing the old dictionaries.
+    fn rewrite_frames(&self) -> Frames {
+        match self.expunging() {
+            Expunging::Rewriting { .. } if !seeded_bug(Mutant::DictionaryReused) => Frames::Renew,
+            _ => Frames::Keep,
+        }
     }
 
     /// Whether the disk has room for a sorted copy of the values of `memtable`, and few of them expire soon.
@@ -432,6 +459,7 @@ impl Compactor {
             budget_bytes: budget.bytes,
             files_to_empty,
             dropped: reading.version.dropped(),
+            expunging: self.expunging(),
         }
     }
 

@@ -32,6 +32,9 @@ const LIGHT_FRACTION: u64 = 50;
 const BACKLOG_MEMTABLES: u64 = 128;
 const BACKLOG_FRACTION: u64 = 8;
 
+/// Sorting and compressing values is overdue once its backlog reaches this percentage of the size that throttles writers.
+pub(crate) const OVERDUE_PERCENT: u64 = 50;
+
 /// A value file is not rewritten if more than 1/4 of its live bytes are about to expire.
 pub(super) const EXPIRING_FRACTION: u64 = 4;
 
@@ -104,7 +107,7 @@ impl Rewrite {
     /// Plans a pass over as many unsorted files as fit in `rewrite_room`. If space is so short that none does, plans one over a
     /// single file whose live values fit in the free space.
     pub(super) fn plan(&self, options: &Options, version: &Version, situation: Situation) -> Plan {
-        let Situation { rewriting, free_bytes, .. } = situation;
+        let Situation { rewriting, .. } = situation;
         let room = situation.rewrite_room();
         let is_urgent = options.compression_bottom != Compression::None
             && rewriting != Rewriting::Paused
@@ -125,15 +128,9 @@ impl Rewrite {
         if candidates.clone().map(|(_, bytes)| bytes).sum::<u64>() <= threshold {
             return Plan::Nothing;
         }
-        let mut bytes = 0;
-        let fitting = candidates.map(|(id, _)| *id).take(PASS_FILES_MAX).take_while(|id| {
-            bytes += file_bytes(version, *id);
-            bytes <= room || seeded_bug(Mutant::RewriteIgnoresSpace)
-        });
-        let mut pass: BTreeSet<u64> = fitting.collect();
+        let mut pass = fitting_files(version, candidates.map(|(id, _)| *id), room);
         if is_urgent && pass.is_empty() {
-            let limit = free_bytes - free_bytes / SPARE_FRACTION;
-            pass.extend(self.waiting.iter().find(|(_, live)| **live <= limit).map(|(id, _)| *id));
+            pass.extend(single_file(version, self.waiting.keys().copied(), situation));
         }
         match pass.iter().find(|id| !self.lasting_bytes.contains_key(id)) {
             Some(id) => Plan::Sample(*id),
@@ -178,6 +175,30 @@ pub(super) fn short_runs(
         is_due.then(|| short.map(|file| file.file_id()).collect())
     };
     version.tables().filter(|(level, _)| *level > 0).find_map(|(_, live)| of_table(live))
+}
+
+/// The first of `files` that one pass can take within `room` bytes.
+pub(super) fn fitting_files(
+    version: &Version,
+    files: impl Iterator<Item = u64>,
+    room: u64,
+) -> BTreeSet<u64> {
+    let mut bytes = 0;
+    let fitting = files.take(PASS_FILES_MAX).take_while(|id| {
+        bytes += file_bytes(version, *id);
+        bytes <= room || seeded_bug(Mutant::RewriteIgnoresSpace)
+    });
+    fitting.collect()
+}
+
+/// The first of `files` whose live values fit on a nearly full disk.
+pub(super) fn single_file(
+    version: &Version,
+    mut files: impl Iterator<Item = u64>,
+    Situation { free_bytes, .. }: Situation,
+) -> Option<u64> {
+    let limit = free_bytes - free_bytes / SPARE_FRACTION;
+    files.find(|id| version.values().get(id).is_some_and(|live| live.live_bytes <= limit))
 }
 
 fn file_bytes(version: &Version, file_id: u64) -> u64 {

@@ -110,6 +110,13 @@ impl Stage {
             *self = Self::default();
         }
     }
+
+    /// Frees the temporary file if it has a segment with an id below `floor`.
+    pub(super) fn release_below(&mut self, floor: u64) {
+        if self.tried.union(&self.loaded).any(|file_id| *file_id < floor) {
+            *self = Self::default();
+        }
+    }
 }
 
 /// What a relocation does with values that are compressed with a dictionary.

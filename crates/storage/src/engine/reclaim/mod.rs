@@ -9,9 +9,13 @@
 //! 3. [`Engine::maintain`] does the pass in ordinary units: it merges everything written so far into the deepest level, then
 //!    empties the value files that hold garbage (`compactor/choose.rs`).
 //!
+//! `expunge.rs` has the exhaustive form of the pass, which removes every trace of deleted data.
+//!
 //! Invariants
 //! - Nothing of this is stored: after a restart the sample is rebuilt from the memtable and the upper levels.
 //! - The estimate decides only when compaction runs, never what it keeps.
+
+mod expunge;
 
 mod policy;
 
@@ -31,6 +35,8 @@ use super::sample::{Estimate, entry_sizes};
 use super::shrinks::{Shrinks, WrittenKeys};
 use super::store::Store;
 use super::tree::Tree;
+
+pub use expunge::Expunge;
 
 use policy::Evidence;
 

@@ -149,6 +149,21 @@ impl Store {
         if !manifest.wants_rewrite() {
             return Ok(());
         }
+        match self.replace_manifest(manifest) {
+            Err(poisoned @ Error::Poisoned { .. }) => Err(poisoned),
+            // After another error, the old manifest remains valid. The next edit retries the rewrite.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Replaces the manifest with one that has only the current state, and queues the old one for removal.
+    pub(crate) fn renew_manifest(&self) -> Result<(), Error> {
+        let mut manifest = self.manifest.lock();
+        self.health.check_readable()?;
+        self.replace_manifest(&mut manifest)
+    }
+
+    fn replace_manifest(&self, manifest: &mut Manifest) -> Result<(), Error> {
         let file_id = self.file_ids.mint();
         let state = State { file_id_next: self.file_ids.next(), ..manifest.state().clone() };
         let name = FileKind::Manifest.name(manifest.file_id());
@@ -159,11 +174,10 @@ impl Store {
                 Ok(())
             }
             Err(poisoned @ Error::Poisoned { .. }) => Err(poisoned),
-            Err(_) => {
-                // The old manifest remains valid. The next edit retries the rewrite.
+            Err(error) => {
                 let name = FileKind::Manifest.name(file_id);
                 self.removals.extend([Removal::unread(name)]);
-                Ok(())
+                Err(error)
             }
         }
     }
