@@ -75,9 +75,11 @@ impl Situation {
     }
 }
 
-/// The work that competes for the lowest priority.
-#[derive(Clone, Copy)]
+/// The outstanding work that the tables do not show.
 pub(super) struct Backlog<'a> {
+    /// The sequence number up to which a reclamation pass merges tables down. It is cleared when that pass has chosen its last
+    /// files to empty.
+    pub(super) reclaiming: &'a mut Option<u64>,
     /// The unsorted values, as a percentage of the size at which writers are throttled.
     pub(super) unsorted_percent: u64,
     pub(super) expunge: Option<&'a Pass>,
@@ -96,23 +98,19 @@ pub(super) enum Unit {
 }
 
 /// Chooses the next unit of work for `version`, if any. Starts a relocation pass if no other work is due.
-///
-/// `reclaiming` is the sequence number up to which a reclamation pass merges tables down. It is cleared when that pass has
-/// chosen its last files to empty.
 pub(super) fn choose_unit(
     options: &Options,
     emptying: &mut RelocationState,
-    reclaiming: &mut Option<u64>,
     version: &Version,
     situation: Situation,
     backlog: Backlog<'_>,
 ) -> Option<Unit> {
-    if situation.is_short() && emptying.rewrite.pass.len() > 1 || reclaiming.is_some() {
+    if situation.is_short() && emptying.rewrite.pass.len() > 1 || backlog.reclaiming.is_some() {
         // Cancel the sorting of value files, because garbage collection skips files that are being sorted, and they may hold the
         // space to free. A pass over a single file continues when space is short, because that is how a full disk is compressed.
         emptying.rewrite.pass.clear();
     }
-    let unit = choose_next(options, emptying, reclaiming, version, situation)
+    let unit = choose_next(options, emptying, backlog.reclaiming, version, situation)
         .or_else(|| choose_last(options, emptying, version, situation, backlog));
     let RelocationState { stage, files_to_empty, rewrite, .. } = emptying;
     stage.release_unless(|id| {
@@ -190,7 +188,7 @@ fn choose_last(
     emptying: &mut RelocationState,
     version: &Version,
     situation: Situation,
-    Backlog { unsorted_percent, expunge }: Backlog<'_>,
+    Backlog { unsorted_percent, expunge, .. }: Backlog<'_>,
 ) -> Option<Unit> {
     if situation.rewriting == Rewriting::Paused || emptying.rewrite.damaged_table.is_some() {
         return None;

@@ -234,8 +234,8 @@ impl Compactor {
         let has_room = situation.rewrite_room() >= options.wal_segment_bytes_max;
         let unsorted_percent = if has_room { backlog } else { 0 };
         self.backlog_percent.store(unsorted_percent, Ordering::Relaxed);
-        let backlog = Backlog { unsorted_percent, expunge: expunge.as_ref() };
-        let unit = choose_unit(options, emptying, pass, &tree.version, situation, backlog)?;
+        let backlog = Backlog { reclaiming: pass, unsorted_percent, expunge: expunge.as_ref() };
+        let unit = choose_unit(options, emptying, &tree.version, situation, backlog)?;
         Some((unit, Arc::clone(&tree.version)))
     }
 
