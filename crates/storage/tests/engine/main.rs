@@ -15,6 +15,8 @@ mod damage;
 
 mod drops;
 
+mod expunge;
+
 mod ingest;
 
 mod inspect;
