@@ -158,6 +158,8 @@ impl Consumer {
             }
             // The coordinator's datacenter no longer has replicas, so start over at a level that does not need any there.
             (_, Failure::Invalid(Invalid::Level { .. })) => self.restart(Level::Quorum),
+            // This is a timeout, which is retried like those without a code.
+            (Some(ErrorCode::Locked), _) => self.recorder.reach("feed timed out at a lock"),
             (Some(_), _) | (_, Failure::Internal { .. }) => {
                 self.recorder.find(promise::FEED, failure.to_string())
             }

@@ -93,6 +93,12 @@ impl SerialClient {
                     Ok([Reply::Array(replies)]) => {
                         Ok(replies.clone().try_into().expect("each step has a reply"))
                     }
+                    // A stall has used up the time of its script.
+                    Ok([Reply::Error(error)])
+                        if error.starts_with("EXECABORT") && error.contains("BUSY") =>
+                    {
+                        Err(Failed::NotApplied)
+                    }
                     other => panic!("a transaction is answered with {other:?}"),
                 }
             }
