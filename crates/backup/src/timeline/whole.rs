@@ -4,6 +4,8 @@
 
 use std::mem::take;
 
+use atoll_protocol::time::WallTime;
+
 use super::point::Position;
 use super::{KeyspacePoint, RestorePoint, Timeline};
 use crate::error::{Error, ErrorKind};
@@ -49,13 +51,23 @@ impl Timeline {
         let Some(branch) = branches.find(|branch| branch.head.id() == keyspace.branch) else {
             return Ok(None);
         };
-        let requested = Position::find(repository, branch, keyspace.time).await?;
-        let Some(mark) = requested.and_then(|position| position.whole_mark(keyspace.feed)) else {
-            return Ok(None);
-        };
-        let feed = branch.feeds.iter().find(|feed| feed.id == keyspace.feed);
-        let found = Position::find(repository, branch, mark).await?.zip(feed);
-        Ok(found.and_then(|(position, feed)| {
+        // Each gap in the changes has begun another feed.
+        let feeds = branch
+            .feeds
+            .iter()
+            .filter(|feed| feed.keyspace == keyspace.id && feed.id <= keyspace.feed);
+        let (mut until, mut last) = (keyspace.time, None);
+        for feed in feeds.rev() {
+            let position = Position::find(repository, branch, until).await?;
+            last = position.and_then(|position| position.whole_mark(feed.id)).zip(Some(feed));
+            if last.is_some() {
+                break;
+            }
+            until = WallTime::from_micros(feed.id.as_micros().saturating_sub(1));
+        }
+        let Some((mark, feed)) = last else { return Ok(None) };
+        let found = Position::find(repository, branch, mark).await?;
+        Ok(found.and_then(|position| {
             point.add(&position, feed, backup)?;
             point.keyspaces.last_mut()?.is_whole = true;
             Some(())
