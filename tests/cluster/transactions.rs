@@ -10,7 +10,7 @@ use crate::harness::{Cli, Cluster, Outcome, Seats, until};
 use crate::serial::serial;
 
 const ORDER: &str = r#"{"op": "set", "key": "order/1", "value": "2 tea", "if_absent": true}
-{"op": "add", "key": "stock/tea", "by": -2, "at_least": 0}"#;
+{"op": "add", "key": "stock/tea", "by": -2, "min": 0}"#;
 
 /// Creates the serial keyspace `s`, and waits until the cluster has finalized itself.
 async fn transactional(cluster: &Cluster) -> Cli {
@@ -64,7 +64,7 @@ async fn a_bad_atomic_batch_writes_nothing_and_names_the_cause() {
     let cli = transactional(&cluster).await;
     let set = |key: &str| format!("{}\n", json!({"op": "set", "key": key, "value": "v"}));
     for (lines, options, cause) in [
-        (set("a") + &set("a"), &[][..], "repeats the key"),
+        (set("a") + &set("a"), &[][..], "same key"),
         ((0..101).map(|key| set(&key.to_string())).collect(), &[], "1 to 100 keys"),
         (set("a") + r#"{"op": "get", "key": "b"}"#, &[], "only gets"),
         (set("a") + r#"{"op": "touch", "key": "b", "ttl": "1h"}"#, &[], "line 2"),
@@ -84,7 +84,7 @@ async fn http_repeats_the_result_of_a_key_and_names_a_failed_operation() {
     let mut cluster = Cluster::single().await;
     let caller = Gateway::enable(&mut cluster, "").await;
     transactional(&cluster).await;
-    let body = json!({"atomic": true, "operations": [{"op": "check", "key": "a", "if_absent": true}, {"op": "add", "key": "b", "by": 1, "at_most": 1}]});
+    let body = json!({"atomic": true, "operations": [{"op": "check", "key": "a", "if_absent": true}, {"op": "add", "key": "b", "by": 1, "max": 1}]});
     let post = async |id: RequestId| {
         caller
             .send(&format!("POST /v1/keyspaces/s/batch\nIdempotency-Key: {id}"), body.to_string())

@@ -238,7 +238,10 @@ async fn send(
         let may_succeed =
             error.is_retryable() && (error.may_have_applied() || is_slow || unknown.is_some());
         pause = RETRY.after(pause);
-        if !may_succeed || limits.left() <= pause + limits.allowed / 10 {
+        // A sending with too little time would turn a definite failure into an unknown outcome.
+        let needed =
+            limits.allowed / if unknown.is_some() || error.may_have_applied() { 10 } else { 3 };
+        if !may_succeed || limits.left() <= pause + needed {
             return Err(unknown.unwrap_or(error));
         }
         unknown = unknown.or_else(|| error.may_have_applied().then_some(error));

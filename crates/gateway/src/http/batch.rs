@@ -313,6 +313,7 @@ async fn run(
         };
         let now = api.host.env().mono();
         let outcome = if api.closes_at.get().is_some_and(|at| now >= *at) {
+            // The SDKs recognize this code with the first two words, and send the operation to another gateway.
             Err(Problem::new(Code::Unavailable, "not started: the node is stopping; retry"))
         } else if now >= deadline {
             let detail = format!("not started: the batch has run for {} s", TIMEOUT_MAX.as_secs());

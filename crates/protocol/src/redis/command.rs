@@ -130,7 +130,7 @@ impl Command {
         }
         if !command.has_one_key(words) {
             return Err(Reply::error(format_args!(
-                "'{}' can use only one key, because keys are on different nodes; send a command for each key, or use a serial database",
+                "'{}' can use only one key, because keys are on different nodes; send a command for each key, or use a serial database in a finalized cluster",
                 command.name
             )));
         }

@@ -136,12 +136,20 @@ impl Driver {
         driver
     }
 
-    /// Resolves the attempt of `lock`, and removes that lock from `key`. It answers with the transaction's decision, if there is one.
-    pub fn resolving(lock: Lock, key: Option<Bytes>) -> Self {
+    /// Resolves the attempt of `lock`, and removes that lock from `keys`. It answers with the transaction's decision, if there is one.
+    pub fn resolving(lock: Lock, keys: impl IntoIterator<Item = Bytes>) -> Self {
         let mut driver = Self::at(Stage::Deciding, lock);
-        driver.keys.extend(key.map(|key| (key, Hold::Unsure(None))));
+        keys.into_iter().for_each(|key| driver.also_unlock(key));
         driver.resolve(0);
         driver
+    }
+
+    /// Makes a resolver remove its lock from `key` too. Call it before reporting the result of an effect.
+    pub fn also_unlock(&mut self, key: Bytes) {
+        // A second finish, without the cell, could overtake the one that writes it.
+        if !self.finishes.iter().any(|finish| finish.key == key && finish.lock == self.lock) {
+            self.keys.push((key, Hold::Unsure(None)));
+        }
     }
 
     /// The next thing to do. The attempt has ended when there is none, and all effects have reported their results.

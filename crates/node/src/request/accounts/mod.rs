@@ -56,6 +56,8 @@ pub(super) struct Demand<'a> {
     pub(super) data: Option<(&'a Name, Right)>,
     /// The request's key; empty if the request has no key or several.
     pub(super) key: &'a [u8],
+    /// The same, but empty if `atoll top` must not sample it here.
+    pub(super) sampled_key: &'a [u8],
     /// The number of operations in the request.
     pub(super) count: u32,
     pub(super) step: Step,
@@ -131,7 +133,7 @@ impl Accounts {
             None if view.keyspace(keyspace).is_none() => return Ok(slot),
             None => add(keyspaces.entry(keyspace.clone()).or_default()),
         }
-        keys.offer(keyspace, demand.key, demand.count);
+        keys.offer(keyspace, demand.sampled_key, demand.count);
         Ok(slot)
     }
 
@@ -277,6 +279,25 @@ impl Slot {
         self.slow_at = MonoTime::from_nanos(u64::MAX);
         if let Some(pass) = self.pass.take() {
             self.account.gates.cancel(&self.account, &pass);
+        }
+    }
+}
+
+impl Slot {
+    /// Takes the request's place in admission control, so that it can end earlier than the request.
+    pub(super) fn take_measurement(&mut self) -> Self {
+        Self {
+            account: self.account.clone(),
+            count: 0,
+            slow_at: self.slow_at,
+            pass: self.pass.take(),
+        }
+    }
+
+    /// Gives admission control the latency and the outcome so far.
+    pub(super) fn measure(mut self, failure: Option<&Failure>, now: MonoTime) {
+        if let Some(pass) = self.pass.take() {
+            self.account.gates.finish(&self.account, &pass, failure, now);
         }
     }
 }

@@ -29,6 +29,7 @@ impl Rig {
         let demand = Demand {
             data: Some((&keyspace, Right::Read)),
             key: key.as_bytes(),
+            sampled_key: key.as_bytes(),
             count: 1,
             step: Step::Other,
             is_immediate: false,

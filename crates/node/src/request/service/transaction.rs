@@ -11,6 +11,7 @@ use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 use bytes::Bytes;
 
 use super::params::RequestParams;
+use crate::request::accounts::Slot;
 use crate::request::check::check_typed;
 use crate::request::coordinator::{DriveTransaction, Source, Target, TransactionRequest};
 use crate::request::reports::Reports;
@@ -23,6 +24,7 @@ pub(super) async fn run(
     transaction: Arc<Transaction>,
     params: RequestParams,
     source: Source,
+    measurement: Option<Slot>,
 ) -> Result<(KeyspaceId, Results), Failure> {
     let parts = &reports.parts;
     let target = Target::locate(&parts.deps.cluster, name, decision_key(transaction.id))?;
@@ -37,7 +39,15 @@ pub(super) async fn run(
     let limits = Limits::new((*target.keyspace).clone(), reports.sizes.check_quota(&target).err());
     let (keyspace, arrival) = (target.keyspace.clone(), params.arrival);
     let deadline = params.deadline.min(arrival.at.after(parts.purge.get_max()));
-    let request = TransactionRequest { keyspace, transaction, limits, source, deadline, arrival };
+    let request = TransactionRequest {
+        keyspace,
+        transaction,
+        limits,
+        source,
+        deadline,
+        arrival,
+        measurement: measurement.into(),
+    };
     Ok((target.keyspace.id, parts.coordinator.transact(request).await?))
 }
 
@@ -59,7 +69,7 @@ pub(super) async fn drive(
     }
     let arrival = Arrival { at: deps.env.mono(), trace: None };
     let params = RequestParams { local: deps.cluster.own_dc(), deadline, arrival, expected: None };
-    Ok(run(reports, &drive.call.keyspace, transaction, params, Source::Peer).await?.1)
+    Ok(run(reports, &drive.call.keyspace, transaction, params, Source::Peer, None).await?.1)
 }
 
 fn check(target: &Target, program: &Program) -> Result<(), Failure> {

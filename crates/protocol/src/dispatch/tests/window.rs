@@ -160,10 +160,7 @@ fn an_error_about_a_value_counts_as_a_success() {
         Feedback::of_failure(&Failure::coded(ErrorCode::WrongType, "a map")),
         Feedback::Served(0)
     );
-    assert_eq!(
-        Feedback::of_failure(&Failure::nothing_acked(crate::quorum::Level::Quorum)),
-        Feedback::Failed
-    );
+    assert_eq!(Feedback::of_failure(&Failure::nothing_acked(Level::Quorum)), Feedback::Failed);
 }
 
 #[test]

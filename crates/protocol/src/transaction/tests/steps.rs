@@ -215,3 +215,25 @@ fn stored_locks_and_decisions_still_decode() {
         assert!((0..bytes.len()).all(|at| Record::decode(bytes.slice(..at)).is_err()));
     }
 }
+
+#[test]
+fn a_key_that_joins_a_resolver_is_not_unlocked_beside_its_write() {
+    let finishes = |driver: &mut Driver| {
+        let effects = std::iter::from_fn(|| driver.next_effect());
+        let finish = |effect| {
+            if let Effect::Send(ticket, key, Step::Finish(_, cell), _) = effect {
+                Some((ticket, key, cell.is_some()))
+            } else {
+                None
+            }
+        };
+        effects.filter_map(finish).collect::<Vec<_>>()
+    };
+    let mut driver = Driver::resolving(lock(5, 2), None);
+    driver.on_decided(decision(vec![("written".into(), missing())]).verdict().cloned());
+    let [(ticket, _, true)] = finishes(&mut driver)[..] else { panic!("one write") };
+    ["written", "checked"].into_iter().for_each(|key| driver.also_unlock(key.into()));
+    driver.on_reply(ticket, Ok(StepReply::Released));
+    let [(_, key, false)] = &finishes(&mut driver)[..] else { panic!("one unlock") };
+    assert_eq!(key, "checked");
+}

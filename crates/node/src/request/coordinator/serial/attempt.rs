@@ -10,7 +10,7 @@ use atoll_protocol::codec::encode_payload;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::Cell;
+use atoll_protocol::record::{Cell, Verdict};
 use atoll_protocol::redis::{NoScripts, Reply};
 use atoll_protocol::serial::{Action, Change, Proposal, Step, StepReply};
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -23,6 +23,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
+use crate::request::accounts::Slot;
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::{Coordinator, KeyChange, Preparation, Target, answer_of};
 use crate::runtime::env::BoxFuture;
@@ -30,6 +31,13 @@ use crate::telemetry::Arrival;
 
 /// The timeout of each step after the locks: many rounds between any two regions.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Steps get more time for the values of their transaction, at this rate in bytes per second. A step that is repeated too early
+/// queues its values again, and fills a slow link.
+const RATE_MIN: u64 = 100_000;
+
+/// A resolver cannot know the size of a decision before it has read it, so its timeout doubles up to this one.
+const RESOLVE_TIMEOUT_MAX: Duration = Duration::from_secs(64);
 
 /// The pauses before a step is sent again.
 const RESEND: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
@@ -43,7 +51,11 @@ pub(super) struct Attempt<'a> {
     pub(super) keyspace: &'a Keyspace,
     /// `None` for a resolver.
     pub(super) own: Option<OwnAttempt<'a>>,
+    pub(super) timeout: StepTimeout,
 }
+
+/// The timeout of the steps of one attempt or resolver.
+pub(super) struct StepTimeout(Mutex<Duration>);
 
 /// The attempt of a transaction that this node drives.
 pub(super) struct OwnAttempt<'a> {
@@ -55,6 +67,7 @@ pub(super) struct OwnAttempt<'a> {
     pub(super) arrival: Arrival,
     /// The reply of its Redis commands, which the decision does not store.
     pub(super) reply: Mutex<Option<Reply>>,
+    pub(super) measurement: &'a Mutex<Option<Slot>>,
 }
 
 /// The result of an effect.
@@ -66,9 +79,34 @@ enum Event {
     Replied(Ticket, Result<StepReply, Failure>),
 }
 
+impl StepTimeout {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(STEP_TIMEOUT))
+    }
+
+    fn raise(&self, timeout: Duration) {
+        let mut current = self.0.lock();
+        *current = timeout.max(*current);
+    }
+
+    fn allow_for(&self, verdict: Option<&Arc<Verdict>>) {
+        let cells = verdict.into_iter().flat_map(|verdict| &verdict.cells);
+        let bytes: usize = cells
+            .filter_map(|(_, cell)| cell.body.typed_value())
+            .map(|(_, value)| value.len())
+            .sum();
+        self.raise(STEP_TIMEOUT + Duration::from_millis(bytes as u64 * 1_000 / RATE_MIN));
+    }
+}
+
 impl Attempt<'_> {
-    /// Runs `driver` to its end. `answer` gets its result as soon as there is one.
-    pub(super) async fn run(&self, driver: &mut Driver, answer: &mut (dyn FnMut(Answer) + Send)) {
+    /// Runs `driver` to its end. `answer` gets its result as soon as there is one, and `joined` gives further keys to unlock.
+    pub(super) async fn run(
+        &self,
+        driver: &mut Driver,
+        answer: &mut (dyn FnMut(Answer) + Send),
+        joined: &mut (dyn FnMut() -> Vec<Bytes> + Send),
+    ) {
         let mut running = FuturesUnordered::<BoxFuture<'_, Event>>::new();
         loop {
             while let Some(effect) = driver.next_effect() {
@@ -78,10 +116,13 @@ impl Attempt<'_> {
                 }
             }
             let Some(event) = running.next().await else { return };
+            joined().into_iter().for_each(|key| driver.also_unlock(key));
             match event {
                 Event::Prepared => driver.on_prepared(&self.own().proposal.lock()),
                 Event::Decided => {
-                    driver.on_decided(self.own().proposal.lock().take_ending().verdict())
+                    let verdict = self.own().proposal.lock().take_ending().verdict();
+                    self.timeout.allow_for(verdict.as_ref());
+                    driver.on_decided(verdict);
                 }
                 Event::Overtaken(failure) => driver.on_overtaken(failure),
                 Event::Computed(computed) => driver.on_computed(computed),
@@ -97,10 +138,32 @@ impl Attempt<'_> {
     async fn execute(&self, effect: Effect) -> Event {
         match effect {
             Effect::Send(ticket, key, step, sends) => {
-                Event::Replied(ticket, self.send(key, &step, sends).await)
+                let (env, timeout) = (&self.node.inner.env, *self.timeout.0.lock());
+                let (began, result) = (env.mono(), self.send(key, &step, sends).await);
+                match &result {
+                    Ok(StepReply::Resolved(verdict)) => self.timeout.allow_for(verdict.as_ref()),
+                    Err(_)
+                        if matches!(step, Step::Resolve(_))
+                            && env.mono().since(began) >= timeout / 2 =>
+                    {
+                        self.timeout.raise(RESOLVE_TIMEOUT_MAX.min(timeout * 2))
+                    }
+                    _ => {}
+                }
+                Event::Replied(ticket, result)
             }
-            Effect::Prepare => self.propose(self.own().deadline, Event::Prepared).await,
+            Effect::Prepare => {
+                let event = self.propose(self.own().deadline, Event::Prepared).await;
+                if let Some(slot) = self.own().measurement.lock().take() {
+                    slot.measure(
+                        if let Event::Overtaken(failure) = &event { Some(failure) } else { None },
+                        self.node.inner.env.mono(),
+                    );
+                }
+                event
+            }
             Effect::Decide(verdict) => {
+                self.timeout.allow_for(verdict.as_ref());
                 self.own().proposal.lock().decide(verdict);
                 self.propose(self.step_deadline(), Event::Decided).await
             }
@@ -174,7 +237,7 @@ impl Attempt<'_> {
 
     fn step_deadline(&self) -> MonoTime {
         let inner = &self.node.inner;
-        inner.env.mono().after(STEP_TIMEOUT.min(inner.transactions.change_time_max()))
+        inner.env.mono().after(inner.transactions.change_time_max().min(*self.timeout.0.lock()))
     }
 }
 

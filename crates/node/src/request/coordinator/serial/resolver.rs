@@ -1,8 +1,9 @@
 //! Resolves the attempts of other drivers whose locks or unfinished decisions have stayed too long.
 //!
-//! Invariant: a node runs one task for each such lock. It ends only when the key is unlocked, or its keyspace dropped.
+//! Invariant: a node runs one task for each such attempt, however many keys it has locked. The task ends only when the keys are
+//! unlocked, or their keyspace dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
@@ -13,7 +14,7 @@ use atoll_protocol::transaction::Driver;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, StepTimeout};
 use crate::request::coordinator::Coordinator;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counter;
@@ -27,12 +28,17 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_s
 /// A resolution that takes longer than this lacks a majority.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 
-/// A lock with its key; an unfinished decision has none.
-type Subject = (KeyspaceId, Lock, Option<Bytes>);
+type Subject = (KeyspaceId, Lock);
 
-/// The resolutions in progress, and when they began.
+/// The resolutions in progress.
 #[derive(Default)]
-pub(in crate::request::coordinator) struct Resolutions(Mutex<BTreeMap<Subject, MonoTime>>);
+pub(in crate::request::coordinator) struct Resolutions(Mutex<BTreeMap<Subject, Resolution>>);
+
+struct Resolution {
+    began: MonoTime,
+    /// The keys that are not unlocked yet. An unfinished decision has none.
+    keys: BTreeSet<Bytes>,
+}
 
 impl Coordinator {
     /// Begins to resolve the attempt of `lock`, and to remove that lock from `key`.
@@ -42,19 +48,24 @@ impl Coordinator {
         lock: Lock,
         key: Option<Bytes>,
     ) {
-        let subject = (keyspace, lock, key);
+        let subject = (keyspace, lock);
         {
             let mut running = self.inner.resolutions.0.lock();
-            if running.len() >= RUNNING_MAX || running.contains_key(&subject) {
+            if let Some(resolution) = running.get_mut(&subject) {
+                return resolution.keys.extend(key);
+            }
+            if running.len() >= RUNNING_MAX {
                 return;
             }
-            running.insert(subject.clone(), self.inner.env.mono());
+            running.insert(
+                subject,
+                Resolution { began: self.inner.env.mono(), keys: key.into_iter().collect() },
+            );
         }
         self.inner.counters.increment(Counter::TransactionsResolved);
         let node = self.clone();
         self.inner.tasks.spawn_until_stopped("resolve-transaction", async move {
-            Box::pin(node.keep_resolving(&subject)).await;
-            node.inner.resolutions.0.lock().remove(&subject);
+            Box::pin(node.keep_resolving(subject)).await;
             node.report_stuck_locks();
         });
     }
@@ -62,8 +73,13 @@ impl Coordinator {
     /// The keyspace of each lock that this node has been unable to remove for a while.
     pub(crate) fn stuck_locks(&self) -> Vec<KeyspaceId> {
         let (running, now) = (self.inner.resolutions.0.lock(), self.inner.env.mono());
-        let stuck = running.iter().filter(|(_, began)| now.since(**began) >= STUCK_AFTER);
-        stuck.filter_map(|((keyspace, _, key), _)| key.as_ref().map(|_| *keyspace)).collect()
+        let stuck =
+            running.iter().filter(|(_, resolution)| now.since(resolution.began) >= STUCK_AFTER);
+        stuck
+            .flat_map(|((keyspace, _), resolution)| {
+                std::iter::repeat_n(*keyspace, resolution.keys.len())
+            })
+            .collect()
     }
 
     fn report_stuck_locks(&self) {
@@ -73,25 +89,43 @@ impl Coordinator {
             return conditions.clear(ConditionKind::LocksStuck, "");
         };
         let detail = format!(
-            "{} key(s) stay locked, some in keyspace `{}`, because too few replicas of them or of their transactions' decisions answer. Start the nodes that are down",
+            "{} key(s) stay locked, some in keyspace `{}`, because too few replicas of them or of their transactions' decisions answer in time. Start the nodes that are down, and check the links",
             stuck.len(),
             keyspace.name
         );
         conditions.raise(ConditionKind::LocksStuck, "", detail);
     }
 
-    async fn keep_resolving(&self, (id, lock, key): &Subject) {
-        let (env, mut pause) = (&self.inner.env, Duration::ZERO);
+    async fn keep_resolving(&self, subject: Subject) {
+        let (env, running, (id, lock)) = (&self.inner.env, &self.inner.resolutions.0, subject);
+        let (mut pause, mut timeout) = (Duration::ZERO, StepTimeout::new());
         loop {
-            let Some(keyspace) = self.inner.cluster.view().in_use.by_id(*id).cloned() else {
-                return;
+            let Some(keyspace) = self.inner.cluster.view().in_use.by_id(id).cloned() else {
+                return drop(running.lock().remove(&subject));
             };
-            let mut driver = Driver::resolving(*lock, key.clone());
-            Attempt { node: self, keyspace: &keyspace, own: None }
-                .run(&mut driver, &mut drop)
-                .await;
+            let mut taken = BTreeSet::new();
+            let mut joined = || {
+                let running = running.lock();
+                let keys =
+                    running.get(&subject).into_iter().flat_map(|resolution| &resolution.keys);
+                keys.filter(|key| taken.insert((*key).clone())).cloned().collect::<Vec<_>>()
+            };
+            let (mut driver, attempt) = (
+                Driver::resolving(lock, joined()),
+                Attempt { node: self, keyspace: &keyspace, own: None, timeout },
+            );
+            attempt.run(&mut driver, &mut drop, &mut joined).await;
+            timeout = attempt.timeout;
             if driver.is_complete() {
-                return;
+                let mut running = running.lock();
+                let left = running.get_mut(&subject).map_or(0, |resolution| {
+                    resolution.keys.retain(|key| !taken.contains(key));
+                    resolution.keys.len()
+                });
+                if left == 0 {
+                    return drop(running.remove(&subject));
+                }
+                continue;
             }
             self.report_stuck_locks();
             pause = RETRY.after(pause);

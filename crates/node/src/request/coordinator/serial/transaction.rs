@@ -29,8 +29,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::attempt::{Attempt, OwnAttempt};
+use super::attempt::{Attempt, OwnAttempt, StepTimeout};
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::request::accounts::Slot;
 use crate::request::coordinator::edits::is_of_one_node;
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::{Answer, Coordinator, Get, Source, Target, answer_of};
@@ -48,6 +49,9 @@ pub(crate) struct TransactionRequest {
     pub(crate) source: Source,
     pub(crate) deadline: MonoTime,
     pub(crate) arrival: Arrival,
+    /// Admission control measures only the first prepare phase. It passes the same queues as the locks, but never waits for another
+    /// transaction, so a hot key does not look like an overload.
+    pub(in crate::request) measurement: Mutex<Option<Slot>>,
 }
 
 /// Asks a replica of the decision key to drive the transaction in the payload.
@@ -143,12 +147,14 @@ impl Coordinator {
             return answer(Err(Invalid::UnknownKeyspace { name: keyspace.name.clone() }.into()));
         };
         if transaction.program.right() == Right::Read {
+            request.measurement.lock().take();
             return match self.read_twice(request).await.transpose() {
                 Some(result) => answer(result),
                 None => self.run_attempts(request, &target, answer).await,
             };
         }
         if let Err(refusal) = self.check_driver(&target, *source) {
+            request.measurement.lock().take();
             let is_final = *source == Source::Peer || !is_of_one_node(&refusal);
             return answer(if is_final {
                 Err(refusal)
@@ -252,11 +258,13 @@ impl Coordinator {
             limits,
             decision_key: target,
             proposal: proposal.clone(),
-            deadline: *deadline,
+            // The last quarter is for the decision. Otherwise a long wait for a lock would end in an unknown outcome.
+            deadline: arrival.at.after(deadline.since(arrival.at) * 3 / 4),
             arrival: *arrival,
             reply,
+            measurement: &request.measurement,
         };
-        let attempt = Attempt { node: self, keyspace, own: Some(own) };
+        let attempt = Attempt { node: self, keyspace, own: Some(own), timeout: StepTimeout::new() };
         let mut driver = if is_expired {
             Driver::resolving(Lock::new(transaction.id, term), None)
         } else {
@@ -284,7 +292,7 @@ impl Coordinator {
             };
             answer.take().expect("an attempt has one result")(result);
         };
-        attempt.run(&mut driver, &mut on_answer).await;
+        attempt.run(&mut driver, &mut on_answer, &mut Vec::new).await;
         if let Some((cells, now)) = snapshot
             && let Some(answer) = answer.take()
         {

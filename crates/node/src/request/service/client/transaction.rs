@@ -21,6 +21,7 @@ use super::ClientService;
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
 use super::redis::{OpenDatabase, RedisService};
+use crate::request::accounts::Slot;
 use crate::request::coordinator::Source;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
@@ -64,13 +65,17 @@ impl ClientService {
             }
             .into());
         }
+        let measurement =
+            parking_lot::Mutex::new(reply_to.slot.as_mut().map(Slot::take_measurement));
         let run = || async {
+            let measurement = measurement.lock().take();
             let (keyspace, results) = run(
                 &self.admin.reports,
                 &call.keyspace,
                 transaction.clone(),
                 params,
                 Source::Client,
+                measurement,
             )
             .await?;
             let results = encode_payload(&results)
@@ -123,11 +128,14 @@ impl RedisService {
         requirements.count = transaction.program.len();
         requirements.keys =
             Some(KeyRequest { level, bytes, deadline, priority: Priority::Normal, is_step: false });
-        let (params, slot) = self.admit(client, &requirements, &[], deadline).await?;
+        let (params, mut slot) = self.admit(client, &requirements, &[], deadline).await?;
+        let measurement = slot.as_mut().map(Slot::take_measurement);
         service.parts.deps.replica.pacer().note_request(params.arrival.at);
         let params =
             RequestParams { expected: Some(ExpectedKeyspace::of(&open.keyspace)), ..params };
-        let result = run(&service.admin.reports, name, transaction, params, Source::Client).await;
+        let result =
+            run(&service.admin.reports, name, transaction, params, Source::Client, measurement)
+                .await;
         service.parts.record_latency(kind, params.arrival.at, result.as_ref().err());
         self.release(slot, client, result.as_ref().err());
         match result?.1 {
