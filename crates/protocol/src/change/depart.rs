@@ -5,7 +5,7 @@
 //!    there are lowered. A node that merely leaves never lowers one.
 //! 3. When every keyspace fits again, the shrinking ends. When a retiring node holds no data, it is removed.
 
-use super::factors::{fit_all, most_in, name_of, target};
+use super::factors::{erase_homeless, fit_all, most_in, name_of, target};
 use super::{Action, NewNode, Plan, Reason, Rejection, Removal, edited};
 use crate::collections::{VecMap, VecSet};
 use crate::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
@@ -275,7 +275,12 @@ fn depart(
     );
     let is_shrunk = |edit: &Edit| matches!(edit, Edit::Internal(InternalEdit::BeginShrinking(_)));
     if is_lost || plan.edits.iter().any(is_shrunk) {
-        fit_all(&edited(topology, &plan.edits)?, keyspaces, plan);
+        let after = edited(topology, &plan.edits)?;
+        for keyspace in fit_all(&after, keyspaces, plan) {
+            if removal == Removal::LostWithData {
+                erase_homeless(keyspace, &after, plan);
+            }
+        }
     }
     Ok(())
 }
@@ -337,7 +342,8 @@ fn record_loss(
         if removal != Removal::LostWithData {
             let detail = format!(
                 "{described}. If that data can be recovered, start the node with it. To give these keys up permanently, run `atoll \
-                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
+                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss. A keyspace that is left without \
+                 nodes then moves to the datacenters of `default`, or is erased if its residency rule forbids that"
             );
             return Err(Rejection::new(Reason::LastReplicas, detail));
         }

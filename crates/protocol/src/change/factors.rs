@@ -5,11 +5,16 @@ use crate::collections::tree_of;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Name};
 use crate::keyspace::{Keyspace, KeyspaceMap};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::topology::{Edit, Factors, Refusal, Topology};
+use crate::time::WallTime;
+use crate::topology::{Edit, Factors, KeyspaceEdit, Refusal, Topology};
 
 /// The name that clients use for `keyspace`, or used last.
 pub(super) fn name_of<'a>(keyspace: &'a Keyspace, topology: &'a Topology) -> &'a Name {
-    topology.name_of(keyspace.id).unwrap_or(&keyspace.name)
+    // An erasure removes the name, but its residency rule keeps it.
+    let ruled = || {
+        topology.ruled_names().find_map(|(name, owner, _)| (owner == keyspace.id).then_some(name))
+    };
+    topology.name_of(keyspace.id).or_else(ruled).unwrap_or(&keyspace.name)
 }
 
 /// The factors that `keyspace` has once a change in progress is complete.
@@ -48,24 +53,70 @@ pub(super) fn change(
 }
 
 /// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with nonzero capacity
-/// there. A keyspace that would have no replica left gets the factors of the `default` keyspace, or else a single one.
-pub(super) fn fit_all(topology: &Topology, keyspaces: &KeyspaceMap, plan: &mut Plan) {
+/// there. A keyspace that would have no replica left gets the factors of the `default` keyspace, or else a single one, in the
+/// datacenters that its residency rule permits. Returns the keyspaces for which there is no such datacenter.
+pub(super) fn fit_all<'a>(
+    topology: &Topology,
+    keyspaces: &'a KeyspaceMap,
+    plan: &mut Plan,
+) -> Vec<&'a Keyspace> {
     let nodes = |dc: DcIndex| u8::try_from(topology.candidates(dc).len()).unwrap_or(u8::MAX);
-    let fitted = |keyspace: &Keyspace| {
+    let fitted = |keyspace: &Keyspace, permits: &dyn Fn(DcIndex) -> bool| {
         let fitted =
             target(keyspace, topology).into_iter().map(|(dc, factor)| (dc, factor.min(nodes(dc))));
-        Some(tree_of(fitted.filter(|(_, factor)| *factor > 0))).filter(|left| !left.is_empty())
+        Some(tree_of(fitted.filter(|(dc, factor)| *factor > 0 && permits(*dc))))
+            .filter(|left| !left.is_empty())
     };
-    let single =
-        || topology.dc_indices().find(|dc| nodes(*dc) > 0).map(|dc| Factors::from([(dc, 1)]));
-    let fallback =
-        keyspaces.by_id(DEFAULT_KEYSPACE_ID).and_then(|default| fitted(default)).or_else(single);
+    let mut homeless = Vec::new();
     for keyspace in keyspaces.iter().filter(|keyspace| !topology.is_erased(keyspace.id)) {
-        if let Some(wanted) = fitted(keyspace).or_else(|| fallback.clone()) {
-            debug_assert!(wanted.iter().all(|(dc, factor)| *factor <= nodes(*dc)), "they fit");
-            replicate(keyspace, &wanted, topology, plan);
+        let permits =
+            |dc| !topology.excludes(keyspace.id, dc) || seeded_bug(Mutant::LossUsesDefaultFactors);
+        let single = || {
+            topology
+                .dc_indices()
+                .find(|dc| nodes(*dc) > 0 && permits(*dc))
+                .map(|dc| Factors::from([(dc, 1)]))
+        };
+        let fallback = || {
+            keyspaces
+                .by_id(DEFAULT_KEYSPACE_ID)
+                .and_then(|default| fitted(default, &permits))
+                .or_else(single)
+        };
+        let kept = fitted(keyspace, &permits);
+        let Some(wanted) = kept.clone().or_else(fallback) else {
+            homeless.push(&**keyspace);
+            continue;
+        };
+        debug_assert!(wanted.iter().all(|(dc, factor)| *factor <= nodes(*dc)), "they fit");
+        if kept.is_none() {
+            let dcs: Vec<&str> =
+                wanted.keys().filter_map(|dc| Some(topology.dc(*dc)?.name.as_str())).collect();
+            let detail = format!(
+                "warning: keyspace `{}` has no node left in its datacenters, so its new writes are stored in {}",
+                name_of(keyspace, topology),
+                dcs.join(", ")
+            );
+            plan.actions.insert(0, Action::new("keyspace-relocated", detail));
         }
+        replicate(keyspace, &wanted, topology, plan);
     }
+    homeless
+}
+
+/// Plans the erasure of a keyspace whose residency rule permits no remaining datacenter, if all its replicas are lost.
+pub(super) fn erase_homeless(keyspace: &Keyspace, topology: &Topology, plan: &mut Plan) {
+    let is_lost = |(dc, _)| topology.holders_in(dc).all(|node| topology.is_lost(node));
+    if !keyspace.pairs(topology).all(is_lost) {
+        return;
+    }
+    let edits = [KeyspaceEdit::Drop(WallTime::default()), KeyspaceEdit::Erase];
+    plan.edits.extend(edits.map(|edit| Edit::Keyspace { keyspace: keyspace.id, edit }));
+    let detail = format!(
+        "keyspace `{}` is erased, because its residency rule permits no remaining datacenter; the name keeps the rule",
+        name_of(keyspace, topology)
+    );
+    plan.actions.insert(0, Action::new("keyspace-erased", detail));
 }
 
 /// Plans the factors `wanted` for `keyspace`, unless they are already current or pending.
@@ -129,6 +180,9 @@ pub(super) fn check_enough_nodes(
         let fix = match (before.is_in_use(keyspace.id), left) {
             (false, _) => format!(
                 "it was dropped, and can be restored: give its data up with `atoll keyspace erase {name}` first"
+            ),
+            (true, 0) if before.residency_of(keyspace.id).is_some() => format!(
+                "add another node first, or change its residency rule: atoll keyspace alter {name} --residency DC --rf DC=N"
             ),
             (true, 0) => format!(
                 "add another node first, or remove the datacenter: atoll topology remove-dc {dc}"

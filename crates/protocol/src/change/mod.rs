@@ -22,11 +22,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
-use crate::keyspace::KeyspaceMap;
+use crate::keyspace::{Keyspace, KeyspaceMap};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::token::Grouping;
 use crate::topology::{
-    DatabaseEdit, Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal, Topology,
+    DatabaseEdit, Datacenters, Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal,
+    ResidencyEdit, RuleChange, Topology, describe_datacenters,
 };
 
 pub use depart::{describe_loss, describe_lost_majority, due_steps};
@@ -245,6 +246,35 @@ pub fn plan_keyspace(
     edited(topology, &plan.edits)?;
     assert!(plan.departing.is_empty(), "a change of a keyspace removes no node");
     assert!(plan.edits.len() >= edits.len(), "no part of the change is left out");
+    Ok(plan)
+}
+
+/// Like [`plan_keyspace`], and also sets the residency `rule`, with the factor 0 in all other datacenters. An empty rule is lifted.
+///
+/// # Errors
+/// Why one of these cannot be made.
+pub fn plan_residency(
+    (keyspace, rule): (&Keyspace, &Datacenters),
+    edits: &[KeyspaceEdit],
+    factors: &[(Name, u8)],
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let name = factors::name_of(keyspace, topology);
+    let adopt: Edit =
+        ResidencyEdit::Adopt(RuleChange::new(keyspace.id, name.clone(), rule.clone())).into();
+    let ruled = edited(topology, std::slice::from_ref(&adopt))?;
+    let (kept, excluded): (Vec<_>, Vec<_>) = factors::target(keyspace, topology)
+        .into_keys()
+        .partition(|dc| !ruled.excludes(keyspace.id, *dc));
+    if kept.is_empty() && factors.is_empty() {
+        let found = format!("keyspace `{name}` has no replicas in {}", describe_datacenters(rule));
+        return Err(Refusal::new(found, "add some with --rf DC=N").into());
+    }
+    let zeros = excluded.into_iter().filter_map(|dc| Some((topology.dc(dc)?.name.clone(), 0)));
+    let factors: Vec<(Name, u8)> = zeros.chain(factors.iter().cloned()).collect();
+    let mut plan = plan_keyspace(keyspace.id, edits, &factors, &ruled, keyspaces)?;
+    plan.edits.insert(0, adopt);
     Ok(plan)
 }
 

@@ -158,11 +158,19 @@ impl KeyspaceMap {
     /// The keyspaces in use, with their current names, settings and replication factors.
     #[must_use]
     pub fn as_changed(&self, topology: &Topology) -> Self {
-        if !topology.has_changed_factors() && !topology.has_changed_keyspaces() {
+        if !topology.has_changed_factors()
+            && !topology.has_changed_keyspaces()
+            && !topology.has_residency()
+        {
             return self.clone();
         }
         let in_use = self.iter().filter(|keyspace| topology.is_in_use(keyspace.id));
-        let all = in_use.map(|keyspace| Arc::new(keyspace.as_changed(topology)));
+        let all = in_use.map(|keyspace| {
+            let changed = keyspace.as_changed(topology);
+            // A node that did not know the name's residency rule has created this rival.
+            let is_rival = topology.is_reserved(&changed.name, changed.id);
+            Arc::new(if is_rival { changed.under_own_name() } else { changed })
+        });
         Self::from(all.collect::<Vec<_>>())
     }
 

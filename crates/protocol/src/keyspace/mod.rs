@@ -166,6 +166,7 @@ impl Keyspace {
         KeyspaceSettings {
             ttl: Some(topology.ttl_of(self.id, self.ttl)),
             record_bytes_max: Some(topology.record_bytes_max_of(self.id, self.record_bytes_max)),
+            residency: topology.residency_of(self.id).cloned(),
             ..topology
                 .extended_settings(self.id)
                 .map(KeyspaceSettings::extended)

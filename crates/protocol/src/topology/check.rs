@@ -77,6 +77,7 @@ impl TopologyFile {
                 keyspaces: Arc::default(),
                 intents: Arc::default(),
                 lost_majorities: Arc::default(),
+                residency: Arc::default(),
                 passwords: Arc::default(),
                 databases: Arc::default(),
                 settings: Arc::default(),

@@ -57,6 +57,7 @@ mod policy;
 mod databases;
 pub(crate) mod problem;
 mod raw;
+mod residency;
 mod retired;
 mod scaling;
 mod section_edit;
@@ -80,6 +81,7 @@ use network::Network;
 use owners::Owners;
 use passwords::Passwords;
 use policy::Policy;
+use residency::Residency;
 use settings::StoredSettings;
 use weight_history::Aims;
 
@@ -101,6 +103,9 @@ pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport, Stor
 pub use policy::DefaultAccess;
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
+pub use residency::{
+    Datacenters, ResidencyEdit, RuleChange, check_residency, describe_datacenters,
+};
 pub use scaling::Provided;
 pub use section_edit::SectionEdit;
 pub use settings::{KeyspaceSettings, Pipelines};
@@ -140,6 +145,7 @@ pub struct Topology {
     settings: Arc<StoredSettings>,
     network: Arc<Network>,
     policy: Arc<Policy>,
+    residency: Arc<Residency>,
     finalization: Option<Box<Finalization>>,
     /// The placement tables that are maintained for replication factors above 3. `None` before cluster version 3.
     agreed: Option<Arc<AgreedTables>>,
@@ -347,6 +353,7 @@ impl Topology {
             agreed.describe(&mut canonical);
         }
         self.describe_lost_majorities(&mut canonical);
+        self.residency.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters, .. } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

@@ -118,6 +118,7 @@ impl Feature {
             keep_deletions,
             quota_bytes,
             data_types,
+            residency,
             keep_deletions_lowered: _,
             unknown: _,
         } = settings;
@@ -128,6 +129,7 @@ impl Feature {
             keep_deletions.is_some().then_some(Self::Feeds),
             quota_bytes.is_some().then_some(Self::Quotas),
             data_types.is_some().then_some(Self::DataTypes),
+            residency.is_some().then_some(Self::Version7),
         ]
         .into_iter()
         .flatten()
@@ -146,7 +148,7 @@ impl Feature {
             SectionEdit::Finalize { version: ClusterVersion::V5 } => Self::DataTypes,
             SectionEdit::Finalize { version: ClusterVersion::V6 }
             | SectionEdit::LostMajority(_) => Self::Version6,
-            SectionEdit::Finalize { .. } => Self::Version7,
+            SectionEdit::Finalize { .. } | SectionEdit::Residency(_) => Self::Version7,
         }
     }
 }

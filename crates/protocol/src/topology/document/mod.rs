@@ -112,6 +112,7 @@ impl Topology {
             keyspaces: Arc::default(),
             intents: Arc::default(),
             lost_majorities: Arc::default(),
+            residency: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),

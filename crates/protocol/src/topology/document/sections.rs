@@ -38,6 +38,7 @@ const AGREED_TABLES: u16 = 14 | CRITICAL;
 const PLACEHOLDERS: u16 = 15 | CRITICAL;
 const SPARSE_AIMS: u16 = 16 | CRITICAL;
 const LOST_MAJORITIES: u16 = 17 | CRITICAL;
+const RESIDENCY: u16 = 18 | CRITICAL;
 
 /// Whether `topology` has state that no older version can hold.
 pub(super) fn is_needed(topology: &Topology) -> bool {
@@ -47,6 +48,7 @@ pub(super) fn is_needed(topology: &Topology) -> bool {
         || topology.finalization.is_some()
         || topology.agreed.is_some()
         || topology.has_placeholders()
+        || topology.has_residency()
 }
 
 pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
@@ -90,6 +92,7 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
         sections.put(SPARSE_AIMS, &topology.aims.encode_sparse()?);
     }
     put(&mut sections, LOST_MAJORITIES, &*topology.lost_majorities)?;
+    put(&mut sections, RESIDENCY, &*topology.residency)?;
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),
         got => Err(CodecError::TooLarge { part: "payload", got, limit: PAYLOAD_BYTES_MAX }),
@@ -122,6 +125,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
             PLACEHOLDERS => topology.insert_placeholders(section).ok_or(DocumentError::Damaged)?,
             SPARSE_AIMS => topology.aims = Arc::new(Aims::decode_sparse(section)?),
             LOST_MAJORITIES => topology.lost_majorities = codec::decode_payload(section)?,
+            RESIDENCY => topology.residency = codec::decode_payload(section)?,
             unknown => tagged::skip(unknown)?,
         }
     }

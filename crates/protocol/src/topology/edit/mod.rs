@@ -223,6 +223,7 @@ impl Topology {
         next.membership.parent = self.digest();
         let counting = Counting::of(edits);
         edits.iter().try_for_each(|edit| next.apply_edit(edit, counting))?;
+        next.end_adoptions();
         Ok(next)
     }
 
@@ -243,6 +244,7 @@ impl Topology {
             && self.settings == other.settings
             && self.network == other.network
             && self.policy == other.policy
+            && self.residency == other.residency
             && self.finalization == other.finalization
             && self.agreed == other.agreed
     }

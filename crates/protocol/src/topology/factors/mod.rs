@@ -19,10 +19,11 @@ use serde::{Deserialize, Serialize};
 
 use super::edit::Refusal;
 use super::owners::MoveEnd;
-use super::{ClusterVersion, Move, TableId, Topology};
+use super::{ClusterVersion, Move, TableId, Topology, check_residency};
 use crate::collections::VecMap;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Epoch, KeyspaceId, Name};
 use crate::limits::REPLICATION_FACTOR_MAX;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::digest::Canonical;
 
 /// Replication factors by datacenter. A datacenter without an entry has no replicas.
@@ -128,6 +129,11 @@ impl Topology {
         keyspace: KeyspaceId,
         wanted: &[(Name, u8)],
     ) -> Result<(), Refusal> {
+        if let Some(rule) = self.residency_of(keyspace)
+            && !seeded_bug(Mutant::LossUsesDefaultFactors)
+        {
+            check_residency(rule, wanted.iter().map(|(dc, factor)| (dc, *factor)))?;
+        }
         let mut factors = Factors::new();
         for (name, factor) in wanted {
             let Some((dc, _)) = self.dc_by_name(name) else {
@@ -161,6 +167,12 @@ impl Topology {
             entry.next = Some(NextFactors { factors, joint: None });
         }
         Ok(())
+    }
+
+    pub(super) fn cancel_factor_change(&mut self, keyspace: KeyspaceId) {
+        if let Some(entry) = Arc::make_mut(&mut self.factors).0.get_mut(&keyspace) {
+            entry.next = None;
+        }
     }
 
     /// Starts the joint phase of a keyspace, unless another joint phase is in progress.

@@ -147,9 +147,11 @@ impl Topology {
         !self.keyspaces.0.is_empty()
     }
 
-    /// Whether both topologies have the same keyspace changes and settings.
+    /// Whether both topologies have the same keyspace changes, settings and residency rules.
     pub fn has_same_keyspaces(&self, other: &Self) -> bool {
-        self.keyspaces == other.keyspaces && self.settings == other.settings
+        self.keyspaces == other.keyspaces
+            && self.settings == other.settings
+            && self.residency == other.residency
     }
 
     fn changed(&self, keyspace: KeyspaceId) -> Option<&Changed> {
@@ -256,6 +258,13 @@ impl Topology {
             keyspace != DEFAULT_KEYSPACE_ID || changed.stage == Stage::InUse,
             "the default keyspace stays"
         );
+        if let KeyspaceEdit::Name(name) = edit {
+            self.take_name(keyspace, name)?;
+        }
+        // The change may wait for a lost datacenter, and no other one can replace it.
+        if changed.stage == Stage::Erased && self.residency_of(keyspace).is_some() {
+            self.cancel_factor_change(keyspace);
+        }
         if changed.stage == Stage::Erased && self.next_factors(keyspace).is_some() {
             let fix = "repeat this once that has ended";
             return Err(Refusal::new("the replicas of the keyspace are being changed", fix));

@@ -2,6 +2,7 @@
 //!
 //! The TTL and the record size limit are stored in the keyspace definition and in `keyspaces`, where every release reads them. All
 //! other settings are *extended*. They are stored by name (`stored.rs`), so other code handles them without listing them.
+//! Only the residency rule has its own section (`residency`).
 
 mod stored;
 #[cfg(test)]
@@ -13,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::{KeyspaceEdit, Refusal};
+use super::{Datacenters, KeyspaceEdit, Refusal};
 use crate::ids::Epoch;
 
 pub(super) use stored::StoredSettings;
@@ -58,6 +59,10 @@ pub struct KeyspaceSettings {
     /// Whether counters, maps and sets merge across regions. Only for a `siblings` keyspace, and fixed at its creation. Off by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_types: Option<bool>,
+    /// The only datacenters that may store the keyspace. An empty set lifts the rule. A new keyspace defaults to the rule of the last
+    /// keyspace of its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub residency: Option<Datacenters>,
     /// Only in a topology: the last epoch that lowered `keep_deletions`, and the lowest value that it was ever lowered to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keep_deletions_lowered: Option<(Epoch, Duration)>,
@@ -100,6 +105,7 @@ impl KeyspaceSettings {
             keep_deletions: Some(Duration::ZERO),
             quota_bytes: Some(0),
             data_types: Some(false),
+            residency: None,
             keep_deletions_lowered: None,
             unknown: BTreeMap::new(),
         }

@@ -51,13 +51,14 @@ impl StoredSettings {
 }
 
 impl Edit {
-    /// The edit for those `settings` other than the TTL and the record size limit, if there are any.
+    /// The edit for those `settings` other than the TTL, the record size limit and the residency rule, if there are any.
     #[doc(hidden)]
     pub fn for_extended_settings(
         keyspace: KeyspaceId,
         settings: &KeyspaceSettings,
     ) -> Option<Self> {
-        let members = Some(settings.extended().members()).filter(|members| !members.is_empty())?;
+        let stored = KeyspaceSettings { residency: None, ..settings.extended() };
+        let members = Some(stored.members()).filter(|members| !members.is_empty())?;
         let json = Value::from_iter(members).to_string();
         Some(Self::Internal(InternalEdit::Settings { keyspace, json }))
     }

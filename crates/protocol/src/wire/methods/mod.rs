@@ -10,6 +10,7 @@ mod network;
 mod policy;
 mod traffic;
 mod replication;
+mod residency;
 mod sizes;
 mod sync;
 mod tables;
@@ -34,6 +35,7 @@ pub use damage::AcceptLoss;
 pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
 pub use replication::{GetReplication, ReplicationLink};
+pub use residency::{GetResidency, RecordsUse, ResidencyReport, ResidencyState};
 pub use sizes::{GetKeyspaceSizes, KeyspaceSize};
 pub use sync::{PollSync, StartSync, SyncProgress};
 pub use tables::GetTablesInUse;
@@ -256,6 +258,8 @@ impl Method for AlterKeyspace {
     fn rule(&self) -> Rule<'_> {
         if !self.replication_factor.is_empty() {
             Rule::Admin("changing replication factors")
+        } else if self.settings.residency.is_some() {
+            Rule::Admin("changing a residency rule")
         } else if self.settings.quota_bytes.is_some() {
             Rule::Admin("changing a storage quota")
         } else {

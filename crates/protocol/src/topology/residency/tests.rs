@@ -1,0 +1,188 @@
+//! What a rule refuses, how long it lasts, and when it holds.
+
+use super::*;
+use crate::change::{self, Change, Plan, Rejection, Removal};
+use crate::keyspace::{Keyspace, KeyspaceMap};
+use crate::time::WallTime;
+use crate::topology::{Addresses, KeyspaceEdit, TopologyFile};
+
+const PEOPLE: KeyspaceId = KeyspaceId(2);
+const OTHER: KeyspaceId = KeyspaceId(3);
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+fn rule(dcs: &[&str]) -> Datacenters {
+    dcs.iter().map(|dc| name(dc)).collect()
+}
+
+/// One node in each of `ap`, `eu` and `us`, and the keyspace `people` in `dcs`.
+fn cluster(dcs: &[&str]) -> (Topology, KeyspaceMap) {
+    let dc = |dc| {
+        format!(
+            "[[dc]]\nname = '{dc}'\nreplication_factor = 1\n[[node]]\nid = '{dc}-1'\ndc = '{dc}'\nrack = 'a'\naddress = '{dc}:1'\n"
+        )
+    };
+    let text = format!("cluster = 'c'\npartitions = 8\n{}", ["ap", "eu", "us"].map(dc).concat());
+    let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Required).unwrap();
+    let mut keyspaces = KeyspaceMap::new(&topology);
+    let replication_factor = dcs.iter().map(|dc| (name(dc), 1)).collect();
+    keyspaces
+        .insert_new(Keyspace {
+            id: PEOPLE,
+            name: name("people"),
+            created: 9,
+            replication_factor,
+            ..Keyspace::default_for(&topology)
+        })
+        .unwrap();
+    (topology, keyspaces)
+}
+
+fn created(topology: &Topology, dcs: &[&str]) -> Topology {
+    topology
+        .after(&[ResidencyEdit::Create(RuleChange::new(PEOPLE, name("people"), rule(dcs))).into()])
+        .unwrap()
+}
+
+fn alter(
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+    dcs: &[&str],
+) -> Result<Topology, Rejection> {
+    let plan = change::plan_residency(
+        (keyspaces.by_id(PEOPLE).unwrap(), &rule(dcs)),
+        &[],
+        &[],
+        topology,
+        keyspaces,
+    )?;
+    Ok(topology.after(&plan.edits)?)
+}
+
+fn lose_eu(topology: &Topology, keyspaces: &KeyspaceMap) -> Result<Plan, Rejection> {
+    change::plan(
+        &Change::RemoveDc { dc: name("eu"), removal: Removal::LostWithData },
+        topology,
+        keyspaces,
+    )
+}
+
+#[test]
+fn no_edit_puts_replicas_elsewhere_until_the_rule_is_lifted() {
+    let (topology, keyspaces) = cluster(&["eu"]);
+    let ruled = created(&topology, &["eu"]);
+    let abroad =
+        [Edit::Replicate { keyspace: PEOPLE, factors: vec![(name("eu"), 1), (name("us"), 1)] }];
+    assert!(ruled.after(&abroad).unwrap_err().fix.contains("--residency eu,us"));
+    assert!(alter(&ruled, &keyspaces, &["us"]).unwrap_err().detail.contains("--rf"));
+    assert!(alter(&ruled, &keyspaces, &["mars"]).is_err());
+    let default =
+        ResidencyEdit::Adopt(RuleChange::new(DEFAULT_KEYSPACE_ID, name("default"), rule(&["eu"])));
+    assert!(ruled.after(&[default.into()]).is_err());
+
+    let lifted = alter(&ruled, &keyspaces, &[]).unwrap();
+    assert!(
+        !lifted.has_residency() && !lifted.has_changed_factors() && lifted.after(&abroad).is_ok()
+    );
+}
+
+#[test]
+fn the_name_keeps_its_rule_after_an_erasure_and_from_rivals() {
+    let (topology, mut keyspaces) = cluster(&["eu"]);
+    let erase = [KeyspaceEdit::Drop(WallTime::default()), KeyspaceEdit::Erase];
+    let erased = created(&topology, &["eu"])
+        .after(&erase.map(|edit| Edit::Keyspace { keyspace: PEOPLE, edit }))
+        .unwrap();
+    for called in ["people", "people.restoring-00000001"] {
+        assert_eq!(erased.residency_of_name(&name(called)), Some(&rule(&["eu"])));
+        assert!(
+            erased
+                .after(&[Edit::Keyspace {
+                    keyspace: OTHER,
+                    edit: KeyspaceEdit::Name(name(called))
+                }])
+                .is_err()
+        );
+    }
+
+    let rival = Keyspace {
+        id: OTHER,
+        name: name("people"),
+        created: 1,
+        ..Keyspace::default_for(&topology)
+    };
+    keyspaces.merge(&vec![Arc::new(rival.clone())].into());
+    let in_use = keyspaces.as_changed(&erased);
+    assert!(
+        in_use.by_name(&name("people")).is_none() && in_use.by_name(&rival.own_name()).is_some()
+    );
+}
+
+#[test]
+fn a_rule_holds_once_every_node_abroad_has_reported_this_adoption() {
+    let (topology, keyspaces) = cluster(&["ap", "eu", "us"]);
+    let wide = alter(&topology, &keyspaces, &["eu", "us"]).unwrap();
+    let narrow = alter(&wide, &keyspaces, &["eu"]).unwrap();
+    assert_eq!(narrow.next_factors(PEOPLE).unwrap().factors, [(DcIndex(1), 1)].into());
+
+    let clean = |topology: &Topology, node, since: &Topology| {
+        topology
+            .after(&[ResidencyEdit::Cleaned {
+                node: NodeIndex(node),
+                adoptions: vec![(PEOPLE, since.epoch())],
+            }
+            .into()])
+            .unwrap()
+    };
+    let late = clean(&clean(&narrow, 0, &wide), 2, &narrow);
+    assert_eq!(Vec::from_iter(late.unclean_nodes(PEOPLE)), [NodeIndex(0)]);
+    let holding = clean(&late, 0, &narrow);
+    assert_eq!(holding.adoptions().count(), 0);
+    assert_eq!(
+        alter(&holding, &keyspaces, &["eu", "us"]).unwrap().adoptions().count(),
+        0,
+        "a wider rule holds too"
+    );
+}
+
+#[test]
+fn the_loss_of_its_datacenter_moves_a_keyspace_only_within_its_rule() {
+    let (topology, keyspaces) = cluster(&["eu"]);
+    for (dcs, code, factors) in [
+        (&[][..], "keyspace-relocated", Some(2)),
+        (&["eu", "us"], "keyspace-relocated", Some(1)),
+        (&["eu"], "keyspace-erased", None),
+    ] {
+        let ruled = created(&topology, dcs);
+        let plan = lose_eu(&ruled, &keyspaces).unwrap();
+        let after = ruled.edited(&plan.edits).unwrap();
+        assert_eq!(plan.actions[0].code, code);
+        assert_eq!(after.next_factors(PEOPLE).map(|next| next.factors.len()), factors);
+        assert_eq!(after.is_erased(PEOPLE), factors.is_none());
+    }
+}
+
+#[test]
+fn a_loss_during_an_adoption_erases_no_surviving_replica() {
+    let (topology, keyspaces) = cluster(&["eu", "us"]);
+    let adopting = alter(&topology, &keyspaces, &["eu"]).unwrap();
+    assert!(lose_eu(&adopting, &keyspaces).unwrap_err().detail.contains("--residency"));
+}
+
+#[test]
+fn the_section_is_stable() {
+    let (topology, keyspaces) = cluster(&["ap", "eu", "us"]);
+    let adopting = alter(&topology, &keyspaces, &["eu"]).unwrap();
+    let adopting = adopting
+        .after(&[ResidencyEdit::Cleaned {
+            node: NodeIndex(2),
+            adoptions: vec![(PEOPLE, adopting.epoch())],
+        }
+        .into()])
+        .unwrap();
+    let stored = b"\x01\x02\x01\x02eu\x01\x02\x01\x02\x01\x06people\x02\x01\x02eu";
+    assert_eq!(codec::encode_payload(&*adopting.residency).unwrap(), &stored[..]);
+    assert_eq!(Topology::from_document(&adopting.to_document().unwrap()).unwrap(), adopting);
+}
