@@ -946,4 +946,29 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a dead driver, and keys that no client uses.
     LocksNotSwept = "locks-not-swept", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
         "locks and decisions stay forever";
+
+    /// A coordinator without a replica keeps the hint of a touch (`request/coordinator/touch`, `healing/handoff`).
+    /// Circumstance: a touch from abroad while a replica is down.
+    TouchHintKeptAbroad = "touch-hint-kept-abroad", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
+        "a key and its value are stored abroad";
+
+    /// A new keyspace ignores the residency rule of its name (`request/service/admin/create`).
+    /// Circumstance: a keyspace is dropped, and created again without options.
+    RuleNotInherited = "rule-not-inherited", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
+        "new writes are stored abroad";
+
+    /// A node reports its files as clean once it has dropped the records (`control/rebalance/adoption`).
+    /// Circumstance: an existing keyspace adopts a rule.
+    HoldsBeforeRewrite = "holds-before-rewrite", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
+        "keys and values stay in files abroad";
+
+    /// An adoption rewrites only the main store (`control/rebalance/adoption`).
+    /// Circumstance: the node has delivered hints of the keyspace.
+    HintStoreSkipped = "hint-store-skipped", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
+        "keys stay in the hint store abroad";
+
+    /// A local level stays local in a datacenter without replicas (`cluster/state/view`).
+    /// Circumstance: a client abroad uses its default level.
+    LocalLevelNotWidened = "local-level-not-widened", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
+        "requests from abroad fail";
 }

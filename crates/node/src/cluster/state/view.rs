@@ -10,10 +10,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use atoll_protocol::collections::VecMap;
+use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::topology::{Placement, TableId, Topology};
 use atoll_protocol::wire::{Gossip, PeerNotice};
 use bytes::Bytes;
@@ -40,6 +41,8 @@ pub struct View {
     stable_since: Epoch,
     /// The placement tables (datacenter and replication factor) of each keyspace. Omits IDs that conflicting definitions share.
     tables: VecMap<KeyspaceId, Vec<TableId>>,
+    /// The keyspaces that lack replicas in some datacenter.
+    regional: VecSet<KeyspaceId>,
     tables_in_use: BTreeSet<TableId>,
     /// The placement tables whose owners are known to be current. Keyspaces that use any other table are hidden from clients.
     tables_served: BTreeSet<TableId>,
@@ -104,6 +107,11 @@ impl View {
             stable_since: placed
                 .filter(|view| topology.epoch().0 <= view.topology.epoch().0.saturating_add(1))
                 .map_or(topology.epoch(), |view| view.stable_since),
+            regional: keyspaces
+                .iter()
+                .filter(|keyspace| keyspace.pairs(&topology).count() < topology.dcs().len())
+                .map(|keyspace| keyspace.id)
+                .collect(),
             tables: tables_by_id(&keyspaces, &topology),
             loads: Arc::default(),
             tables_served: tables_in_use.iter().copied().filter(is_served).collect(),
@@ -188,6 +196,28 @@ impl View {
             self.topology.name_of(keyspace.id).unwrap_or(&keyspace.name) == name
         });
         called.max_by_key(|(_, dropped)| dropped.since).map(|(keyspace, _)| keyspace.id)
+    }
+
+    /// Whether logs and traces may identify the keys of `keyspace`. A residency rule forbids that on every node.
+    pub(crate) fn may_log_keys(&self, keyspace: KeyspaceId) -> bool {
+        self.topology.residency_of(keyspace).is_none()
+    }
+
+    /// The level at which a request from `dc` runs. A local level becomes cluster-wide where the keyspace has no replica at all.
+    pub(crate) fn level_from(&self, dc: DcIndex, keyspace: &Name, level: Level) -> Level {
+        let is_absent = || {
+            !self.regional.is_empty()
+                && !seeded_bug(Mutant::LocalLevelNotWidened)
+                && self.keyspace(keyspace).is_some_and(|keyspace| {
+                    self.regional.contains(&keyspace.id)
+                        && keyspace.replicas_in(&self.topology, dc) == 0
+                })
+        };
+        match level {
+            Level::LocalOne if is_absent() => Level::One,
+            Level::LocalQuorum if is_absent() => Level::Quorum,
+            level => level,
+        }
     }
 
     /// The placement group of `keyspace`: an ID shared by all keyspaces with the same replicas.

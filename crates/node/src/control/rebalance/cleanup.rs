@@ -8,12 +8,15 @@
 //! records as purged and never restore them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 use bytes::Bytes;
 
 use super::Moves;
+use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
@@ -33,6 +36,8 @@ const IDLE_BATCH_KEYS: usize = 2_048;
 pub(super) enum Strays {
     All,
     Erased,
+    /// Those whose residency rule excludes this datacenter.
+    Excluded,
 }
 
 /// Some records to drop.
@@ -43,6 +48,18 @@ struct Page {
 }
 
 impl Moves {
+    /// Whether the residency rule of `keyspace` excludes this datacenter, and the keyspace has left it.
+    pub(super) fn excluded(&self, view: &View, keyspace: KeyspaceId) -> bool {
+        let (topology, dc) = (&view.topology, self.inner.deps.cluster.own_dc());
+        let has_left = |keyspace: &Arc<Keyspace>| {
+            keyspace
+                .pairs(topology)
+                .chain(keyspace.next_pairs(topology))
+                .all(|(other, _)| other != dc)
+        };
+        topology.excludes(keyspace, dc) && view.keyspaces.by_id(keyspace).is_some_and(has_left)
+    }
+
     /// Drops all records in `partition` of keyspaces for which this node does not own it.
     pub(super) async fn drop_strays(
         &self,
@@ -55,7 +72,11 @@ impl Moves {
             let alone = self.inner.exclusive.lock().await;
             let view = self.view_for_cleanup()?;
             let others: BTreeSet<KeyspaceId> = (view.keyspaces.iter())
-                .filter(|keyspace| strays == Strays::All || view.topology.is_erased(keyspace.id))
+                .filter(|keyspace| match strays {
+                    Strays::All => true,
+                    Strays::Erased => view.topology.is_erased(keyspace.id),
+                    Strays::Excluded => self.excluded(&view, keyspace.id),
+                })
                 .filter(|keyspace| !self.owns(&view, keyspace, partition))
                 .map(|keyspace| keyspace.id)
                 .collect();

@@ -21,6 +21,7 @@
 //!
 //! Source: `docs/internals/decisions/0022`.
 
+mod adoption;
 mod erase;
 mod factors;
 mod pending_cleanup;
@@ -51,6 +52,7 @@ use crate::healing::data_dir::Directory;
 use crate::healing::repair::{CatchUp, MerkleTreeId, Repair, Transfer, Urgency};
 use crate::telemetry::counters::Counter;
 
+pub(crate) use adoption::{Adopter, resume_cleaning};
 use factors::KeyspaceCopies;
 use progress::Receiving;
 use take_over::TakenOver;

@@ -10,7 +10,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 
 /// How long records are kept after a handover. By then, requests planned before it have finished or are rejected.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// The maximum wait for more partitions to drop together. A drop costs a flush and a compaction, however few partitions it has.
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(300);

@@ -237,7 +237,7 @@ fn erased(view: &View) -> impl Iterator<Item = KeyspaceId> {
 }
 
 /// Waits for the queued writes to `partitions`, so that a slow disk cannot store them after the partitions are dropped.
-async fn wait_for_writes(replica: &Replica, partitions: &[Partition]) {
+pub(super) async fn wait_for_writes(replica: &Replica, partitions: &[Partition]) {
     for &partition in partitions {
         // Ignore errors, because the partitions must be dropped even on a full disk, to free space.
         let _ = replica.minted_durably(partition).await;

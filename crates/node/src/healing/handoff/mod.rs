@@ -37,6 +37,7 @@ mod pass_on;
 mod orphans;
 mod page;
 mod relay;
+mod residency;
 mod take;
 mod late;
 mod ship;
@@ -186,7 +187,9 @@ impl Handoff {
 
     /// Like [`miss`](Self::miss), for a write that was made at time `since`.
     pub(crate) fn miss_at(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
-        if !self.enqueue(target, Hint { since, key: key.clone() }, Bytes::new(), None) {
+        if self.is_excluded(key) {
+            self.compare_since(target, key, since);
+        } else if !self.enqueue(target, Hint { since, key: key.clone() }, Bytes::new(), None) {
             self.inner.counters.increment(Counter::HintsOverflowed);
             self.compare_since(target, key, since);
         }
@@ -221,6 +224,9 @@ impl Handoff {
             let _admitting = self.inner.admitting.read();
             if self.is_unrecorded() {
                 return Err("this node is still joining the cluster".to_owned());
+            }
+            if self.is_excluded(key) {
+                return Err("its residency rule excludes this datacenter".to_owned());
             }
             if self.delegates_hints(key) && !self.is_fallback(key) {
                 return Err("this node is not a fallback of its key".to_owned());

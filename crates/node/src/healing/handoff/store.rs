@@ -215,6 +215,11 @@ impl HintStore {
         self.engine.drop_range(&head(target, ORDER)..&head(target, HINT + 1))
     }
 
+    /// Its engine, for a pass that rewrites all files.
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
+        &self.engine
+    }
+
     /// See [`Engine::failing_files`].
     pub(crate) fn failing_files(&self) -> Vec<String> {
         self.engine.failing_files()

@@ -125,9 +125,11 @@ impl Divergences {
                 let id = StoredKey::keyspace_in(stored);
                 let keyspace =
                     id.and_then(|id| view.in_use.by_id(id)).map(|keyspace| keyspace.name.as_str());
-                let key = StoredKey::key_in(stored).unwrap_or_default().escape_ascii();
+                let key = StoredKey::key_in(stored)
+                    .filter(|_| id.is_some_and(|id| view.may_log_keys(id)));
+                let key = key.map(|key| tracing::field::display(key.escape_ascii()));
                 let peer = view.node_name(peer).map(Name::as_str);
-                tracing::warn!(peer, keyspace, %key, "a replica refuses a live value as purged");
+                tracing::warn!(peer, keyspace, key, "a replica refuses a live value as purged");
             }
         }
         self.report(peer, trees);

@@ -215,7 +215,14 @@ impl Initiator {
                         .keyspaces
                         .by_id(keyspace_of(key))
                         .map(|keyspace| keyspace.name.as_str());
-                    tracing::warn!(keyspace, key = %key.user_key().escape_ascii(), "kept a value that may have been deleted");
+                    let key = view
+                        .may_log_keys(keyspace_of(key))
+                        .then(|| key.user_key().escape_ascii().to_string());
+                    tracing::warn!(
+                        keyspace,
+                        key = key.map(tracing::field::display),
+                        "kept a value that may have been deleted"
+                    );
                 }
             }
         }

@@ -212,3 +212,16 @@ impl RunningPut {
         Some(Delta { payload: payload?, base: Some(base) })
     }
 }
+
+impl super::Coordinator {
+    /// The bases of the deltas that this node receives as a relay.
+    pub(in crate::request) fn received_records(&self) -> &delta::ReceivedRecords {
+        &self.inner.received_records
+    }
+
+    /// Forgets all records that are kept as the bases of deltas.
+    pub(crate) fn clear_delta_bases(&self) {
+        self.inner.sent_records.lock().clear();
+        self.inner.received_records.clear();
+    }
+}

@@ -76,7 +76,7 @@ use crate::cluster::state::{Cluster, Impairment, PerReplica, Replicas};
 use crate::deps::Deps;
 use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::delta::SentRecords;
+use crate::request::delta::{ReceivedRecords, SentRecords};
 use crate::runtime::env::Env;
 use crate::runtime::read_memory::ReadMemory;
 use crate::runtime::sharded::Sharded;
@@ -141,6 +141,7 @@ struct Inner {
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
     sent_records: Mutex<SentRecords>,
+    received_records: ReceivedRecords,
     /// Locks, sharded by token, that keep `sent_records` in the order of sending. A put holds one from checking the base of its
     /// delta until it has added its record.
     send_order: Sharded<()>,
@@ -186,6 +187,7 @@ impl Coordinator {
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
             sent_records: Mutex::default(),
+            received_records: ReceivedRecords::default(),
             send_order: Sharded::new(sizing),
             lookups: lookups::Lookups::default(),
             slow_replicas,

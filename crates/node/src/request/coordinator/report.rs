@@ -3,7 +3,8 @@
 //! 1. A traced operation gets a span, with a child span for each replica call.
 //! 2. An operation that was slow or failed on the server side is logged, and gets a trace if it has none.
 //!
-//! Invariant: keys appear only if the configuration allows it. Otherwise only their tokens do.
+//! Invariant: keys appear only if the configuration allows it. Otherwise only their tokens do. A keyspace with a residency rule
+//! shows neither, because collectors are central, and a token confirms a guessed key.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -77,12 +78,12 @@ impl Coordinator {
                 .with("db.operation.name", operation)
                 .with("db.namespace", keyspace)
                 .with("atoll.consistency.level", level.to_string())
-                .with("atoll.token", target.stored.token().to_string())
                 .failed(end.failure.clone());
-            match self.key(target) {
-                Some(key) => span.with("atoll.key", key),
-                None => span,
-            }
+            let names = [("atoll.token", token(target)), ("atoll.key", self.key(target))];
+            names
+                .into_iter()
+                .filter_map(|(attribute, name)| Some((attribute, name?)))
+                .fold(span, |span, (attribute, name)| span.with(attribute, name))
         };
         self.inner.tracer.record(open.close(end.at).map(describe));
         for (number, step) in (0..).zip(&timeline.steps) {
@@ -133,7 +134,7 @@ impl Coordinator {
         tracing::warn!(
             operation,
             keyspace = %target.keyspace.name,
-            token = %target.stored.token(),
+            token = token(target).map(tracing::field::display),
             partition = target.partition.0,
             key = self.key(target),
             level = %level,
@@ -184,8 +185,13 @@ impl Coordinator {
     /// The key, if `log_keys` is enabled.
     fn key(&self, target: &Target) -> Option<String> {
         let names = self.inner.tracer.settings().keys;
-        (names == KeyNames::Key).then(|| target.key.escape_ascii().to_string())
+        (names == KeyNames::Key && target.view.may_log_keys(target.keyspace.id))
+            .then(|| target.key.escape_ascii().to_string())
     }
+}
+
+fn token(target: &Target) -> Option<String> {
+    target.view.may_log_keys(target.keyspace.id).then(|| target.stored.token().to_string())
 }
 
 fn name_of(target: &Target, node: NodeIndex) -> String {

@@ -14,6 +14,7 @@ use super::driver::Run;
 use super::request::Get;
 use super::running_get::RunningGet;
 use crate::cluster::features::Party;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::delta;
 use crate::telemetry::counters::Counter;
 
@@ -95,11 +96,13 @@ impl RunningGet {
         });
     }
 
-    /// Stores hints for the replicas that missed a touch. If the local replica lacks the record, the hint includes a copy.
+    /// Stores hints for the replicas that missed a touch, or asks a replica to. If the local replica lacks the record, the hint includes a copy.
     pub(super) fn hint_missed_extension(&self, machine: &GetMachine) {
         let (inner, target) = (&self.coordinator.inner, &self.operation.target);
         let (own, missed) = (inner.cluster.own(), machine.missed_extension());
-        if !missed.is_empty() && inner.handoff.delegates_hints(&target.stored) {
+        let is_replica = target.replicas.nodes.iter().any(|(node, _)| *node == own)
+            || seeded_bug(Mutant::TouchHintKeptAbroad);
+        if !missed.is_empty() && (!is_replica || inner.handoff.delegates_hints(&target.stored)) {
             return self.delegate_hints(&missed, &machine.joined().piece(None).encode());
         }
         for &owner in missed.iter().filter(|owner| **owner != own) {

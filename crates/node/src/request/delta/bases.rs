@@ -76,6 +76,10 @@ impl ReceivedRecords {
         self.0.lock().insert((key, peer), record, ());
     }
 
+    pub(in crate::request) fn clear(&self) {
+        *self.0.lock() = RecentRecords::default();
+    }
+
     /// Rebuilds a record from `delta`; `None` if its base is not cached. The records from all peers are tried, because a
     /// coordinator's first delta may be based on a record that another coordinator sent.
     pub(in crate::request) fn rebuild(&self, key: &StoredKey, delta: &[u8]) -> Option<Bytes> {
@@ -85,6 +89,10 @@ impl ReceivedRecords {
 }
 
 impl SentRecords {
+    pub(in crate::request) fn clear(&mut self) {
+        self.records = RecentRecords::default();
+    }
+
     /// The base for the next delta of `key` to the relay `to`.
     pub(in crate::request) fn last(
         &self,

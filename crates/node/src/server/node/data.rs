@@ -20,6 +20,7 @@ use atoll_storage::{Disk, Durability, Engine, Options};
 
 use super::error::StartError;
 use super::opening::{self, StartState};
+use crate::control::rebalance::resume_cleaning;
 use crate::healing::handoff::HintStore;
 use crate::runtime::disk::{DiskFolder, MeteredDisk, SyncMeter};
 use crate::runtime::env::Env;
@@ -125,6 +126,7 @@ error if error.is_failed_read() => unusable(format!(
 )),
 error => error.into(),
 })?;
+        resume_cleaning(&meta, [&engine, hints.engine()])?;
         Ok(Self {
             engine,
             syncs,

@@ -51,7 +51,7 @@ use crate::control::changes::Changes;
 use crate::control::handover::hand_over;
 use crate::control::monitor::monitor_health;
 use crate::control::pki::reload::Certificates;
-use crate::control::rebalance::Moves;
+use crate::control::rebalance::{Adopter, Moves};
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
 use crate::healing::data_dir::{Directory, FOUNDING_WAIT, Founding};
@@ -242,6 +242,7 @@ impl Node {
             facts,
             syncs: parts.syncs,
         };
+        Adopter::start(&service.moves, &handoff, &coordinator, [&engine, hints.engine()]);
         let service = Service::with_audit_log(service, root);
         let links = accept_links(&deps, &service, transport.clone());
         repair.start(&deps);

@@ -29,6 +29,7 @@ mod directory;
 mod frontiers;
 mod fact;
 mod backend;
+mod cleaning;
 mod error;
 mod topology;
 
@@ -58,6 +59,7 @@ use fact::{decode, encode};
 use crate::mutants::{Mutant, seeded_bug};
 
 pub(crate) use audit_gaps::AuditGap;
+pub(crate) use cleaning::Cleaning;
 pub use directory::{KnownNode, OwnDirectory};
 pub use error::MetaError;
 pub(crate) use frontiers::PurgeWait;

@@ -145,12 +145,9 @@ impl Initiator {
             (&self.local.replica, self.lacking_ranges(peer, group, partitions).await?);
         let piece_bytes = PIECE_BYTES_FIRST.min(self.local.piece_bytes_max(self.peers.rtt(peer)));
         // Copy compressed values only within a datacenter, because their dictionary may contain data of any keyspace.
-        let is_near = self
-            .cluster
-            .view()
-            .topology
-            .node(peer)
-            .is_some_and(|node| node.dc == self.cluster.own_dc());
+        let (topology, own_dc) = (self.cluster.view().topology.clone(), self.cluster.own_dc());
+        let is_near = topology.node(peer).is_some_and(|node| node.dc == own_dc)
+            && !topology.is_cleaning(own_dc);
         let unpacker = (is_near && transfer == Transfer::Packed).then(Unpacker::default);
         let mut source = Source { peer, group, ranges, start: Bytes::new(), piece_bytes, unpacker };
         if source.ranges.is_empty() {
@@ -237,12 +234,11 @@ impl Initiator {
             .min(self.local.piece_bytes_max(self.peers.rtt(source.peer)));
         let bytes = payload.len();
         let mut records = decode_piece(payload).ok_or_else(damaged)?;
-        if let Some(unpacker) = &mut source.unpacker {
-            let Some(((_, header), rest)) =
-                records.split_first().filter(|((key, _), _)| key.is_empty())
-            else {
-                return Err(unexpected());
-            };
+        // A peer that is cleaning its files for a residency rule sends plain records, which have no header.
+        source.unpacker.take_if(|_| records.first().is_none_or(|(key, _)| !key.is_empty()));
+        if let Some((unpacker, ((_, header), rest))) =
+            source.unpacker.as_mut().zip(records.split_first())
+        {
             let packed = rest.iter().map(|(_, packed)| packed);
             unpacker.accept(header, packed.clone()).ok_or_else(damaged)?;
             let saved: usize = packed

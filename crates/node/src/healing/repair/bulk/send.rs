@@ -41,8 +41,9 @@ impl Responder {
         let (replica, view, env) =
             (self.local.replica.clone(), self.local.cluster.view(), &self.local.env);
         let bytes = bytes_max.clamp(1, self.local.piece_bytes_max(self.peers.rtt(to))) as usize;
+        let is_cleaning = view.topology.is_cleaning(self.local.cluster.own_dc());
         let read = move || {
-            let mut packer = Packer::new(&payload);
+            let mut packer = Packer::new(&payload).filter(|_| !is_cleaning);
             let takes = |keyspace| view.replica_sets_by_id(keyspace) == Some(group);
             let mut page = read_piece(&replica, (&ranges, &start), bytes, &takes, packer.as_mut())?;
             if let Some(packer) = packer {

@@ -9,8 +9,10 @@ use atoll_protocol::change::{self, Change, Removal, RestoreStep};
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{DatabaseEdit, Edit, KeyspaceEdit, PasswordEdit};
-use atoll_protocol::wire::methods::CreateKeyspace;
+use atoll_protocol::topology::{
+    DatabaseEdit, Datacenters, Edit, KeyspaceEdit, PasswordEdit, describe_datacenters,
+};
+use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace};
 use atoll_protocol::wire::{Call, Effect, FaultCommand, HintsCommand, Method, RepairCommand};
 use atoll_quic::Revoked;
 use humantime::format_duration;
@@ -86,7 +88,19 @@ fn of_call(call: Call) -> Action {
     {
         members.insert("conflict".to_owned(), "serial".into());
     }
-    Action::new(call.method).with_all(&params)
+    let changes_rule =
+        call.method == AlterKeyspace::NAME && params.pointer("/settings/residency").is_some();
+    if let Some(rule) = params.pointer_mut("/settings/residency")
+        && let Ok(datacenters) = serde_json::from_value::<Datacenters>(rule.clone())
+    {
+        *rule = if datacenters.is_empty() {
+            "none".into()
+        } else {
+            describe_datacenters(&datacenters).into()
+        };
+    }
+    Action::new(if changes_rule { "keyspace.residency".to_owned() } else { call.method })
+        .with_all(&params)
 }
 
 fn of_report(report: &Report) -> Option<Action> {

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::{Plan, check_epoch, plan_keyspace};
+use atoll_protocol::change::{Plan, check_epoch, plan_keyspace, plan_residency};
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, KeyspaceId, Name};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceExists};
@@ -17,7 +17,8 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{
-    ClusterVersion, Edit, KeyspaceEdit, KeyspaceSettings, Right, Topology,
+    ClusterVersion, Datacenters, Edit, KeyspaceEdit, KeyspaceSettings, ResidencyEdit, Right,
+    RuleChange, Topology,
 };
 use atoll_protocol::wire::{
     ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
@@ -55,7 +56,8 @@ impl AdminService {
         // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
         let is_new =
             !view.topology.has_known_voters() && self.parts.epochs.is_founding(&view.topology);
-        let versions: [Option<(ClusterVersion, &str)>; 2] = [
+        let versions: [Option<(ClusterVersion, &str)>; 3] = [
+            settings.residency.is_some().then_some((ClusterVersion::V7, "a residency rule")),
             (settings.data_types == Some(true))
                 .then_some((ClusterVersion::V5, "a keyspace with data types")),
             (settings.quota_bytes > Some(0)).then_some((ClusterVersion::V4, "a storage quota")),
@@ -99,8 +101,15 @@ impl AdminService {
                 );
                 return Err(Failure::from(Invalid::Keyspace { detail }).into());
             }
-            *changed.lock() = view.keyspaces.by_id(id).cloned();
-            let mut plan = plan_keyspace(id, edits, factors, &view.topology, &view.keyspaces)?;
+            let (topology, definition) = (&view.topology, view.keyspaces.by_id(id));
+            *changed.lock() = definition.cloned();
+            let mut plan =
+                match definition.zip(settings.and_then(|settings| settings.residency.as_ref())) {
+                    Some((keyspace, rule)) => {
+                        plan_residency((keyspace, rule), edits, factors, topology, &view.keyspaces)?
+                    }
+                    None => plan_keyspace(id, edits, factors, topology, &view.keyspaces)?,
+                };
             plan.edits
                 .extend(settings.and_then(|settings| Edit::for_extended_settings(id, settings)));
             Ok(plan)
@@ -113,11 +122,12 @@ impl AdminService {
     }
 
     /// Gives a keyspace that was just defined the name that clients use. If a dropped keyspace of that name is closed, the new one gets
-    /// its grants in the same decision.
+    /// its grants in the same decision, and so it does its residency `rule`.
     pub(super) async fn name_keyspace(
         &self,
         keyspace: KeyspaceId,
         name: &Name,
+        rule: Option<&Datacenters>,
         deadline: MonoTime,
     ) -> Result<(), Failure> {
         let plan = |view: &View| {
@@ -131,8 +141,11 @@ impl AdminService {
                 // An earlier keyspace has already used this definition. Fail, because naming it would bring back the old data.
                 None => return Err(ChangeError::Overtaken),
             }
-            let edits = edits.into_iter().map(|edit| Edit::Keyspace { keyspace, edit }).collect();
-            Ok(Plan { edits, ..Plan::default() })
+            let rule = rule.map(|rule| {
+                ResidencyEdit::Create(RuleChange::new(keyspace, name.clone(), rule.clone())).into()
+            });
+            let edits = edits.into_iter().map(|edit| Edit::Keyspace { keyspace, edit });
+            Ok(Plan { edits: rule.into_iter().chain(edits).collect(), ..Plan::default() })
         };
         let (_, topology) = self.parts.changes.decide(plan, deadline).await?;
         self.spread(&topology, deadline).await;
@@ -171,17 +184,20 @@ impl AdminService {
         Reply::Keyspaces(seen.collect())
     }
 
-    /// Returns `wanted`, with a numeric suffix on its name if a dropped or renamed keyspace was defined under that name.
+    /// Returns `wanted`, with a numeric suffix on its name if a dropped or renamed keyspace was defined under that name. With a
+    /// residency `rule` it always gets one, so that one vote assigns both the name and the rule.
     pub(super) fn definable(
         &self,
         wanted: Keyspace,
         grouping: Grouping,
+        rule: Option<&Datacenters>,
     ) -> Result<Keyspace, Failure> {
         let view = self.parts.deps.cluster.view();
         if let Some(existing) = view.keyspace(&wanted.name) {
             return Err(exists(existing));
         }
-        if view.keyspaces.by_name(&wanted.name).is_none()
+        if rule.is_none()
+            && view.keyspaces.by_name(&wanted.name).is_none()
             && view.dropped_keyspace(&wanted.name).is_none()
             && view.keyspaces.by_id(wanted.id).is_none()
         {

@@ -11,12 +11,16 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
-use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::topology::{
+    Datacenters, Edit, Refusal, ResidencyEdit, RuleChange, Topology, check_residency,
+    describe_datacenters,
+};
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{Failure, Feature, Invalid};
 
 use super::AdminService;
 use crate::cluster::state::{ChangeError, View};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::keyspace_sync::METADATA;
 use crate::telemetry::conditions::ConditionKind;
 
@@ -65,13 +69,14 @@ impl AdminService {
             self.parts.features().require(Feature::Scans, &[])?;
         }
         let name = request.name.clone();
-        let mut wanted = self.define(request.clone())?;
+        let rule = self.rule_for(request)?;
+        let mut wanted = self.define(request.clone(), rule.as_ref())?;
         if request.serial {
             self.parts.features().require(Feature::Serial, &[])?;
             wanted.conflict = Conflict::Lww;
             wanted.id = wanted.derive_grouped_id(grouping).to_serial();
         }
-        let wanted = self.definable(wanted, grouping)?;
+        let wanted = self.definable(wanted, grouping, rule.as_ref())?;
         self.open_tables(&wanted, deadline).await?;
         let epochs = self.parts.epochs.clone();
         let (id, defined_as, own_name) = (wanted.id, wanted.name.clone(), wanted.own_name());
@@ -106,7 +111,7 @@ impl AdminService {
         let informed = self.keyspaces.announce(id, deadline).await.len();
         let informed = u16::try_from(informed).unwrap_or(u16::MAX);
         if defined_as != name {
-            self.name_keyspace(id, &name, deadline).await?;
+            self.name_keyspace(id, &name, rule.as_ref(), deadline).await?;
             return Ok((id, 1 + informed));
         }
         // An earlier, different definition from another node may have won the name. If so, tell the caller the name of its own
@@ -140,8 +145,27 @@ impl AdminService {
         Ok(())
     }
 
-    /// The definition that a request asks for; datacenters that it does not name take the topology's default.
-    fn define(&self, request: CreateKeyspace) -> Result<Keyspace, Failure> {
+    /// The residency rule of a new keyspace: the requested one, or else that of its name. An empty one lifts the latter.
+    fn rule_for(&self, request: &CreateKeyspace) -> Result<Option<Datacenters>, Failure> {
+        let topology = self.parts.deps.cluster.view().topology.clone();
+        let inherited = topology.residency_of_name(&request.name);
+        let Some(rule) = request.settings.residency.clone() else {
+            return Ok(inherited.map(|rule| {
+                if seeded_bug(Mutant::RuleNotInherited) { Datacenters::new() } else { rule.clone() }
+            }));
+        };
+        // Validate it now, because a definition is permanent.
+        let change = RuleChange::new(KeyspaceId(u64::MAX), request.name.clone(), rule.clone());
+        topology.edited(&[ResidencyEdit::Create(change).into()]).map_err(refused)?;
+        Ok((!rule.is_empty() || inherited.is_some()).then_some(rule))
+    }
+
+    /// The definition that a request asks for. Datacenters that it does not name take the topology's default, if `rule` permits them.
+    fn define(
+        &self,
+        request: CreateKeyspace,
+        rule: Option<&Datacenters>,
+    ) -> Result<Keyspace, Failure> {
         let grouping = request.grouping;
         if !grouping.is_legal() {
             let detail = format!(
@@ -155,6 +179,23 @@ impl AdminService {
         for (index, dc) in view.topology.dc_indices().zip(view.topology.dcs()) {
             let nodes = u8::try_from(view.topology.candidates(index).len()).unwrap_or(u8::MAX);
             keyspace.replication_factor.insert(dc.name.clone(), dc.replication_factor.min(nodes));
+        }
+        if let Some(rule) = rule.filter(|rule| !rule.is_empty()) {
+            check_residency(
+                rule,
+                request.replication_factor.iter().map(|(dc, factor)| (dc, *factor)),
+            )
+            .map_err(refused)?;
+            keyspace.replication_factor.retain(|dc, _| rule.contains(dc));
+            if request.replication_factor.is_empty()
+                && keyspace.replication_factor.values().all(|factor| *factor == 0)
+            {
+                let (name, permitted) = (&request.name, describe_datacenters(rule));
+                let detail = format!(
+                    "the residency rule of `{name}` permits only {permitted}, where `default` has no replicas; give some with --rf DC=N, or another rule with --residency"
+                );
+                return Err(Invalid::Keyspace { detail }.into());
+            }
         }
         check_dcs(&view.topology, &request.replication_factor)?;
         for (dc, factor) in request.replication_factor {
@@ -172,6 +213,10 @@ impl AdminService {
         keyspace.id = keyspace.derive_grouped_id(grouping);
         Ok(keyspace)
     }
+}
+
+fn refused(Refusal { found, fix }: Refusal) -> Failure {
+    Invalid::Keyspace { detail: format!("{found}; {fix}") }.into()
 }
 
 /// Refuses a datacenter that is named twice; everything else is checked on the finished definition.

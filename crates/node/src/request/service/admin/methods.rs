@@ -8,9 +8,9 @@ use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
     AcceptLoss, AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade,
     GetAudit, GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings,
-    GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetTablesInUse, GetTraffic,
-    GetUpgrade, KeyspaceCreated, LimitRate, PollSync, SetDefaultAccess, SetLocalAddress,
-    SetRateLimit, StartSync,
+    GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetResidency, GetTablesInUse,
+    GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync, ResidencyReport,
+    SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
 };
 
 use super::alterations::Alteration;
@@ -38,6 +38,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<GetKeyspaceSettings>(),
     Route::new::<GetKeyspaceSizes>(),
     Route::new::<GetLock>(),
+    Route::new::<GetResidency>(),
     Route::new::<GetClusterIdentity>(),
     Route::new::<GetUpgrade>(),
     Route::new::<FinalizeUpgrade>(),
@@ -121,6 +122,20 @@ impl Handler for GetKeyspaceSettings {
             .iter()
             .filter(|keyspace| right_to(&view.topology, keyspace.id, &context.caller).is_some());
         Ok(visible.map(|keyspace| (keyspace.id, keyspace.settings(&view.topology))).collect())
+    }
+}
+
+impl Handler for GetResidency {
+    async fn handle(
+        &self,
+        Context { admin, caller, .. }: &Context,
+    ) -> Result<Self::Reply, ChangeError> {
+        let topology = admin.parts.deps.cluster.view().topology.clone();
+        let mut rules = ResidencyReport::all(&topology);
+        rules.retain(|rule| {
+            caller.is_admin() || !rule.is_dropped && right_to(&topology, rule.id, caller).is_some()
+        });
+        Ok(rules)
     }
 }
 

@@ -210,9 +210,18 @@ impl ClientService {
         let load: Option<Load> = data
             .zip(request.keys)
             .and_then(|(data, keys)| self.load_of(view, data, keys, count as usize));
+        // `atoll top` samples the keys of a resident keyspace only at home.
+        let is_abroad = |(name, _)| {
+            view.keyspace(name).is_some_and(|keyspace| {
+                view.topology.excludes(keyspace.id, self.parts.deps.cluster.own_dc())
+            })
+        };
+        let sampled_key =
+            if view.topology.has_residency() && data.is_some_and(is_abroad) { &[] } else { key };
         let demand = Demand {
             data,
             key,
+            sampled_key,
             count,
             step: request.step,
             is_immediate: request.is_immediate,

@@ -10,7 +10,7 @@ use atoll_protocol::change::Change;
 use atoll_protocol::codec::{self, CodecError};
 use atoll_protocol::feed::{CancelFeed, ReadFeed};
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::Epoch;
+use atoll_protocol::ids::{DcIndex, Epoch};
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::Order;
@@ -90,6 +90,7 @@ pub(super) enum Operation {
 pub(super) fn decode(
     frame: &Frame,
     view: &View,
+    own_dc: DcIndex,
     reply_to: &mut ReplyTo,
 ) -> Result<ClientRequest, Failure> {
     let malformed = |error: CodecError| Failure::unsupported(error.to_string());
@@ -115,7 +116,8 @@ pub(super) fn decode(
     };
     let request = request.refuse_critical().map_err(malformed)?;
     let mut requirements = Requirements::from(request.message.access());
-    let operation = convert(request.message, expected, order, session)?;
+    let mut operation = convert(request.message, expected, order, session)?;
+    operation.widen_level(view, own_dc);
     if let Operation::Transaction(call) = &operation {
         requirements = Requirements::data(&call.keyspace, call.right, None);
     }
@@ -173,6 +175,28 @@ impl Operation {
             | Self::Transaction(_)
             | Self::Admin(_) => &[],
         }
+    }
+
+    /// Applies [`View::level_from`]. A backup's records are exempt, because it reports the level at which it has read them.
+    fn widen_level(&mut self, view: &View, dc: DcIndex) {
+        let (keyspace, level) = match self {
+            Self::Get { get: GetRequest { keyspace, level, .. }, .. }
+            | Self::Put(PutRequest { keyspace, level, .. })
+            | Self::Contexts(BatchRequest { keyspace, level, .. })
+            | Self::Puts(BatchRequest { keyspace, level, .. })
+            | Self::Serial(SerialRequest { keyspace, level, .. }, _)
+            | Self::Scan(ScanRequest { keyspace, level, .. }, ..)
+            | Self::Redis(RedisRequest { keyspace, level: Some(level), .. }, _) => {
+                (&*keyspace, level)
+            }
+            Self::Feed(feed) => (&feed.keyspace, feed.level.get_or_insert(Level::LocalQuorum)),
+            Self::Redis(..)
+            | Self::Records(..)
+            | Self::Transaction(_)
+            | Self::CancelFeed(_)
+            | Self::Admin(_) => return,
+        };
+        *level = view.level_from(dc, keyspace, *level);
     }
 
     /// Describes the operation for admission control, if that applies to it.

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::serial::Action;
+use atoll_protocol::wire::methods::RecordsUse;
 use atoll_protocol::wire::{Failure, Feature, PutBody, PutRequest, Reply, SerialRequest};
 use bytes::Bytes;
 
@@ -92,7 +93,7 @@ impl ClientService {
             is_step,
             traffic,
             shed,
-        } = match decode(&frame, &view, &mut reply_to) {
+        } = match decode(&frame, &view, self.parts.deps.cluster.own_dc(), &mut reply_to) {
             Ok(request) => request,
             Err(failure) => return reply_to.fail(failure),
         };
@@ -184,7 +185,9 @@ impl ClientService {
                 self.change(serial, payload, params, session, reply_to)
             }
             Operation::Scan(scan, form, order) => self.scan(scan, form, order, params, reply_to),
-            Operation::Records(records, form) => self.records(records, form, params, reply_to),
+            Operation::Records(records, form) => {
+                self.records(records, form, &RecordsUse::decode(&payload), params, reply_to)
+            }
             Operation::Transaction(call) => self.transaction(*call, payload, params, reply_to),
             Operation::Feed(feed) => self.feed(feed, params, reply_to),
             Operation::CancelFeed(cancel) => feed::cancel(cancel, reply_to),

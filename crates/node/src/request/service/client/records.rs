@@ -8,6 +8,7 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::methods::RecordsUse;
 use atoll_protocol::wire::{
     FETCH_KEYS_MAX, Failure, Invalid, Pace, RecordDetail, RecordItem, RecordSelection,
     RecordsReply, RecordsRequest, Reply, ScanRequest, Wanted,
@@ -27,9 +28,15 @@ impl ClientService {
         self: &Arc<Self>,
         request: RecordsRequest,
         form: ValueForm,
+        declared: &RecordsUse,
         params: RequestParams,
         mut reply_to: ReplyTo,
     ) {
+        if let Some(rule) = self.parts.deps.cluster.view().topology.residency_of(request.id)
+            && let Err(failure) = declared.check(rule)
+        {
+            return reply_to.fail(failure);
+        }
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
             let read = || service.read_records(request.clone(), form, params);

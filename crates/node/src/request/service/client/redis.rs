@@ -490,8 +490,7 @@ impl ClientService {
         })
     }
 
-    /// The database's default consistency level for a read or write. If this datacenter has no replicas, a local level is
-    /// replaced by its cluster-wide equivalent.
+    /// The database's default consistency level for a read or write.
     pub(super) fn default_level(
         &self,
         view: &View,
@@ -504,17 +503,7 @@ impl ClientService {
             .read_level
             .filter(|_| right == Right::Read)
             .unwrap_or(Kind::of(keyspace).level());
-        let is_remote = || {
-            !keyspace
-                .pairs(&view.topology)
-                .into_iter()
-                .any(|(dc, factor)| dc == self.parts.deps.cluster.own_dc() && factor > 0)
-        };
-        match level {
-            Level::LocalOne if is_remote() => Level::One,
-            Level::LocalQuorum if is_remote() => Level::Quorum,
-            level => level,
-        }
+        view.level_from(self.parts.deps.cluster.own_dc(), &keyspace.name, level)
     }
 }
 

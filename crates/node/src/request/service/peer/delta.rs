@@ -38,7 +38,11 @@ impl PeerService {
         if incoming.record.len() >= DELTA_BASE_BYTES_MIN
             && let Ok(key) = stored_key(incoming.keyspace, &incoming.key)
         {
-            self.recent.insert(key, incoming.coordinator, &incoming.record);
+            self.parts.coordinator.received_records().insert(
+                key,
+                incoming.coordinator,
+                &incoming.record,
+            );
         }
         self.on_apply(incoming);
     }
@@ -65,7 +69,7 @@ impl PeerService {
         source: ReadSource,
     ) -> Option<Bytes> {
         let key = stored_key(keyspace, key).ok()?;
-        self.recent.rebuild(&key, delta).or_else(|| {
+        self.parts.coordinator.received_records().rebuild(&key, delta).or_else(|| {
             delta::apply(&self.parts.deps.replica.read_encoded(&key, source).ok()??, delta)
         })
     }

@@ -42,7 +42,7 @@ use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Preparation, ScriptId, answer_of, overloaded};
-use crate::request::delta::ReceivedRecords;
+
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
 use crate::runtime::read_memory::ReadKind;
@@ -63,7 +63,6 @@ pub(super) struct PeerService {
     pubsub: Arc<PubSub>,
     cancelled: Cancelled,
     gossip_order: GossipOrder,
-    recent: ReceivedRecords,
 }
 
 /// What a request of a peer comes with.
@@ -90,7 +89,6 @@ impl PeerService {
             pubsub,
             cancelled: Cancelled::default(),
             gossip_order: GossipOrder::default(),
-            recent: ReceivedRecords::default(),
         }
     }
 

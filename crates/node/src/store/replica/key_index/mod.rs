@@ -295,6 +295,18 @@ impl Replica {
         *bytes = keyspaces.values().flatten().map(|(_, bytes)| bytes).sum();
     }
 
+    /// Frees the keys of `keyspaces` in `partition` from all indexes. If such a keyspace returns, it is scanned until the next start.
+    pub(crate) fn forget_keys(&self, partition: Partition, keyspaces: &BTreeSet<KeyspaceId>) {
+        self.purge_index().retain(partition, |id| !keyspaces.contains(&id));
+        let Some(part) = self.inner.key_index.parts.get(partition.0 as usize) else { return };
+        let PartitionKeys { keyspaces: indexed, bytes, .. } = &mut *part.lock();
+        indexed
+            .iter_mut()
+            .filter(|(id, _)| keyspaces.contains(*id))
+            .for_each(|(_, keys)| *keys = None);
+        *bytes = indexed.values().flatten().map(|(_, bytes)| bytes).sum();
+    }
+
     /// Indexes the next page of keys, and returns the position after it. Blocks on disk.
     pub(crate) fn index_page(
         &self,
