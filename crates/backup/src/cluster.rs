@@ -13,7 +13,10 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Database, KeyspaceSettings};
-use atoll_protocol::wire::methods::{ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings};
+use atoll_protocol::wire::methods::{
+    ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings, GetResidency, RecordsUse,
+    ResidencyReport,
+};
 use atoll_protocol::wire::{
     Call, Catalog, ErrorCode, Failure, Feature, Invalid, Method, Reply, Request, TypedRead,
     from_json,
@@ -102,6 +105,10 @@ pub struct Cluster {
     has_types: AtomicBool,
     /// For each keyspace that was read, the highest version; `None` once a reply has lacked it.
     versions: Mutex<BTreeMap<KeyspaceId, Option<NonZeroU64>>>,
+    /// The datacenter in which the repository is stored.
+    pub(crate) location: Option<Name>,
+    /// What reads of records declare. It stays undeclared without residency rules, which older nodes do not know.
+    pub(crate) records_use: Mutex<RecordsUse>,
 }
 
 impl Cluster {
@@ -130,7 +137,20 @@ impl Cluster {
             next_notice: Mutex::new(MonoTime::ZERO),
             has_types: AtomicBool::new(false),
             versions: Mutex::default(),
+            location: None,
+            records_use: Mutex::new(RecordsUse::Undeclared),
         })
+    }
+
+    /// Declares the datacenter in which backups are stored. They then include the keyspaces whose residency rule permits it.
+    #[must_use]
+    pub fn with_location(self, location: Option<Name>) -> Self {
+        Self { location, ..self }
+    }
+
+    /// The residency rules, including those of dropped keyspaces.
+    pub(crate) async fn residency(&self) -> Result<Vec<ResidencyReport>, Error> {
+        self.report(Feature::Version7, &GetResidency::default()).await
     }
 
     /// The definitions of one keyspace, or of all.
@@ -211,15 +231,21 @@ impl Cluster {
         plain: fn(R) -> Request,
         typed: fn(R) -> TypedRead,
     ) -> Result<(Reply, Bytes, bool), SendError> {
+        let request = plain(read.clone());
+        let payload = if matches!(request, Request::Records(_)) {
+            self.records_use.lock().encode()
+        } else {
+            Bytes::new()
+        };
         if !self.has_types.load(Ordering::Relaxed) {
-            match self.send(plain(read.clone()), Bytes::new()).await {
+            match self.send(request, payload.clone()).await {
                 Err(SendError::Failed(failure)) if failure.is_typed_value() => {
                     self.has_types.store(true, Ordering::Relaxed)
                 }
                 result => return result.map(|(reply, payload)| (reply, payload, false)),
             }
         }
-        self.send(Request::Typed(typed(read)), Bytes::new())
+        self.send(Request::Typed(typed(read)), payload)
             .await
             .map(|(reply, payload)| (reply, payload, true))
     }

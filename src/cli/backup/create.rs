@@ -44,6 +44,9 @@ pub(super) struct CreateArgs {
     /// Back up only this keyspace, which needs only a read grant; can be repeated [default: all, with grants and passwords]
     #[arg(short, long = "keyspace", value_name = "NAME", value_delimiter = ',')]
     keyspaces: Vec<Name>,
+    /// Datacenter in which the repository is stored. Keyspaces with a residency rule are backed up only if it permits this one
+    #[arg(long = "location", id = "datacenter", value_name = "DC", env = "ATOLL_BACKUP_LOCATION")]
+    stored_in: Option<Name>,
     /// Upload everything again, and share no object with earlier backups
     #[arg(long)]
     full: bool,
@@ -85,6 +88,7 @@ pub(super) async fn create(mut args: CreateArgs, console: &mut Console) -> Resul
             "create one with `atoll backup keygen backup.key` and add `--key-file backup.key`, or add --no-encryption",
         ));
     }
+    args.cluster.stored_in = args.stored_in.take();
     // On Linux this applies to the thread that compresses, not to that of the connections. It is only an optimization.
     let _ = rustix::process::nice(NICENESS);
     args.repository.location.create()?;

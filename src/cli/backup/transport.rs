@@ -34,6 +34,9 @@ pub(super) struct ClusterArgs {
     level: Level,
     #[command(flatten)]
     connect: ConnectArgs,
+    /// The datacenter of the repository, which only `create` takes.
+    #[arg(skip)]
+    pub(super) stored_in: Option<Name>,
 }
 
 struct Sdk {
@@ -79,7 +82,8 @@ impl ClusterArgs {
             timeout: self.connect.deadline.unwrap_or(REQUEST_TIMEOUT),
             window: Window::default(),
         };
-        let cluster = Cluster::new(Arc::new(sdk), terminal.clone(), self.level, retry_for)?;
+        let cluster = Cluster::new(Arc::new(sdk), terminal.clone(), self.level, retry_for)?
+            .with_location(self.stored_in.clone());
         let result = terminal.show(work(&cluster)).await;
         client.close().await;
         Ok(result?)

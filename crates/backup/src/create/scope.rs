@@ -1,6 +1,7 @@
 //! Decides which keyspaces a backup covers, and accounts for those that it could not read.
 //!
-//! Invariant: a backup without a requested keyspace is partial, unless the cluster has confirmed that the keyspace was dropped.
+//! Invariant: a backup without a requested keyspace is partial, unless the cluster has confirmed that the keyspace was dropped,
+//! or a backup of all keyspaces has declared a location that the keyspace's residency rule excludes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +10,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::methods::RecordsUse;
 use atoll_protocol::wire::{Catalog, Feature, KeyspaceReport};
 
 use crate::clock::{self, CLOCK_TOLERANCE};
@@ -39,6 +41,7 @@ pub(crate) async fn describe(
         return Err(refused.into_iter().next().map_or_else(Error::bad_reply, |(_, error)| error));
     };
     let clock_offset = Some(clock::offset(started, cluster.host.wall(), latest.now));
+    check_location(cluster, latest)?;
     let identity = cluster.identity().await?;
     let mut manifest = Manifest {
         origin: Some(Origin {
@@ -87,7 +90,51 @@ pub(crate) async fn describe(
         keyspace.version_max =
             (id.is_serial() && identity.features.has(Feature::Recovery)).then_some(0);
     }
+    obey_residency(cluster, &mut manifest)?;
     Ok(manifest)
+}
+
+/// A misspelled location would leave out every keyspace with a residency rule.
+fn check_location(cluster: &Cluster, catalog: &Catalog) -> Result<(), Error> {
+    let known: Vec<&str> = catalog.datacenters.iter().map(|(dc, _)| dc.as_str()).collect();
+    match &cluster.location {
+        Some(location) if !known.contains(&location.as_str()) => Err(Error::invalid(
+            format!("the location `{location}` is not a datacenter of the cluster"),
+            format!("name the one in which the repository is stored: {}", known.join(", ")),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Takes the keyspaces out of `manifest` whose residency rule does not permit the backup's location.
+fn obey_residency(cluster: &Cluster, manifest: &mut Manifest) -> Result<(), Error> {
+    let declared = cluster.location.clone().map_or(RecordsUse::Undeclared, RecordsUse::Storage);
+    let mut refusals = Vec::new();
+    for keyspace in std::mem::take(&mut manifest.keyspaces) {
+        let checked = keyspace.settings.residency.as_ref().map_or(Ok(()), |rule| {
+            *cluster.records_use.lock() = declared.clone();
+            declared.check(rule)
+        });
+        match checked {
+            Ok(()) => manifest.keyspaces.push(keyspace),
+            Err(refusal) => refusals.push((keyspace.definition.name, refusal.to_string())),
+        }
+    }
+    for (name, reason) in refusals {
+        if manifest.keyspaces.is_empty() {
+            return Err(Error {
+                kind: ErrorKind::Invalid,
+                cause: format!("keyspace `{name}` cannot be backed up: {reason}"),
+                fixes: Vec::new(),
+            });
+        }
+        if cluster.location.is_some() && manifest.requested().is_empty() {
+            manifest.warnings.push(format!("keyspace `{name}` was left out: {reason}"));
+        } else {
+            manifest.add_missing(name, reason);
+        }
+    }
+    Ok(())
 }
 
 /// Takes the keyspaces that have `failed`, by index, out of `manifest`. If none is left, returns the first error.

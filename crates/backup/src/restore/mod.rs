@@ -21,6 +21,7 @@ use atoll_protocol::change::{Change, RestoreMarker, RestoreStep};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::StoredPassword;
+use atoll_protocol::wire::methods::ResidencyReport;
 use atoll_protocol::wire::{Catalog, Feature, Reply, Request};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -135,6 +136,8 @@ struct Job<'a> {
     limiter: RateLimiter,
     /// Whether nodes take many puts in one message.
     has_batches: bool,
+    /// The cluster's residency rules.
+    rules: Vec<ResidencyReport>,
 }
 
 /// Restores the backup of `manifest`. Repeating an interrupted restore resumes it.
@@ -180,6 +183,7 @@ fn run<'a>(
         let limiter = RateLimiter::new(options.bytes_per_second.unwrap_or(u64::MAX));
         let job = Job {
             has_batches: cluster.supports(Feature::Bulk).await?,
+            rules: cluster.residency().await?,
             cluster,
             repository,
             manifest,

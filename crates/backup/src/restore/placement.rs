@@ -1,28 +1,75 @@
 //! Which datacenters get the data of a restore.
 //!
-//! Invariant: a datacenter that the saved keyspace excluded gets none, unless the command names it.
+//! Invariants
+//! - A datacenter that the saved keyspace excluded gets none, unless the command names it.
+//! - One that a saved or current residency rule excludes never gets any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::topology::{Datacenters, check_residency, describe_datacenters};
 use atoll_protocol::wire::Catalog;
+use atoll_protocol::wire::methods::RecordsUse;
 
 use super::Job;
 use crate::error::Error;
+use crate::format::KeyspaceBackup;
 
 impl Job<'_> {
+    /// The datacenters with nodes that all rules permit: the saved one, and the current ones of the saved and the final name.
+    pub(super) fn rule(
+        &self,
+        backup: &KeyspaceBackup,
+        catalog: &Catalog,
+    ) -> Result<Option<Datacenters>, Error> {
+        let names = [&backup.definition.name, &self.final_name(backup)];
+        let current = self
+            .rules
+            .iter()
+            .filter(|rule| names.contains(&&rule.keyspace))
+            .map(|rule| &rule.datacenters);
+        let rules: Vec<&Datacenters> = backup.settings.residency.iter().chain(current).collect();
+        if rules.is_empty() {
+            return Ok(None);
+        }
+        let existing = catalog.datacenters.iter().filter(|(_, nodes)| *nodes > 0).map(|(dc, _)| dc);
+        let permitted: Datacenters =
+            existing.filter(|dc| rules.iter().all(|rule| rule.contains(*dc))).cloned().collect();
+        if permitted.is_empty() {
+            let rules: BTreeSet<String> = rules.into_iter().map(describe_datacenters).collect();
+            return Err(Error::invalid(
+                format!(
+                    "keyspace `{}` may be stored only in {}, and this cluster has no such node; nothing was restored",
+                    backup.definition.name,
+                    Vec::from_iter(rules).join(" and only in ")
+                ),
+                "add nodes in a datacenter of that name, or restore the other keyspaces with --keyspace",
+            ));
+        }
+        *self.cluster.records_use.lock() = RecordsUse::Comparison;
+        Ok(Some(permitted))
+    }
+
     /// The factors for a new keyspace: the given ones, and otherwise the saved ones as far as there are nodes. A keyspace that was in
     /// every datacenter gets the cluster's defaults if none of their names matches.
     pub(super) fn factors(
         &self,
-        source: &Keyspace,
+        backup: &KeyspaceBackup,
         catalog: &Catalog,
     ) -> Result<Vec<(Name, u8)>, Error> {
+        let (source, rule) = (&backup.definition, self.rule(backup, catalog)?);
         let mut factors = self.options.factors.clone();
+        obeys(source, rule.as_ref(), factors.iter().map(|(dc, factor)| (dc, *factor)))?;
         for (dc, nodes) in &catalog.datacenters {
             if factors.iter().all(|(named, _)| named != dc) {
-                let saved = source.replication_factor.get(dc).copied().unwrap_or(0);
+                let is_permitted = rule.as_ref().is_none_or(|rule| rule.contains(dc));
+                let saved = source
+                    .replication_factor
+                    .get(dc)
+                    .copied()
+                    .filter(|_| is_permitted)
+                    .unwrap_or(0);
                 factors.push((dc.clone(), saved.min(u8::try_from(*nodes).unwrap_or(u8::MAX))));
             }
         }
@@ -43,12 +90,19 @@ impl Job<'_> {
         ))
     }
 
-    /// Checks that the data of `source` may go to the datacenters of an `existing` keyspace.
+    /// Checks that the data of `backup` may go to the datacenters of an `existing` keyspace.
     pub(super) fn check_placement(
         &self,
-        source: &Keyspace,
+        backup: &KeyspaceBackup,
         existing: &Keyspace,
+        catalog: &Catalog,
     ) -> Result<(), Error> {
+        let source = &backup.definition;
+        obeys(
+            source,
+            self.rule(backup, catalog)?.as_ref(),
+            existing.replication_factor.iter().map(|(dc, factor)| (dc, *factor)),
+        )?;
         let excluded = self.excluded(source);
         let is_named = |dc: &Name| {
             self.options.factors.iter().any(|(named, factor)| named == dc && *factor > 0)
@@ -80,6 +134,19 @@ impl Job<'_> {
         all.filter(|dc| source.replication_factor.get(dc).is_none_or(|factor| *factor == 0))
             .collect()
     }
+}
+
+fn obeys<'a>(
+    source: &Keyspace,
+    rule: Option<&Datacenters>,
+    factors: impl Iterator<Item = (&'a Name, u8)>,
+) -> Result<(), Error> {
+    rule.map_or(Ok(()), |rule| check_residency(rule, factors)).map_err(|refusal| {
+        Error::invalid(
+            format!("keyspace `{}` was not restored: {}", source.name, refusal.found),
+            "restore it into a new keyspace, without --rf: --keyspace NAME --as NAME",
+        )
+    })
 }
 
 /// Such as `eu=3,us=2`.

@@ -69,7 +69,8 @@ impl Job<'_> {
         target: &Target<'_>,
     ) -> Result<Option<String>, Error> {
         let mut settings = target.backup.settings.clone();
-        // These two were set before the first write.
+        // These were set before the first write.
+        settings.residency = None;
         settings.version_floor = None;
         settings.data_types = None;
         self.alter(target, &settings).await
@@ -151,7 +152,7 @@ impl Job<'_> {
                 RESTORE_ELSEWHERE,
             ));
         }
-        self.check_placement(source, &keyspace)?;
+        self.check_placement(backup, &keyspace, catalog)?;
         Ok(Target { backup, name, keyspace, grants })
     }
 
@@ -165,7 +166,7 @@ impl Job<'_> {
         let skips = self.options.on_existing == OnExisting::Skip;
         let (source, name) = (&backup.definition, self.final_name(backup));
         let Some(KeyspaceReport { definition: existing, grants, .. }) = find(catalog, &name) else {
-            return self.factors(source, catalog).map(|_| true);
+            return self.factors(backup, catalog).map(|_| true);
         };
         let refuse = |reason: &str| {
             Error::invalid(
@@ -205,7 +206,7 @@ impl Job<'_> {
         }
         if !self.has_values(existing).await? {
             if self.has_keys(backup) {
-                self.check_placement(source, existing)?;
+                self.check_placement(backup, existing, catalog)?;
             }
             return Ok(true);
         }
@@ -279,15 +280,18 @@ impl Job<'_> {
         })?;
         let request = KeyspaceRequest {
             name: temporary.clone(),
-            replication_factor: self.factors(source, catalog)?,
+            replication_factor: self.factors(backup, catalog)?,
             conflict: source.conflict,
             ttl: source.ttl,
             record_bytes_max: Some(source.record_bytes_max),
         };
-        let create = if has_data_types(&backup.settings) {
+        let rule = self.rule(backup, catalog)?;
+        let create = if has_data_types(&backup.settings) || rule.is_some() {
             let mut create = CreateKeyspace::from(request);
             create.grouping = grouping;
-            create.settings.data_types = Some(true);
+            create.serial = source.id.is_serial();
+            create.settings.data_types = has_data_types(&backup.settings).then_some(true);
+            create.settings.residency = rule;
             Request::Call(Call::new(&create))
         } else if source.id.is_serial() {
             Request::CreateSerialKeyspace(request, grouping)
@@ -311,7 +315,7 @@ impl Job<'_> {
         Reader { cluster: self.cluster, keyspace, limiter: &self.limiter }
     }
 
-    fn final_name(&self, backup: &KeyspaceBackup) -> Name {
+    pub(super) fn final_name(&self, backup: &KeyspaceBackup) -> Name {
         self.options.rename.as_ref().unwrap_or(&backup.definition.name).clone()
     }
 }
