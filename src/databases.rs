@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use atoll_client::admin::{
-    Change, CreateKeyspace, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping,
-    KeyspaceReport, KeyspaceRequest,
+    Change, CreateKeyspace, Database, DatabaseEdit, DatabaseModes, DatabaseReport, KeyspaceReport,
 };
 use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
+use atoll_protocol::topology::Datacenters;
 use atoll_protocol::types::Kind;
 
 /// The keyspace of a database, if it has to be created.
@@ -18,6 +18,7 @@ pub(crate) struct NewKeyspace {
     pub(crate) kind: Kind,
     pub(crate) factors: Vec<(Name, u8)>,
     pub(crate) ttl: Option<Duration>,
+    pub(crate) residency: Option<Datacenters>,
 }
 
 /// The keyspace `name`, unless it is missing or dropped.
@@ -44,24 +45,15 @@ pub(crate) async fn ensure_keyspace(
     client: &Client,
     new: NewKeyspace,
 ) -> Result<KeyspaceDefinition, Error> {
-    let NewKeyspace { name, kind, factors, ttl } = new;
+    let NewKeyspace { name, kind, factors, ttl, residency } = new;
     let mut found = find(client, &name).await?;
     if found.is_none() {
-        let record_bytes_max = u32::try_from(RECORD_BYTES_MAX_CEILING).ok();
-        let request = KeyspaceRequest {
-            name: name.clone(),
-            replication_factor: factors,
-            conflict: if kind == Kind::Lww { Conflict::Lww } else { Conflict::Siblings },
-            ttl,
-            record_bytes_max,
-        };
-        match kind {
-            Kind::Serial => client.create_serial_keyspace(request, Grouping::WholeKey).await?,
-            Kind::Available | Kind::Lww => client.create_keyspace(request).await?,
-            Kind::DataTypes => {
-                client.create_keyspace_with(&with_kind(request.into(), kind)).await?
-            }
-        };
+        let mut params = with_kind(CreateKeyspace::new(name.clone()), kind);
+        params.replication_factor = factors;
+        params.settings.ttl = ttl.map(Some);
+        params.settings.record_bytes_max = u32::try_from(RECORD_BYTES_MAX_CEILING).ok();
+        params.settings.residency = residency;
+        client.create_keyspace_with(&params).await?;
         found = find(client, &name).await?;
     }
     Ok(found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?.definition)

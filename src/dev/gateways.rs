@@ -46,7 +46,7 @@ pub(super) async fn ensure_database(client: &Client, kind: Kind) -> Result<u16, 
         .find(|number| existing.iter().all(|report| report.database.number != *number))
         .unwrap_or(u16::MAX);
     let modes = DatabaseModes { across_keys: AcrossKeys::Each, if_absent, read_level: None };
-    let new = NewKeyspace { name, kind, factors: Vec::new(), ttl: None };
+    let new = NewKeyspace { name, kind, factors: Vec::new(), ttl: None, residency: None };
     let keyspace = Box::pin(databases::ensure_keyspace(client, new)).await?;
     Box::pin(databases::define(client, number, keyspace, modes)).await.map(|_| number)
 }

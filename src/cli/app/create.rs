@@ -13,6 +13,7 @@ use super::gateways::Gateways;
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
 use crate::cli::keyspace::kind;
+use crate::cli::keyspace::residency::{self, ResidencyArg};
 use crate::cli::output::Console;
 use crate::cli::redis;
 use crate::databases;
@@ -25,6 +26,8 @@ pub(super) struct CreateArgs {
     /// Kind of a new keyspace, as in `atoll keyspace create` [default: siblings, or serial with --redis]
     #[arg(long, value_name = kind::NAMES, value_parser = kind::parse)]
     kind: Option<Kind>,
+    #[command(flatten)]
+    rule: ResidencyArg,
     /// Permission on the keyspace [default: write, or unchanged]
     #[arg(long, value_name = "PERMISSION", ignore_case = true)]
     access: Option<Access>,
@@ -65,6 +68,9 @@ pub(super) async fn create(
         let settings = client.keyspace_settings().await.map_err(Error::read)?;
         kind::check(keyspace, kind::of(&found.definition, &settings), wanted)?;
     }
+    if existing.is_some() {
+        args.rule.check_existing(client, keyspace).await?;
+    }
     let gateways: Gateways = Gateways::fetch(client, console).await?;
     if args.redis && !gateways.serve_databases() {
         return Err(Error::usage(
@@ -88,12 +94,16 @@ pub(super) async fn create(
     let databases = client.databases().await.map_err(Error::read)?;
     if args.redis && databases.iter().all(|report| report.keyspace.name != *keyspace) {
         let kind: Kind = args.kind.unwrap_or(Kind::Serial);
-        redis::create_default(client, &databases, keyspace, kind, console).await?;
+        redis::create_default(client, &databases, keyspace, kind, &args.rule, console).await?;
     } else if existing.is_none() {
         let kind: Kind = args.kind.unwrap_or(Kind::Available);
-        let params = databases::with_kind(CreateKeyspace::new(keyspace.clone()), kind);
+        let mut params = databases::with_kind(CreateKeyspace::new(keyspace.clone()), kind);
+        params.settings.residency.clone_from(&args.rule.residency);
         client.create_keyspace_with(&params).await.map_err(Error::change)?;
         console.talk(format!("created keyspace `{keyspace}`"));
+    }
+    if existing.is_none() {
+        residency::announce(client, keyspace, console).await;
     }
     grant(app, args, keyspace, existing.as_ref(), console).await?;
     let password = choose_password(app, login, console).await?;

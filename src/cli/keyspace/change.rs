@@ -90,6 +90,9 @@ pub(super) async fn alter(args: AlterArgs, console: &mut Console) -> Result<(), 
     }
     let client = connect_as_admin_if_possible(&reach.connect).await?;
     let changed = alter_keyspace(&client, &params, &mut |line| console.talk(line)).await?;
+    if params.settings.residency.is_some() {
+        super::residency::announce(&client, &params.name, console).await;
+    }
     close_and_print(client, &changed, reach.output.output, console).await
 }
 

@@ -24,6 +24,7 @@ mod access;
 mod change;
 mod drop;
 mod output;
+pub(super) mod residency;
 pub(super) mod kind;
 pub(super) mod settings;
 mod usage;
@@ -219,6 +220,7 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     if known_by == 1 && replicas > 1 {
         console.talk("no other node has confirmed the keyspace, so it is lost if this node loses its disk first; see `atoll status`");
     }
+    residency::announce(&client, &name, console).await;
     notes_on_creation(&report, &named).iter().for_each(|note| console.talk(note));
     close_and_print(client, &report, output.output, console).await
 }
@@ -282,8 +284,9 @@ async fn close_and_print_with_size(
         Default::default()
     });
     let policy: Option<ClientPolicy> = access::policy(&client).await;
+    let rule = residency::rule_of(&client, &report.definition.name).await.ok().flatten();
     client.close().await;
-    print_report(report, size, policy.as_ref(), &settings, format, console)
+    print_report(report, (size, rule), policy.as_ref(), &settings, format, console)
 }
 
 /// The keyspace `name`, which is in use.

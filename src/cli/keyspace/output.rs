@@ -9,7 +9,7 @@ use atoll_admin::operator::PendingFactors;
 use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceReport, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::wire::methods::{ClientPolicy, KeyspaceSize};
+use atoll_protocol::wire::methods::{ClientPolicy, KeyspaceSize, ResidencyReport, ResidencyState};
 use serde::Serialize;
 
 use super::access::Access;
@@ -65,6 +65,10 @@ pub(super) struct ReportJson<'a> {
     /// Only in `keyspace show`, once it has been measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     size: Option<KeyspaceSize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    residency_state: Option<ResidencyState>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unclean_nodes: Vec<Name>,
 }
 
 /// A row of the list as JSON.
@@ -149,18 +153,20 @@ pub(super) fn other_definition_of<'a>(
 /// Prints a keyspace and who may use it.
 pub(super) fn print_report(
     report: &KeyspaceReport,
-    measured: Option<KeyspaceSize>,
+    (measured, rule): (Option<KeyspaceSize>, Option<ResidencyReport>),
     policy: Option<&ClientPolicy>,
     settings: &SettingsById,
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let extended = extended(&report.definition, settings);
+    let mut extended = extended(&report.definition, settings);
     if format == ReportFormat::Json {
         let mut document = report_json(report);
         document.keyspace.extended = extended;
         document.access = Access::of(report, policy);
         document.size = measured;
+        (document.residency_state, document.unclean_nodes) =
+            rule.map(|rule| (Some(rule.state), rule.unclean_nodes)).unwrap_or_default();
         return console.json(&document);
     }
     console
@@ -170,6 +176,10 @@ pub(super) fn print_report(
             "keep_deletions: {}",
             humantime::format_duration(extended.keep_deletions)
         ))?;
+    }
+    if let Some(rule) = rule {
+        extended.others.residency = None;
+        console.data(format!("residency: {}", atoll_admin::status::describe_residency(&rule)))?;
     }
     for (name, value) in extended.others.members() {
         console.data(format!("{name}: {value}"))?;
@@ -203,6 +213,8 @@ pub(super) fn report_json(report: &KeyspaceReport) -> ReportJson<'_> {
         access: Access::of(report, None),
         dropped_until: until,
         size: None,
+        residency_state: None,
+        unclean_nodes: Vec::new(),
     }
 }
 

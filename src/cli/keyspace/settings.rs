@@ -31,6 +31,8 @@ pub(super) struct SettingsArgs {
     /// Refuse writes that add data once one copy has this size, such as 50GiB; `none` for no quota
     #[arg(long, value_name = "BYTES", value_parser = parse_quota)]
     quota: Option<u64>,
+    #[command(flatten)]
+    rule: super::residency::ResidencyArg,
 }
 
 impl From<SettingsArgs> for KeyspaceSettings {
@@ -43,6 +45,7 @@ impl From<SettingsArgs> for KeyspaceSettings {
         settings.version_floor = args.version_floor;
         settings.keep_deletions = args.keep_deletions;
         settings.quota_bytes = args.quota;
+        settings.residency = args.rule.residency;
         settings
     }
 }

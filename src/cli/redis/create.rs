@@ -15,6 +15,7 @@ use super::pipelines::{self, Outcome, PipelineModes};
 use super::{table, to_json};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
+use crate::cli::keyspace::residency::{self, ResidencyArg};
 use crate::cli::keyspace::settings::pipelines_parser;
 use crate::cli::keyspace::{access_note, kind};
 use crate::cli::output::{Console, ReportFormat};
@@ -37,6 +38,8 @@ pub(super) struct CreateArgs {
     /// Replication factor per datacenter, such as eu=3,us=0; unlisted datacenters use the topology's default
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
+    #[command(flatten)]
+    rule: ResidencyArg,
     /// Default TTL for keys written without one, such as 30d
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
@@ -83,18 +86,26 @@ pub(super) async fn create(
         Some(found) => {
             let kind: Kind = PipelineModes::read(client).await?.kind(&found.definition);
             args.check_existing(&found.definition, kind)?;
+            args.rule.check_existing(client, &name).await?;
             kind
         }
         None if args.available => Kind::Available.with_data_types(args.merging.data_types),
         None => args.kind.unwrap_or(Kind::Serial),
     };
     let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
-    let new = NewKeyspace { name, kind, factors: args.rf.clone(), ttl: args.ttl };
+    let new = NewKeyspace {
+        name,
+        kind,
+        factors: args.rf.clone(),
+        ttl: args.ttl,
+        residency: args.rule.residency.clone(),
+    };
     let keyspace = databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     // Before the number, so that no client sees a new database in another mode.
     let mode = args.apply_pipelines(client, &keyspace, existing, console).await?;
     let report = databases::define(client, number, keyspace, modes).await.map_err(Error::change)?;
     if current.is_none() {
+        residency::announce(client, &args.keyspace, console).await;
         notes(&report.keyspace, kind, &client.topology().await.map_err(Error::read)?)
             .for_each(|note| console.talk(note));
     }
@@ -114,12 +125,19 @@ pub(in crate::cli) async fn create_default(
     existing: &[DatabaseReport],
     name: &Name,
     kind: Kind,
+    rule: &ResidencyArg,
     console: &mut Console,
 ) -> Result<u16, Error> {
     let number = (0..u16::MAX)
         .find(|number| existing.iter().all(|report| report.database.number != *number))
         .unwrap_or(u16::MAX);
-    let new = NewKeyspace { name: name.clone(), kind, factors: Vec::new(), ttl: None };
+    let new = NewKeyspace {
+        name: name.clone(),
+        kind,
+        factors: Vec::new(),
+        ttl: None,
+        residency: rule.residency.clone(),
+    };
     let keyspace: KeyspaceDefinition =
         databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     let kind: Kind = PipelineModes::read(client).await?.kind(&keyspace);

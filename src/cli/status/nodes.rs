@@ -178,10 +178,17 @@ fn distrust(suspicion: &SuspicionStatus) -> String {
     }
 }
 
-/// One line per change in progress.
+/// One line per change in progress, and per residency rule.
 pub(super) fn changes(cluster: &Status) -> impl Iterator<Item = String> {
     let moving = cluster.report.topology.moves().len();
     let moving = (moving > 0)
         .then(|| format!("{} moving: atoll topology show", counted(moving, "partition")));
-    cluster.factor_changes.iter().map(PendingFactors::line).chain(moving)
+    let rules = cluster.report.residency().iter().map(|rule| {
+        format!(
+            "residency of `{}`: {}",
+            rule.keyspace,
+            atoll_admin::status::describe_residency(rule)
+        )
+    });
+    cluster.factor_changes.iter().map(PendingFactors::line).chain(moving).chain(rules)
 }

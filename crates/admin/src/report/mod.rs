@@ -21,7 +21,7 @@ use atoll_client::{KeyspaceDefinition, Level, Name, Topology};
 use atoll_node::request::service::{Availability, ClusterAvailability, GroupAvailability};
 use atoll_node::server::node::GatewayHost;
 use atoll_protocol::identity::Role;
-use atoll_protocol::wire::methods::{NetworkSettings, UpgradeStatus};
+use atoll_protocol::wire::methods::{NetworkSettings, ResidencyReport, UpgradeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -57,6 +57,8 @@ pub struct ClusterReport {
     /// `None` if the observer's release has no cluster version.
     pub(crate) upgrade: Option<UpgradeStatus>,
     /// The keyspaces that problems may name.
+    /// The residency rules of the keyspaces in use.
+    pub(crate) residency: Vec<ResidencyReport>,
     groups: Vec<GroupAvailability>,
 }
 
@@ -108,7 +110,10 @@ impl ClusterReport {
     ) -> Self {
         let cut_off = cut_off_nodes(&nodes, &observer);
         let network = NetworkSettings::of(&topology);
+        let residency =
+            ResidencyReport::all(&topology).into_iter().filter(|rule| !rule.is_dropped).collect();
         let report = Self {
+            residency,
             topology,
             observer,
             nodes,
@@ -158,7 +163,13 @@ impl ClusterReport {
         for group in &mut self.groups {
             group.keyspaces.retain(|keyspace| host.may_see(caller, keyspace.id));
         }
+        self.residency.retain(|rule| host.may_see(caller, rule.id));
         self.groups.retain(|group| !group.keyspaces.is_empty());
+    }
+
+    /// The residency rules of the keyspaces in use.
+    pub fn residency(&self) -> &[ResidencyReport] {
+        &self.residency
     }
 
     /// The keyspaces in which clients in `dc` can use every key at `level`.

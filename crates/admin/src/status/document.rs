@@ -25,6 +25,8 @@ struct StatusJson<'a> {
     conditions: Vec<ConditionJson<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     factor_changes: &'a [PendingFactors],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    residency: &'a [atoll_protocol::wire::methods::ResidencyReport],
 }
 
 #[derive(Serialize)]
@@ -138,6 +140,7 @@ impl Status {
             nodes: self.answers.statuses.iter().map(|report| node(report, self)).collect(),
             conditions: conditions.collect(),
             factor_changes: &self.factor_changes,
+            residency: self.report.residency(),
         }
     }
 }

@@ -105,7 +105,7 @@ impl Status {
             parts.push("quorum intact everywhere".to_owned());
         }
         if !serial.is_empty() {
-            parts.push(format!("serial keyspaces fail in {}", serial.join(" ")));
+            parts.push(format!("{} in {}", report.serial_failures(&serial), serial.join(" ")));
         }
         parts
     }

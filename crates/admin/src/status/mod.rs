@@ -11,7 +11,9 @@ use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, 
 use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::large::is_large;
-use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade, UpgradeStatus};
+use atoll_protocol::wire::methods::{
+    GetNetwork, GetResidency, GetUpgrade, ResidencyReport, UpgradeStatus,
+};
 use futures_util::future::join_all;
 
 use crate::operator::{PendingFactors, pending_factors};
@@ -26,6 +28,19 @@ const DIRECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The most datacenters of a large cluster that are queried directly. Each query goes to all nodes again.
 const DIRECT_QUERIES_MAX: usize = 2;
+
+/// A residency rule and its state, such as `eu (holds)`.
+pub fn describe_residency(rule: &ResidencyReport) -> String {
+    let (datacenters, state) =
+        (atoll_protocol::topology::describe_datacenters(&rule.datacenters), rule.state.name());
+    if rule.unclean_nodes.is_empty() {
+        return format!("{datacenters} ({state})");
+    }
+    format!(
+        "{datacenters} ({state}; not yet removed from {})",
+        crate::text::listed(&rule.unclean_nodes)
+    )
+}
 
 /// The detailed status of a cluster.
 pub struct Status {
@@ -55,11 +70,13 @@ impl Status {
             view.topology = topology.clone();
         }
         let (get_network, get_upgrade) = (GetNetwork::default(), GetUpgrade::default());
-        let (answers, listeners, network, upgrade) = tokio::join!(
+        let get_residency = GetResidency::default();
+        let (answers, listeners, network, upgrade, residency) = tokio::join!(
             Answers::fetch(client),
             client.listeners(),
             client.call(&get_network),
-            client.call(&get_upgrade)
+            client.call(&get_upgrade),
+            client.call(&get_residency)
         );
         let answers = answers?;
         let listeners = optional(listeners)?;
@@ -72,6 +89,11 @@ impl Status {
         match network {
             Ok(network) => status.report.network = network,
             // A cluster with an older node has only the defaults.
+            Err(error) if error.is_not_understood() => {}
+            Err(error) => return Err(error),
+        }
+        match residency {
+            Ok(rules) => status.set_residency(rules),
             Err(error) if error.is_not_understood() => {}
             Err(error) => return Err(error),
         }
@@ -118,6 +140,12 @@ impl Status {
     /// Adds the cluster version, which a client's topology lacks.
     pub fn set_upgrade(&mut self, upgrade: UpgradeStatus) {
         self.report.upgrade = Some(upgrade);
+        self.problems = self.report.problems();
+    }
+
+    fn set_residency(&mut self, mut rules: Vec<ResidencyReport>) {
+        rules.retain(|rule| !rule.is_dropped);
+        self.report.residency = rules;
         self.problems = self.report.problems();
     }
 

@@ -176,7 +176,9 @@ fn verdict(
     let serial: Vec<_> = problems.iter().filter_map(ClusterProblem::serial_outage).collect();
     let serial = match serial.as_slice() {
         [] => String::new(),
-        dcs => format!(" Serial keyspaces fail in {}.", listed(dcs)),
+        dcs => {
+            format!(" {} in {}.", report.serial_failures(dcs).replacen('s', "S", 1), listed(dcs))
+        }
     };
     if !failing.is_empty() {
         let rest = if serving.is_empty() {

@@ -51,7 +51,17 @@ impl ClusterReport {
         problems.collect()
     }
 
-    /// Keyspaces with fewer replicas than `default`, once the running changes of replication factors are complete.
+    /// The residency rules that do not hold yet.
+    pub(super) fn adoptions(&self) -> impl Iterator<Item = ClusterProblem> {
+        self.residency.iter().filter(|rule| !rule.unclean_nodes.is_empty()).map(|rule| {
+let detail = format!("Keyspace `{}` is adopting its residency rule, and may still be in the files of {}.", rule.keyspace, listed(&rule.unclean_nodes));
+let remedy = "These nodes rewrite their files by themselves. They must be running, and the nodes that they have hints for too.";
+ClusterProblem::new("residency-adopting", &rule.keyspace, detail, Cause::Advice).remedy(remedy).notice()
+})
+    }
+
+    /// Keyspaces with fewer replicas than `default` in the datacenters that they may use, once the running changes of replication
+    /// factors are complete.
     pub(super) fn fewer_replicas(&self) -> Vec<ClusterProblem> {
         let keyspaces = self.keyspaces_where(|_| true);
         let Some(default) =
@@ -60,13 +70,23 @@ impl ClusterReport {
             return Vec::new();
         };
         let usual = target_factors(default, &self.topology);
-        let mut by_factors: BTreeMap<Factors, Vec<&KeyspaceDefinition>> = BTreeMap::new();
+        let mut by_factors: BTreeMap<(Factors, Factors), Vec<&KeyspaceDefinition>> =
+            BTreeMap::new();
         for keyspace in keyspaces {
-            by_factors.entry(target_factors(keyspace, &self.topology)).or_default().push(keyspace);
+            let rule = self.residency.iter().find(|rule| rule.id == keyspace.id);
+            let mut usual = usual.clone();
+            usual.retain(|dc, _| {
+                rule.zip(self.topology.dc(*dc))
+                    .is_none_or(|(rule, dc)| rule.datacenters.contains(&dc.name))
+            });
+            by_factors
+                .entry((target_factors(keyspace, &self.topology), usual))
+                .or_default()
+                .push(keyspace);
         }
-        by_factors.retain(|factors, _| has_fewer(factors, &usual));
-        let problems = by_factors.into_iter().filter_map(|(factors, keyspaces)| {
-            let detail = format!(
+        by_factors.retain(|(factors, usual), _| has_fewer(factors, usual));
+        let problems = by_factors.into_iter().filter_map(|((factors, usual), keyspaces)| {
+let detail = format!(
                 "The replication factor of {} is `{}`, but `default` has `{}`.",
                 name_keyspaces("keyspace", &keyspaces),
                 self.format_factors(&factors),
@@ -75,12 +95,13 @@ impl ClusterReport {
             let first = first_name(&keyspaces)?;
             let mut raised = usual.clone();
             raised.retain(|dc, factor| factors.get(dc) < Some(&*factor));
-            let remedy = format!(
-                "Unless that is intended, run `atoll topology factor {} {}`.",
-                if keyspaces.len() == 1 { first.as_str() } else { "KEYSPACE" },
-                self.format_factors(&raised)
-            );
-            Some(
+            let name = if keyspaces.len() == 1 { first.as_str() } else { "KEYSPACE" };
+let raise = format!("run `atoll topology factor {name} {}`.", self.format_factors(&raised));
+let remedy = if usual.keys().any(|dc| !factors.contains_key(dc)) {
+let used: Vec<&str> = factors.keys().filter_map(|dc| Some(self.topology.dc(*dc)?.name.as_str())).collect();
+format!("If its data must stay there, run `atoll keyspace alter {name} --residency {}`. Otherwise, {raise}", used.join(","))
+} else { format!("Unless that is intended, {raise}") };
+Some(
                 ClusterProblem::new("fewer-replicas", first, detail, Cause::Advice)
                     .remedy(&remedy)
                     .notice(),

@@ -7,7 +7,7 @@ mod keyspaces;
 
 use std::time::Duration;
 
-use atoll_client::{Condition, Level, Name, Severity};
+use atoll_client::{Condition, KeyspaceDefinition, Level, Name, Severity};
 use atoll_node::request::service::Availability;
 use atoll_node::telemetry::conditions::ConditionKind;
 use schemars::JsonSchema;
@@ -124,6 +124,7 @@ impl ClusterReport {
         }
         problems.extend(self.voter_problem(&dcs, &cut_off));
         problems.extend(self.pending_finalization());
+        problems.extend(self.adoptions());
         problems.extend(self.fewer_replicas());
         problems.sort_by_key(|problem| problem.severity);
         problems
@@ -195,13 +196,44 @@ impl ClusterReport {
         })
     }
 
+    fn failing_serial_keyspaces(&self, dc: &Name) -> Vec<&KeyspaceDefinition> {
+        let mut failing =
+            self.keyspaces_where(|group| group.serial.get(dc).is_some_and(|share| *share < 1.0));
+        failing.retain(|keyspace| keyspace.id.is_serial());
+        failing
+    }
+
+    /// The start of a sentence about the serial keyspaces that fail in `dcs`. It names them, unless all of them fail.
+    pub fn serial_failures(&self, dcs: &[&str]) -> String {
+        let dcs = dcs.iter().filter_map(|dc| Name::new(dc).ok());
+        let mut failing: Vec<_> = dcs.flat_map(|dc| self.failing_serial_keyspaces(&dc)).collect();
+        failing.sort_by_key(|keyspace| &keyspace.name);
+        failing.dedup();
+        let all =
+            self.keyspaces_where(|_| true).into_iter().filter(|keyspace| keyspace.id.is_serial());
+        if failing.is_empty() || failing.len() >= all.count() {
+            return "serial keyspaces fail".to_owned();
+        }
+        format!(
+            "{} {}",
+            name_keyspaces("serial keyspace", &failing),
+            if failing.len() == 1 { "fails" } else { "fail" }
+        )
+    }
+
     fn lost_serial_quorum(&self, dc: &Name) -> Option<ClusterProblem> {
         let share = self.serial_availability.get(dc).filter(|share| **share < 1.0)?;
         let total = self.topology.partitions().count();
         let lost = (1.0 - share) * f64::from(total);
-        let mut failing =
-            self.keyspaces_where(|group| group.serial.get(dc).is_some_and(|share| *share < 1.0));
-        failing.retain(|keyspace| keyspace.id.is_serial());
+        let failing = self.failing_serial_keyspaces(dc);
+        // `keyspace-unavailable` names those that cannot even be read.
+        let unreadable = self
+            .keyspaces_where(|group| group.share(Level::One, dc).is_some_and(|share| share <= 0.0));
+        let (unreadable, failing): (Vec<_>, Vec<_>) =
+            failing.into_iter().partition(|keyspace| unreadable.contains(keyspace));
+        if failing.is_empty() && !unreadable.is_empty() {
+            return None;
+        }
         let keyspaces = name_keyspaces("serial keyspace", &failing);
         let limited = limited_replicas(self.nodes.iter());
         let majority = if limited.is_some() { "working majority" } else { "majority" };
