@@ -7,7 +7,7 @@ use crate::plan::Plan;
 use super::{Defect, Failure, Outcome, RunFailure, Verdict, ViolationText};
 
 /// The project's guarantees. Each invariant names the one that it checks.
-const PROMISES: [(&str, &str); 10] = [
+const PROMISES: [(&str, &str); 12] = [
     ("P1", "OK at level X means that at least X distinct replicas hold the record in a synced log"),
     (
         "P2",
@@ -27,6 +27,8 @@ const PROMISES: [(&str, &str); 10] = [
     ("P9", "every queue, buffer and store has a limit, and reaching it has a name"),
     ("P10", "only certified peers are heard, and only in their role"),
     ("P11", "a write error says whether the write was not applied or is unknown"),
+    ("P12", "transactions are strictly serializable"),
+    ("P13", "a keyspace stays in the datacenters of its residency rule"),
 ];
 
 /// The invariants that a verdict violates. A run that died or hung gets a pseudo-invariant.

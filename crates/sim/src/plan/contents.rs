@@ -8,8 +8,9 @@ use super::draw::features::{
     FULL_INDEXES, HINTS_ALONE, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES,
     LOST_NODE, MAJORITY_LOSS, MANY_CORES, MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD,
     PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS,
-    RESTARTS, RESTORE, RETIRED_NODES, SCANS, SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS,
-    SLOPPY, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    RESIDENCY, RESTARTS, RESTORE, RETIRED_NODES, SCANS, SECOND_FAULTS, SERIAL, SICK, SICK_DISK,
+    SKEWED_CLOCKS, SLOPPY, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS,
+    TOUCHES, WAN,
 };
 use super::{Fault, FaultKind, Healers, Incident, Knobs, Plan};
 
@@ -39,6 +40,7 @@ impl Plan {
             (REQUEST_IDS, data.final_additions > 0),
             (PUBSUB, data.publish_burst > 0),
             (QUOTAS, data.quota_values > 0),
+            (RESIDENCY, data.resident_pause_ms > 0),
             (SCANS, data.scans > 0),
             (FEEDS, data.feeds > 0),
             (BACKUPS, data.backups > 0),

@@ -272,6 +272,8 @@ pub struct DataFeatures {
     pub final_additions: u32,
     /// The quota of a keyspace that a client fills and empties, as a number of its values; 0 disables this workload.
     pub quota_values: u32,
+    /// The pause in milliseconds between the requests of a client that uses keyspaces with residency rules; 0 disables this workload.
+    pub resident_pause_ms: u32,
     /// Whether scans, feeds and backups also read the serial keyspace, the Redis database and the counters.
     pub reads_all_keyspaces: bool,
 }

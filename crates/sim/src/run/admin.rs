@@ -53,6 +53,7 @@ impl Admin {
             + workload.data.publish_burst
             + workload.data.feeds
             + workload.data.quota_values
+            + workload.data.resident_pause_ms
             == 0
             && !world.plan().has_churn()
             && world.plan().knobs.all_run_at_least(Release::Sixth);

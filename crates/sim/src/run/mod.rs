@@ -44,6 +44,7 @@ mod alterations;
 mod backups;
 mod passwords;
 mod recreation;
+mod residency;
 pub(crate) mod rest;
 mod steering;
 mod visitor;

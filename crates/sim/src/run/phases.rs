@@ -38,6 +38,7 @@ use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::quotas::Tenant;
+use super::residency::Residents;
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
     heal_without_reads, settle_audit, settle_key_index,
@@ -71,6 +72,7 @@ struct Done {
     serial: Serial,
     counters: Option<Arc<Counters>>,
     tenant: Option<Arc<Tenant>>,
+    residents: Option<Residents>,
     incident: Doing,
     feeds: Arc<Feeds>,
     barrier: Barrier,
@@ -257,6 +259,7 @@ pub(super) fn stop_clients(world: &mut World, control: &Control) {
 fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
     let tenant = Tenant::create(world);
+    let residents = Residents::create(world);
     start_pubsub(world);
     let counters = Counters::start(world);
     let serial = start_serial(world);
@@ -293,8 +296,10 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let load = start_load(world);
     let flood = start_flood(world);
     world.schedule_faults();
-    let end = world.exec.now().after(span);
-    world.run_until(end, |_| false);
+    match &residents {
+        Some(residents) => residents.run(world, span),
+        None => _ = world.run_until(world.exec.now().after(span), |_| false),
+    }
     stop_clients(world, &control);
     if let Some(flood) = flood {
         end_flood(world, &flood);
@@ -311,6 +316,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         serial,
         counters,
         tenant,
+        residents,
         incident,
         feeds,
         barrier,
@@ -350,6 +356,7 @@ fn liveness(
     if let Some(load) = steady {
         end_steady(world, &load, healed);
     }
+    done.residents.iter().for_each(|residents| residents.check(world));
     check_dropped(world, keys);
     check_belief(world);
     check_barrier(world, barrier);

@@ -35,6 +35,7 @@ mod verdicts;
 mod situations;
 mod tiers;
 mod machines;
+mod markers;
 mod member;
 mod newcomer;
 mod observations;
@@ -68,6 +69,7 @@ pub(crate) use pubsub::{PUBSUB_DATABASE, SHARED_CHANNEL};
 pub use start::REPAIR_CYCLE;
 
 use machines::Machines;
+pub(crate) use markers::Search;
 use member::{ClonedNode, Member, Stop};
 use observations::Observations;
 use pubsub::Channels;

@@ -34,6 +34,7 @@ mod quotas;
 mod recovery;
 mod regressions;
 mod requests;
+mod residency;
 mod scaling;
 mod steady;
 mod tables;

@@ -4,7 +4,7 @@ use atoll_prng::Prng;
 
 use super::features::{
     BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, HINTS_ALONE, LOSSY_READS, PUBSUB, PURGES, QUOTAS, REDIS,
-    REQUEST_IDS, SCANS, SERIAL, SLOPPY, TOUCHES,
+    REQUEST_IDS, RESIDENCY, SCANS, SERIAL, SLOPPY, TOUCHES,
 };
 use super::selection::Selection;
 use super::workload::small;
@@ -54,6 +54,7 @@ impl Plan {
         self.workload.data.final_additions = self.count(chosen, REQUEST_IDS, 1..=4);
         self.workload.data.publish_burst = self.count(chosen, PUBSUB, 2..=8);
         self.workload.data.quota_values = self.count(chosen, QUOTAS, 4..=12);
+        self.workload.data.resident_pause_ms = self.count(chosen, RESIDENCY, 20..=100);
     }
 
     fn draw_readers(&mut self, chosen: &Selection) {

@@ -4,10 +4,10 @@ use super::features::{
     ALTERATIONS, BACKUPS, BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL,
     DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, HINTS_ALONE, LARGE_CLUSTER,
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
-    MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
-    PURGES, QUOTAS, REDIS, REGROUPING, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS, SERIAL,
-    SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES,
-    WAN,
+    MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS,
+    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, RESIDENCY, RESTARTS, RESTORE, RETIRED_NODES,
+    SECOND_FAULTS, SERIAL, SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE,
+    THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
 };
 
 /// Why two features are not combined: they or their workloads contradict each other, or Atoll promises nothing for the pair.
@@ -26,7 +26,7 @@ const DELAYS: Names =
 /// Each feature on the left excludes all others on the right.
 #[rustfmt::skip]
 const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
-    (&[LARGE_DC], &[&[THREE_REGIONS, WAN, LOST_DC]],
+    (&[LARGE_DC], &[&[THREE_REGIONS, WAN, LOST_DC, RESIDENCY]],
         Conflict("the cluster has one datacenter")),
     (&[EMPTIED_FOUNDER], &[LOST_DATA, &[THREE_REGIONS, LARGE_DC, WAN, SICK, CLONE, PARTITIONS, BAD_LINKS, LOSSY_READS, LARGE_CLUSTER, PURGES]],
         Conflict("the cluster has one founder, and the other feature needs several")),
@@ -34,7 +34,7 @@ const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
         Conflict("their keyspaces have their only replica on the disk that is emptied")),
     (INCIDENTS, &[INCIDENTS, &[MOVES, ELASTIC, LOST_MACHINES]],
         Conflict("the incident's operator owns the membership: the other administrator would add the missing spare")),
-    (INCIDENTS, &[&[NEW_KEYSPACES, ALTERATIONS, BACKUPS]],
+    (INCIDENTS, &[&[NEW_KEYSPACES, ALTERATIONS, BACKUPS, RESIDENCY]],
         Conflict("they create keyspaces with the founding replication factors, which the incident makes impossible")),
     (&[ELASTIC], &[&[LOST_MACHINES]],
         Conflict("the administrator drains nodes that have not started, which would include the autoscaler's servers")),
@@ -50,8 +50,10 @@ const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
         Conflict("if the original is down or slow, peers meet the clone first, and either may be the legitimate node")),
     (&[SERIAL], &[&[RESTORE, CLONE]],
         Conflict("a copy of a data directory can vote until it is detected (decision 0018)")),
-    (&[MAJORITY_LOSS], &[LOST_NODES, &[SERIAL, REDIS, PUBSUB, QUOTAS, BACKUPS, MOVES, ELASTIC, ALTERATIONS]],
+    (&[MAJORITY_LOSS], &[LOST_NODES, &[SERIAL, REDIS, PUBSUB, QUOTAS, BACKUPS, MOVES, ELASTIC, ALTERATIONS, RESIDENCY]],
         Conflict("nothing is promised for them once a majority has lost its data")),
+    (&[RESIDENCY], &[&[MIXED]],
+        Conflict("a rule needs a cluster version that older releases lack")),
     (&[PERIODIC], &[&[POWER_CUTS, DISK_ERRORS]],
         Conflict("periodic durability may lose any recent write then")),
     (&[TINY_DISKS], &[&[BACKUPS, WAN, OVERLOAD, STEADY_TRAFFIC, MANY_PARTITIONS, RETIRED_NODES]],

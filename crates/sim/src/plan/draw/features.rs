@@ -76,6 +76,8 @@ features! {
     PUBSUB = "pubsub", 100, [];
     /// A client fills and empties a keyspace with a quota.
     QUOTAS = "quotas", 130, [];
+    /// Keyspaces are created with a residency rule or adopt one, and are used from every datacenter.
+    RESIDENCY = "residency", 130, [];
     /// Clients scan every keyspace while others write.
     SCANS = "scans", 300, [];
     /// Consumers follow the change feed of every keyspace.

@@ -12,7 +12,7 @@ use super::features::{
     BACKUPS, BAD_LINKS, CLONE, CORRUPTION, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FEATURES,
     Feature, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE,
     MAJORITY_LOSS, MANY_PARTITIONS, MOVES, OVERLOAD, PARTITIONS, PUBSUB, PURGES, QUOTAS, REDIS,
-    RESTORE, RETIRED_NODES, SERIAL, SICK, SICK_DISK, TABLE_DAMAGE, THREE_REGIONS, WAN,
+    RESIDENCY, RESTORE, RETIRED_NODES, SERIAL, SICK, SICK_DISK, TABLE_DAMAGE, THREE_REGIONS, WAN,
 };
 use super::{faults, shape};
 use crate::plan::{Shape, Tier};
@@ -106,7 +106,13 @@ impl Selection {
     /// How many more replicas of a key may lose their data; negative if too many do. Every key keeps one replica, and a majority
     /// if a workload needs that.
     pub(super) fn spare_replicas(&self, shape: &Shape) -> i32 {
-        let replicas = i32::from(shape.replicas().iter().sum::<u8>());
+        // A resident keyspace has only the replicas of one datacenter.
+        let replicas = shape.replicas().into_iter();
+        let replicas = i32::from(if self.has(RESIDENCY) {
+            replicas.max().unwrap_or(0)
+        } else {
+            replicas.sum()
+        });
         let disks = i32::from(self.has_any(&[EMPTY_DISKS, RESTORE, CORRUPTION]))
             + i32::from(self.has(TABLE_DAMAGE));
         let lost = disks + i32::from(self.has(LOST_MACHINES)) + i32::from(self.given_up(shape));
@@ -136,12 +142,20 @@ impl Selection {
         let replicas = shape.replicas().iter().sum::<u8>();
         let loses_disks =
             self.has_any(&[EMPTY_DISKS, RESTORE, CORRUPTION]) && !self.has(MAJORITY_LOSS);
-        let keeps_replicas =
-            self.has_any(&[SERIAL, REDIS, PUBSUB, QUOTAS, BACKUPS, LOST_MACHINES, TABLE_DAMAGE]);
+        let keeps_replicas = self.has_any(&[
+            SERIAL,
+            REDIS,
+            PUBSUB,
+            QUOTAS,
+            BACKUPS,
+            LOST_MACHINES,
+            TABLE_DAMAGE,
+            RESIDENCY,
+        ]);
         let rules = [
             (self.has_any(&[PARTITIONS, BAD_LINKS, CLONE, LOST_NODE]), shape.nodes() >= 2),
             (self.has_any(&[MOVES, ELASTIC, LOSSY_READS, LARGE_CLUSTER]), shape.nodes() >= 3),
-            (self.has_any(&[WAN, LOST_DC, "dc_split"]), shape.dcs.len() >= 2),
+            (self.has_any(&[WAN, LOST_DC, RESIDENCY, "dc_split"]), shape.dcs.len() >= 2),
             // A sole replica purges without a message, so the recorder would miss it.
             (self.has(PURGES), replicas - self.given_up(shape) >= 2),
             (loses_disks || self.has(TABLE_DAMAGE), replicas >= 3),

@@ -95,6 +95,8 @@ pub enum Drill {
     UnfinishedCommit,
     /// Three datacenters of one node run transactions on overlapping keys.
     ContendedTransactions,
+    /// The only datacenter of a resident keyspace is removed as lost.
+    LostHome,
 }
 
 impl Drill {
@@ -127,6 +129,7 @@ impl Drill {
             Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
             Self::UnfinishedCommit => transactions::leave_commit_unfinished,
             Self::ContendedTransactions => transactions::contend,
+            Self::LostHome => super::residency::lose_home,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::NewcomerBesideFullDisk => newcomers::start_beside_full_disk,
