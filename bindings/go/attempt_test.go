@@ -18,6 +18,8 @@ import (
 
 const traceparent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
+const stopping = `{"error":{"code":"unavailable","detail":"not started: the node is stopping; retry","status":503,"may_have_applied":false,"retry_after":1}}`
+
 var limited = `{"error":` + refusal("rate-limited", 1) + `}`
 
 func once() atoll.Option { return atoll.Once(atoll.NewRequestID()) }
@@ -96,6 +98,52 @@ func TestResultsOfHedgedBatchAreMerged(t *testing.T) {
 func TestBatchInSessionTakesOneAttemptAndDoubtsItsFailures(t *testing.T) {
 	keys := gateways(t, "ab", silence, batch(`{"sum":"1"}`, limited)).WithSession(new(atoll.Session)).WithTimeout(5 * time.Second)
 	expect(t, outcomes(keys.Batch().Add("x", 1, once()).Add("y", 1, once()).Run(ctx)), "1 outcome-unknown")
+}
+
+func TestWhatStoppingGatewayHasNotStartedGoesToTheNextWithItsSessionAndIDs(t *testing.T) {
+	reply := func(session string, results ...string) http.HandlerFunc {
+		return answer(200, `{"session":"`+session+`","results":[`+strings.Join(results, ",")+`]}`)
+	}
+	id, session := atoll.NewRequestID(), new(atoll.Session)
+	keys := gateways(t, "aba",
+		reply("first", `{"sum":"1"}`, stopping, `{"sum":"7"}`, stopping),
+		posted(t, id+`"}],"session":"first"`, reply("second", `{"sum":"2"}`, stopping)),
+		posted(t, id+`"}],"session":"second"`, reply("third", `{"sum":"3"}`))).WithSession(session)
+	expect(t, outcomes(keys.Batch().Add("x", 1).Add("x", 1).Add("y", 7).Add("x", 1, atoll.Once(id)).Run(ctx)), "1 2 7 3")
+	expect(t, session.Token(), "third")
+}
+
+func TestOperationIsNotResentAfterLaterOneOnItsKeyOrAfterAnotherError(t *testing.T) {
+	unavailable, invalid := `{"error":`+refusal("unavailable", 1)+`}`, `{"error":`+refusal("invalid-request", 0)+`}`
+	keys := gateways(t, "ab", batch(stopping, `{"sum":"1"}`, unavailable, stopping, invalid), batch(`{"sum":"2"}`))
+	all := keys.Batch().Add("x", 1).Add("x", 1).Add("y", 1).Add("z", 1).Add("z", 1)
+	expect(t, outcomes(all.Run(ctx)), "unavailable 1 unavailable 2 invalid-request")
+}
+
+func TestFailedResendKeepsEarlierResults(t *testing.T) {
+	keys := gateways(t, "ab", batch(`{"sum":"1"}`, stopping, stopping), hangUp)
+	expect(t, outcomes(keys.Batch().Add("x", 1).Add("x", 1).Read("x").Run(ctx)), "1 outcome-unknown unavailable")
+}
+
+func TestResendHasOnlyTheRestOfTheTimeout(t *testing.T) {
+	const delay = 100 * time.Millisecond
+	timeouts := make(chan time.Duration, 1)
+	keys := gateways(t, "ab", func(w http.ResponseWriter, r *http.Request) {
+		<-time.After(delay)
+		batch(`{"sum":"1"}`, stopping)(w, r)
+	}, func(w http.ResponseWriter, r *http.Request) {
+		timeout, _ := time.ParseDuration(r.URL.Query().Get("timeout"))
+		timeouts <- timeout
+		batch(`{"sum":"2"}`)(w, r)
+	}).WithTimeout(10 * time.Second)
+	expect(t, outcomes(keys.Batch().Add("x", 1).Add("x", 1).Run(ctx)), "1 2")
+	expect(t, <-timeouts <= (10*time.Second-delay)/10*9, true)
+}
+
+func TestResendKeepsTheDoubtOfLostReply(t *testing.T) {
+	keys := gateways(t, "aba", hangUp, batch(`{"sum":"1"}`, stopping, stopping), batch(`{"sum":"2"}`, limited))
+	all := keys.Batch().Add("x", 1, once()).Add("y", 1, once()).Add("z", 1, once())
+	expect(t, outcomes(all.Run(ctx)), "1 2 outcome-unknown")
 }
 
 func TestTokenBeyondTheGatewaysHeaderLimitTravelsInBatch(t *testing.T) {

@@ -3,14 +3,21 @@ package atoll
 // The batch request, and how the results of its attempts combine.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
+	"strings"
+	"time"
 )
+
+// How a stopping gateway's error begins. Any other "unavailable" is about replicas.
+const notStarted = "not started"
 
 // Enough to be a valid header. The gateway checks the version and the time.
 var uuidSyntax = regexp.MustCompile(`^[\da-fA-F-]{32,36}$`)
@@ -33,18 +40,13 @@ type batchParts struct {
 	hasSession bool
 }
 
-// runBatch treats a batch whose operations are all refused as one failed attempt, which may be retried.
+// runBatch runs a batch that is not atomic. All its requests share one timeout, and one turn of the session.
 func (s scope) runBatch(ctx context.Context, operations []operation) (results []response, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
 	sent := slices.DeleteFunc(slices.Clone(operations), operation.isSkipped)
 	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
-		r, err := batchRequest(sent, batchBody{Session: token}, func(r response) bool {
-			return r.Error == nil || r.Error.RetryAfterSeconds == 0 || r.Error.MayHaveApplied
-		})
-		if err != nil {
-			return "", err
-		}
-		r.parts = batchParts{sent, token != ""}
-		batch, err := r.send(ctx, s)
+		batch, err := s.completeBatch(ctx, sent, token)
 		results = batch.Results
 		return batch.Session, err
 	})
@@ -88,6 +90,64 @@ func (s scope) runAtomic(ctx context.Context, operations []operation, id string)
 	return results, err
 }
 
+// completeBatch sends a batch, and then the operations that a stopping gateway has not started, with the session that
+// it returned. Once there are results, a failure is that of the resent operations, because the others have run.
+func (s scope) completeBatch(ctx context.Context, operations []operation, token string) (batchResponse, error) {
+	batch, err := s.sendBatch(ctx, operations, token)
+	if err != nil {
+		return batch, err
+	}
+	rest := resendable(operations, batch.Results)
+	if len(rest) == 0 {
+		return batch, nil
+	}
+	batch.Session = cmp.Or(batch.Session, token)
+	later, err := s.completeBatch(ctx, convert(rest, func(i int) operation { return operations[i] }), batch.Session)
+	for position, i := range rest {
+		earlier := batch.Results[i].Error
+		if err == nil {
+			batch.Results[i] = later.Results[position]
+		} else if operations[i].effect() != reads || !MayHaveApplied(err) {
+			// An unknown outcome concerns only writes, so a read keeps its error.
+			batch.Results[i].Error = problemOf(err)
+		}
+		if earlier.doubted != nil {
+			batch.Results[i].doubt()
+		}
+	}
+	batch.Session = cmp.Or(later.Session, batch.Session)
+	return batch, nil
+}
+
+// sendBatch treats a batch whose operations are all refused as one failed attempt, which may be retried.
+func (s scope) sendBatch(ctx context.Context, operations []operation, token string) (batchResponse, error) {
+	r, err := batchRequest(operations, batchBody{Session: token}, func(r response) bool { return !r.Error.isRefusal() })
+	if err != nil {
+		return batchResponse{}, err
+	}
+	r.parts = batchParts{operations, token != ""}
+	return r.send(ctx, s)
+}
+
+// resendable returns the indexes of the operations that were not started, unless a later one on their key has run.
+// Only a batch that is safe to repeat has doubted results, so those are included.
+func resendable(operations []operation, results []response) (rest []int) {
+	overtaken := map[string]bool{}
+	for i, o := range slices.Backward(operations) {
+		found := results[i].Error
+		if found != nil && found.doubted != nil {
+			found = found.doubted
+		}
+		if found.isNotStarted() && !overtaken[o.key] {
+			rest = append(rest, i)
+		} else if found == nil || found.Code != ErrInvalid { // An invalid operation fails before the batch starts.
+			overtaken[o.key] = true
+		}
+	}
+	slices.Reverse(rest)
+	return rest
+}
+
 // sendBatchOfOne lets the operation's error fail the attempt, as on a route of its own.
 func (s scope) sendBatchOfOne(ctx context.Context, o operation, token string) (batchResponse, error) {
 	r, err := batchRequest([]operation{o}, batchBody{Session: token}, response.hasSucceeded)
@@ -123,6 +183,38 @@ func batchRequest(operations []operation, body batchBody, isDecided func(respons
 }
 
 func (r response) hasSucceeded() bool { return r.Error == nil }
+
+// doubt reports a failed write as unknown.
+func (r *response) doubt() {
+	if found := r.Error; found != nil && !found.MayHaveApplied {
+		unknown := Error{Code: ErrOutcomeUnknown, Detail: unknownDetail, MayHaveApplied: true, cause: found.failure()}
+		r.Error = &problem{Error: unknown, doubted: found}
+	}
+}
+
+func (p *problem) isRefusal() bool { return p != nil && p.RetryAfterSeconds != 0 && !p.MayHaveApplied }
+
+func (p *problem) isNotStarted() bool {
+	return p.isRefusal() && p.Code == ErrUnavailable && strings.HasPrefix(p.Detail, notStarted)
+}
+
+// problemOf makes the error of a request that of an operation.
+func problemOf(err error) *problem {
+	var failure *Error
+	if !errors.As(err, &failure) {
+		failure = ErrInvalid.with("the request cannot be encoded").because(err)
+	}
+	return &problem{Error: *failure, RetryAfterSeconds: int((failure.RetryAfter + time.Second - 1) / time.Second)}
+}
+
+func (p batchParts) stopping(batch batchResponse) *Error {
+	for _, result := range batch.Results {
+		if result.Error.isNotStarted() {
+			return result.Error.failure()
+		}
+	}
+	return nil
+}
 
 func (p batchParts) isIncomplete(batch batchResponse) bool {
 	for i, o := range p.operations {
@@ -160,9 +252,8 @@ func (p batchParts) merge(first, later batchResponse) batchResponse {
 
 func (p batchParts) doubt(batch batchResponse) batchResponse {
 	for i, o := range p.operations {
-		if found := batch.Results[i].Error; found != nil && !found.MayHaveApplied && o.effect() != reads {
-			unknown := Error{Code: ErrOutcomeUnknown, Detail: unknownDetail, MayHaveApplied: true, cause: found.failure()}
-			batch.Results[i].Error = &problem{Error: unknown}
+		if o.effect() != reads {
+			batch.Results[i].doubt()
 		}
 	}
 	return batch

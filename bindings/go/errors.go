@@ -113,6 +113,8 @@ type problem struct {
 	Error
 	RetryAfterSeconds int `json:"retry_after"`
 	Operation         *int
+
+	doubted *problem // the error that this unknown outcome replaces
 }
 
 func (p problem) failure() *Error {

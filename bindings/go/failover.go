@@ -51,6 +51,8 @@ type feedRoute struct {
 
 // parts has the rules for a result whose operations succeed or fail separately.
 type parts[R any] interface {
+	// stopping returns the error of the operations that the gateway has not started because it is stopping, or nil.
+	stopping(result R) *Error
 	// isIncomplete reports whether the result of another attempt could complete it.
 	isIncomplete(result R) bool
 	merge(first, later R) R
@@ -135,6 +137,11 @@ func (f *flight[R]) run(ctx context.Context) (none R, err error) {
 					f.feed.accepting = ended.gateway
 				}
 				f.client.answered(ended.gateway, overtaken)
+				if f.parts != nil {
+					if stopping := f.parts.stopping(ended.value); stopping != nil {
+						f.client.failed(ended.gateway, stopping)
+					}
+				}
 				return ended.value, nil
 			}
 			if ctx.Err() != nil && ended.failure.RetryAfter > 0 {

@@ -82,6 +82,8 @@ export class Flight<R> {
       if ("value" in outcome) {
         if (request.feed) request.feed.accepting = outcome.gateway;
         selector.answered(outcome.gateway, outcome.overtaken);
+        const stopping = request.parts?.stopping(outcome.value);
+        if (stopping) selector.failed(outcome.gateway, stopping);
         return outcome;
       }
       if (!this.#mayRetry(outcome)) return undefined;

@@ -46,6 +46,8 @@ export interface FeedRoute {
 
 /** The rules for a result whose operations succeed or fail separately. */
 export interface Parts<R> {
+  /** The error of the operations that the gateway has not started because it is stopping, if there are any. */
+  stopping(result: R): AtollError | undefined;
   /** Whether the result of another attempt could complete it. */
   isIncomplete(result: R): boolean;
   merge(first: R, later: R): R;

@@ -1,6 +1,6 @@
 // The requests of one call: they share its keyspace, level, session and deadline.
 
-import { atomicBatchOf, batchOf, batchOfOne } from "./batch.js";
+import { atomicBatchOf, batchOfOne, completeBatch } from "./batch.js";
 import type { Deadline } from "./deadline.js";
 import { AtollError, hasCode, invalid } from "./errors.js";
 import { Flight } from "./failover.js";
@@ -69,7 +69,7 @@ export async function runOne(scope: Scope, step: Step): Promise<WireResult> {
 
 export async function runBatch(scope: Scope, steps: Step[]): Promise<WireResult[]> {
   const sent = steps.filter((step) => !isSkipped(step));
-  const results = await inSession(scope, (token) => send(scope, batchOf(sent, token)));
+  const results = await inSession(scope, (token) => completeBatch(sent, token, (request) => send(scope, request)));
   return steps.map((step) => (isSkipped(step) ? {} : (results.shift() ?? {})));
 }
 

@@ -32,6 +32,8 @@ export interface WireResult extends Encoded<"key"> {
   edit?: { sums: Record<string, string>; repeated: boolean };
   truncated?: boolean;
   error?: Problem;
+  /** Set by the client: `error` is an unknown outcome, and replaces this one. */
+  doubted?: Problem;
 }
 
 export interface WireLookup extends WireElement {

@@ -9,6 +9,7 @@ import { batch, failed, gateways, hangUp, ok, problem, silence, written } from "
 /** @import { Answer } from "./gateways.js" */
 
 const LIMITED = failed(429, "rate-limited");
+const STOPPING = failed(503, "unavailable", { detail: "not started: the node is stopping; retry", retry_after: 1 });
 const TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /** @type {(key: string) => import("atoll").Operation<never>} */
@@ -77,6 +78,47 @@ test("a batch in a session takes one attempt's results, and doubts its failures"
   const { client } = await gateways(t, silence, batch({ sum: "1" }, LIMITED));
   const keys = client.keyspace("k", { session: new Session(), timeoutMs: 5000 });
   assert.deepEqual(await outcomes(keys.batch([add("x"), add("y")])), [1n, "outcome-unknown"]);
+});
+
+test("what a stopping gateway has not started goes to the next, with its session and IDs", async (t) => {
+  /** @type {(session: string, ...results: object[]) => Answer} */
+  const reply = (session, ...results) => ok(JSON.stringify({ results, session }));
+  const { client, received, asked } = await gateways(
+    t,
+    reply("first", { sum: "1" }, STOPPING, { sum: "7" }, STOPPING),
+    reply("second", { sum: "2" }, STOPPING),
+    reply("third", { sum: "3" }),
+  );
+  const session = new Session();
+  const call = client.keyspace("k", { session }).batch([add("x"), add("x"), { op: "add", key: "y", by: 7 }, add("x")]);
+  assert.deepEqual(await outcomes(call), [1n, 2n, 7n, 3n]);
+  assert.equal(asked(), "aba");
+  const [first, second, third] = received.map(({ body }) => JSON.parse(body));
+  assert.deepEqual(second, { operations: [first.operations[1], first.operations[3]], session: "first" });
+  assert.deepEqual(third, { operations: [first.operations[3]], session: "second" });
+  assert.equal(session.token, "third");
+});
+
+test("an operation is not resent after a later one on its key has run, or after another error", async (t) => {
+  const invalid = failed(400, "invalid-request", { retry_after: undefined });
+  const cut = batch(STOPPING, { sum: "1" }, failed(503, "unavailable"), STOPPING, invalid);
+  const { keys } = await gateways(t, cut, batch({ sum: "2" }));
+  const results = await outcomes(keys.batch(["x", "x", "y", "z", "z"].map(add)));
+  assert.deepEqual(results, ["unavailable", 1n, "unavailable", 2n, "invalid-request"]);
+});
+
+test("a failed resend keeps the earlier results, and ends with the call's deadline", async (t) => {
+  for (const lost of [hangUp, silence]) {
+    const { keys, asked } = await gateways(t, batch({ sum: "1" }, STOPPING, STOPPING), lost);
+    const call = keys.batch([add("x"), { op: "add", key: "x", by: 1 }, { op: "get", key: "x" }], { timeoutMs: 1000 });
+    assert.deepEqual(await outcomes(call), [1n, "outcome-unknown", "unavailable"]);
+    assert.equal(asked(), "ab");
+  }
+});
+
+test("a resend keeps the doubt of a lost reply", async (t) => {
+  const { keys } = await gateways(t, hangUp, batch({ sum: "1" }, STOPPING, STOPPING), batch({ sum: "2" }, LIMITED));
+  assert.deepEqual(await outcomes(keys.batch(["x", "y", "z"].map(add))), [1n, 2n, "outcome-unknown"]);
 });
 
 test("the hook sees each attempt, and may replace its traceparent", async (t) => {
