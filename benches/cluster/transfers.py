@@ -26,6 +26,7 @@ from store_etcd import Members
 TARGET = 1.0
 # With 1,024 transfers in flight, 4% of Atoll's share an account with another one.
 KEYS = 100_000
+CALLERS = [64, 256, 1024, 4096]
 WARMUP_SHARE = 0.2
 # Of a run whose rate counts.
 FAILED_SHARE_MAX = 0.001
@@ -83,9 +84,8 @@ class Bank(Atoll):
     def uncontended(self, options: str, environment: list[str], seconds: float) -> Sample:
         """One run on random accounts. It counts as 0 per second if too many transfers fail."""
         report = self.transfer(f"--keys {KEYS} --dist uniform {options}", seconds, *environment)
-        [series] = report["series"]
-        if failed(report) > FAILED_SHARE_MAX * series["ok"]:
-            note(f"  {failed(report)} transfers failed with {options}: {series['first_error']}")
+        if failed(report) > FAILED_SHARE_MAX * sum(series["ok"] for series in report["series"]):
+            note(f"  failed with {options}: {[series['errors'] for series in report['series']]}")
             return Sample(0, nan)
         return Sample(report["throughput"], nan, percentile(report, 50), percentile(report, 99))
 
@@ -116,7 +116,7 @@ def failed(report: Any) -> int:
 
 
 def percentile(report: Any, rank: int) -> float:
-    """The latency in ms in the slowest region. A failed transfer counts as infinitely slow."""
+    """The latency in ms at the slowest region or gateway. A failure counts as infinitely slow."""
     return max(float(series["ranked_ms"][f"p{rank}"] or inf) for series in report["series"])
 
 
@@ -206,7 +206,7 @@ def main() -> None:
     parser.add_argument("--only", choices=["etcd", "regions"])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=5, help="of each round and store")
-    parser.add_argument("--callers", type=int, nargs="+", default=[64, 256, 1024], help="to try")
+    parser.add_argument("--callers", type=int, nargs="+", default=CALLERS, help="to try")
     arguments = parser.parse_args()
     build, ratio = arguments.build.resolve(), inf
     if arguments.only != "regions":
