@@ -24,10 +24,8 @@ UNITS = [f"type/{name}" for name in TYPES] + [
     "pubsub",
 ]
 TAGS = "-needs:debug -needs:repl -needs:pfdebug -needs:save -slow"
-# These tests would wait for a client to block.
-SKIPPED = "(?i)B[LRZ]M?POP|BLMOVE|block|Linked LMOVE|Keyspace notif"
-# "SDIFF fuzzing" sends about 27,000 writes, one after the other.
-TEST_SECONDS_MAX = 600
+# These tests would wait for a client to block. "SDIFF fuzzing" sends 27,000 writes one by one, and transactions.py covers it.
+SKIPPED = "(?i)B[LRZ]M?POP|BLMOVE|block|Linked LMOVE|Keyspace notif|SDIFF fuzzing"
 HOOKS = """
 rename redis connect
 proc redis {args} {
@@ -63,7 +61,7 @@ def run_suite(source, units):
         helper.write_text(helper.read_text().replace("# parse arguments", HOOKS, 1))
         command = ["tclsh", helper, "--host", url.hostname, "--port", str(url.port), "--tags", TAGS]
         command += ["--singledb", "--ignore-encoding", "--ignore-digest", "--durable"]
-        command += ["--timeout", str(TEST_SECONDS_MAX), "--skiptest", f"/{SKIPPED}"]
+        command += ["--timeout", "120", "--skiptest", f"/{SKIPPED}"]
         command += [word for unit in units for word in ("--single", f"unit/{unit}")]
         env = os.environ | {"TERM": "dumb", "PASSWORD": url.password, "DATABASE": url.path[1:]}
         done = subprocess.run(command, cwd=home, env=env, stdout=subprocess.PIPE, check=False)
