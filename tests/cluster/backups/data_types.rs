@@ -147,3 +147,28 @@ async fn restore_release(cluster: &Cluster, commit: &str) -> Cli {
     assert_eq!(shown["quota_bytes"], 1 << 30, "{shown}");
     cli
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_replaces_a_temporary_keyspace_that_never_got_its_data_types() {
+    let (vault, cluster) = (Vault::new().await, Cluster::single().await);
+    let cli = vault.with(cluster.cli());
+    let restore = "backup restore -k shop --as copy";
+    run_all(
+        &cli,
+        &[
+            "keyspace create shop --kind merged",
+            "add views 3 -k shop",
+            "backup create",
+            restore,
+            "keyspace drop copy --confirm copy",
+        ],
+    )
+    .await;
+
+    // The same command uses the same temporary name.
+    let audit = run(&cli, "audit").await;
+    let temporary =
+        audit.text().split_whitespace().find(|word| word.starts_with("copy.restoring-")).unwrap();
+    run_all(&cli, &[&format!("keyspace create {temporary}"), restore, "add views 1 -k copy"]).await;
+    assert_eq!(run(&cli, "get views -k copy -o raw").await.text(), "4");
+}

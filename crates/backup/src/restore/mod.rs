@@ -284,7 +284,10 @@ impl Job<'_> {
         }
         let mut targets = Vec::new();
         for backup in admitted {
-            let target = self.create_target(backup, catalog).await?;
+            let mut target = self.create_target(backup, catalog).await?;
+            if self.discard_without_data_types(&target).await? {
+                target = self.create_target(backup, &self.cluster.catalog(None).await?).await?;
+            }
             let discard = target::how_to_discard(&target.keyspace);
             self.check_data_types(&target, &format!("{discard}; then repeat the restore")).await?;
             report.warnings.extend(self.raise_versions(&target).await?);

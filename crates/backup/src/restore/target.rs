@@ -1,6 +1,7 @@
 //! The keyspace that a restore writes to: whether it may be used, its temporary name, and its settings.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use atoll_protocol::change::{Change, RestoreMarker, RestoreStep, RestoredKeyspace};
 use atoll_protocol::ids::Name;
@@ -76,22 +77,39 @@ impl Job<'_> {
         self.alter(target, &settings).await
     }
 
+    async fn lacks_data_types(&self, target: &Target<'_>) -> Result<bool, Error> {
+        Ok(has_data_types(&target.backup.settings)
+            && !self.cluster.settings().await?.get(&target.keyspace.id).is_some_and(has_data_types))
+    }
+
     /// Fails with `fix` if the saved keyspace has data types and `target` does not.
     pub(super) async fn check_data_types(
         &self,
         target: &Target<'_>,
         fix: &str,
     ) -> Result<(), Error> {
-        let Keyspace { id, name, .. } = &target.keyspace;
-        if !has_data_types(&target.backup.settings)
-            || self.cluster.settings().await?.get(id).is_some_and(has_data_types)
-        {
+        let name = &target.keyspace.name;
+        if !self.lacks_data_types(target).await? {
             return Ok(());
         }
         Err(Error::invalid(
             format!("the saved keyspace is of the kind merged, but keyspace `{name}` is not"),
             fix,
         ))
+    }
+
+    /// Drops an unused temporary keyspace whose creation was interrupted before it got its data types. Returns whether it has.
+    pub(super) async fn discard_without_data_types(
+        &self,
+        target: &Target<'_>,
+    ) -> Result<bool, Error> {
+        if target.is_resumed(self.marker) || !self.lacks_data_types(target).await? {
+            return Ok(false);
+        }
+        let drop =
+            Change::DropKeyspace { keyspace: target.keyspace.name.clone(), keep: Duration::ZERO };
+        self.cluster.send(Request::Change(drop), Bytes::new()).await?;
+        Ok(true)
     }
 
     /// Makes the versions of a serial `target` exceed the saved ones. Without a saved bound, the backup's date is the best estimate.
