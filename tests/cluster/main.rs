@@ -115,6 +115,7 @@ mod files;
 mod batches;
 mod altered;
 mod grants;
+mod residency;
 mod serial;
 mod leases;
 

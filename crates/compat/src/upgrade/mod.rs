@@ -11,6 +11,7 @@
 mod backups;
 mod commands;
 mod counters;
+mod residency;
 mod transactions;
 mod finalization;
 mod loadgen;
@@ -101,6 +102,7 @@ impl Upgrade<'_> {
         self.roll_back().await?;
         self.upgrade_again().await?;
         transactions::check_refused(cluster).await?;
+        residency::check_refused(cluster).await?;
         finalization::finalize(cluster).await?;
         self.verify("the upgrade is finalized").await?;
         self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
@@ -112,6 +114,7 @@ impl Upgrade<'_> {
         }
         self.restart(2, Build::New).await?;
         transactions::finish(cluster).await?;
+        residency::finish(cluster).await?;
         counters::finish(cluster).await
     }
 

@@ -1,0 +1,110 @@
+//! Residency rules through the command line.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::grants::run;
+use crate::harness::{Cli, Cluster, Seats, name, until};
+
+const MARKER: &str = "leonie.koehler";
+
+/// One node in `eu` and one in `us`, once they accept rules. Returns a command line in `us`.
+async fn regions() -> (Cluster, Cli) {
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
+    let cli = cluster.cli_with(|profile| profile.dc = Some(name("us")));
+    until("a rule is accepted", async || {
+        let created = run(&cli, "keyspace create people --kind lww --residency eu").await;
+        let is_created =
+            created.code == Some(0) || run(&cli, "keyspace show people").await.code == Some(0);
+        is_created.then_some(()).ok_or(format!("{created:?}"))
+    })
+    .await;
+    (cluster, cli)
+}
+
+async fn placement(cli: &Cli, keyspace: &str) -> serde_json::Value {
+    let shown = run(cli, &format!("keyspace show {keyspace} -o json")).await.expect_code(0).json();
+    json!([shown["replication_factor"], shown["residency"], shown["residency_state"]])
+}
+
+fn has_marker(path: &Path) -> bool {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|entry| has_marker(&entry.path())),
+        Err(_) => {
+            std::fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(MARKER))
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_guards_factors_names_and_backups() {
+    let (_cluster, cli) = regions().await;
+    let at_home = json!([{"eu": 1}, ["eu"], "holds"]);
+    assert_eq!(placement(&cli, "people").await, at_home);
+    run(&cli, "set ada one -k people").await.expect_code(0);
+    assert_eq!(run(&cli, "get ada -k people -o raw").await.text(), "one");
+    for (line, cause) in [
+        ("topology factor people us=1", "--residency eu,us"),
+        ("keyspace create other --residency eu --rf us=1", "permits only eu"),
+        ("keyspace create other --residency mars", "no datacenter `mars`"),
+        ("keyspace alter default --residency eu", "`default`"),
+        ("redis create 3 people --residency us", "another residency rule"),
+        ("backup create abroad --no-encryption --location mars", "not a datacenter"),
+    ] {
+        run(&cli, line).await.expect_code(2).expect_words(&[cause]);
+    }
+    let status = run(&cli, "status").await;
+    assert!(
+        status.text().contains("eu (holds)") && !status.text().contains("topology factor"),
+        "{status:?}"
+    );
+
+    run(&cli, "backup create unknown --no-encryption")
+        .await
+        .expect_code(4)
+        .expect_words(&["`people`", "--location"]);
+    run(&cli, "backup create abroad --no-encryption --location us")
+        .await
+        .expect_code(0)
+        .expect_words(&["`people` was left out"]);
+    run(&cli, "backup create home --no-encryption --location eu").await.expect_code(0);
+    run(&cli, "backup restore home --no-encryption -k people --as copy --rf us=1")
+        .await
+        .expect_code(2);
+    run(&cli, "backup restore home --no-encryption -k people --as copy").await.expect_code(0);
+    assert_eq!(placement(&cli, "copy").await, at_home);
+    assert_eq!(run(&cli, "get ada -k copy -o raw").await.text(), "one");
+
+    run(&cli, "keyspace drop people --confirm people").await.expect_code(0);
+    run(&cli, "keyspace create people").await.expect_code(0).expect_words(&["--location eu"]);
+    assert_eq!(placement(&cli, "people").await, at_home);
+    run(&cli, "keyspace alter people --residency none").await.expect_code(0);
+    assert_eq!(placement(&cli, "people").await, json!([{"eu": 1}, null, null]));
+    assert!(run(&cli, "audit").await.text().contains("keyspace.residency"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_rule_holds_only_once_the_files_abroad_are_clean() {
+    let (mut cluster, cli) = regions().await;
+    run(&cli, "keyspace create early --kind lww").await.expect_code(0);
+    run(&cli, &format!("set {MARKER} {MARKER} -k early --level ALL")).await.expect_code(0);
+    run(&cli, "set greeting hello --level ALL").await.expect_code(0);
+    let abroad = cluster.path("us-1");
+    assert!(has_marker(&abroad));
+    run(&cli, "keyspace alter early --residency eu")
+        .await
+        .expect_code(0)
+        .expect_words(&["adopting", "us-1"]);
+    cluster.kill(1);
+    cluster.restart(1).await;
+    until("the rule holds", async || {
+        let shown = placement(&cli, "early").await;
+        (shown[2] == "holds").then_some(()).ok_or(shown.to_string())
+    })
+    .await;
+    assert!(!has_marker(&abroad));
+    assert_eq!(run(&cli, &format!("get {MARKER} -k early -o raw")).await.text(), MARKER);
+    assert_eq!(run(&cli, "get greeting --level LOCAL_ONE -o raw").await.text(), "hello");
+}
