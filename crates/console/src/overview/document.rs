@@ -9,6 +9,7 @@ use atoll_admin::text::{counted, millis};
 use atoll_client::{Level, Name};
 use atoll_node::request::service::Availability;
 use atoll_protocol::wire::large::is_large;
+use atoll_protocol::wire::methods::ResidencyReport;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -41,6 +42,11 @@ pub(super) struct Overview {
     /// All problems, combined by code. Present with more than 64 nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem_groups: Option<Vec<ProblemGroup>>,
+    /// Which serial keyspaces fail in a running datacenter, as the start of a sentence. Absent if none does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    serial_failures: Option<String>,
+    /// The residency rules of the keyspaces that the caller may see.
+    residency: Vec<ResidencyOverview>,
     requests: Option<Requests>,
     dcs: Vec<DcOverview>,
     links: Vec<Link>,
@@ -48,6 +54,20 @@ pub(super) struct Overview {
     nodes: Vec<NodeOverview>,
     moving: usize,
     paused: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ResidencyOverview {
+    #[schemars(with = "String")]
+    keyspace: Name,
+    /// The datacenters that may store the keyspace.
+    #[schemars(with = "Vec<String>")]
+    datacenters: Vec<Name>,
+    /// `holds`, or `adopting` while there are `unclean_nodes`.
+    state: &'static str,
+    /// The nodes in other datacenters whose files may still contain the keyspace.
+    #[schemars(with = "Vec<String>")]
+    unclean_nodes: Vec<Name>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -135,6 +155,8 @@ pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
         problem_groups: is_large(report.nodes.len()).then(|| report.group_problems(&problems)),
         problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
         problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
+        serial_failures: serial_failures(report, &dcs),
+        residency: report.residency().iter().map(residency).collect(),
         requests: requests(sample, report.nodes.iter()),
         dcs: dcs.iter().map(|name| dc(sample, report, name)).collect(),
         links: links.collect(),
@@ -214,6 +236,22 @@ fn listed(names: &[&str]) -> String {
         _ if names.len() > DCS_NAMED_MAX => counted(names.len(), "datacenter"),
         [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
         _ => names.concat(),
+    }
+}
+
+fn serial_failures(report: &ClusterReport, dcs: &[DcHealth<'_>]) -> Option<String> {
+    let fails = |dc: &Name| report.serial_availability.get(dc).is_some_and(|share| *share < 1.0);
+    let failing: Vec<&str> =
+        dcs.iter().filter(|dc| dc.up > 0 && fails(dc.name)).map(|dc| dc.name.as_str()).collect();
+    (!failing.is_empty()).then(|| report.serial_failures(&failing))
+}
+
+fn residency(rule: &ResidencyReport) -> ResidencyOverview {
+    ResidencyOverview {
+        keyspace: rule.keyspace.clone(),
+        datacenters: rule.datacenters.iter().cloned().collect(),
+        state: rule.state.name(),
+        unclean_nodes: rule.unclean_nodes.clone(),
     }
 }
 
