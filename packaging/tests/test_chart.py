@@ -179,6 +179,16 @@ def test_backup_values_become_options():
     assert not re.search("AWS_|KEY_FILE|/etc/atoll/backup", manifests)
 
 
+def test_the_backup_location_is_a_variable_that_older_images_ignore():
+    manifests = render_backup("backups to a volume", "--set=backup.location=eu")
+    assert 'ATOLL_BACKUP_LOCATION, value: "eu"' in manifests and "--location" not in manifests
+
+
+@pytest.mark.parametrize("value", ["", "null"])
+def test_the_backup_location_is_never_guessed(value):
+    assert "LOCATION" not in render_backup("backups to S3", f"--set=backup.location={value}")
+
+
 def test_a_suspended_schedule_keeps_a_pod_for_restores():
     manifests = render_backup("backups to S3", "--set=backup.suspend=true")
     assert "[sleep, infinity]" in manifests and "ATOLL_BACKUP_KEY_FILE" in manifests
@@ -213,12 +223,14 @@ def test_a_suspended_schedule_keeps_a_pod_for_restores():
         (f"{BACKUP},backup.s3.region=x", "does not apply to a volume"),
         (f"{BACKUP},backup.noEncryption=true,backup.keySecret=x", "turns encryption off"),
         (f"{BACKUP},backup.extraArgs[0]=--keep-last=1", "--keep-last is managed by the chart"),
+        (f"{BACKUP},backup.extraArgs[0]=--location=eu", "--location is managed by the chart"),
         (f"{BACKUP},backup.every=null", "--reset-then-reuse-values"),
         (f"{BACKUP},gateway.services.backup.port=1", "choose another key"),
         ("external.addresses.atoll-0=a:1", "lacks atoll-1"),
         ("external.addresses.atoll-0=a", "atoll-0"),
         ("external.domain=x,external.addresses.atoll-0=atoll-1.x:7400", "same external address"),
         ("backup.every=@hourly", "every"),
+        ("backup.location=s3://bucket", "location"),
         ("backup.keep.yearly=1", "yearly"),
         ("backup.s3.url=bucket/prefix", "url"),
     ],

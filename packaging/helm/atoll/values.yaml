@@ -125,6 +125,9 @@ backup:
   every: 1h
   # Retention, as in `atoll backup prune`. If all rules are 0, all backups are kept.
   keep: {last: 0, hourly: 24, daily: 7, weekly: 4, monthly: 0}
+  # The datacenter in which the repository is stored. Keyspaces with a residency rule are backed up only if it permits this one.
+  # While this is empty, such a keyspace makes every backup partial.
+  location: ""
   # Secret with backup.key, from `atoll backup keygen`. Default: RELEASE-backup.
   keySecret: ""
   noEncryption: false

@@ -127,7 +127,7 @@
 {{- fail "backup.noEncryption turns encryption off: unset it, or unset backup.keySecret" }}
 {{- end }}
 {{- range .extraArgs }}
-{{- with regexFind "^--(every|metrics|keep-[a-z]+|key-file|no-encryption|endpoint)" . }}
+{{- with regexFind "^--(every|metrics|keep-[a-z]+|key-file|no-encryption|endpoint|location)" . }}
 {{- fail (printf "%s is managed by the chart: remove it from backup.extraArgs, and use the backup values" .) }}
 {{- end }}
 {{- end }}

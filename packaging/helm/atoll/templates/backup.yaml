@@ -6,6 +6,7 @@
 {{- $env := dict
   "ATOLL_PROFILE" "/etc/atoll/cluster/admin.toml"
   "ATOLL_BACKUP_REPOSITORY" ($s3.url | default "/var/lib/atoll-backup/repository")
+  "ATOLL_BACKUP_LOCATION" $backup.location
   "ATOLL_BACKUP_KEY_FILE" (and (not $backup.noEncryption) "/etc/atoll/backup/backup.key")
   "AWS_REGION" $s3.region
   "AWS_ENDPOINT_URL" $s3.endpoint
