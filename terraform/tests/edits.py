@@ -73,7 +73,7 @@ DEPLOYED = {
         "environment": {"A": "1"},
         "secret_files": ["a"],
     },
-    "backups": {"bucket": "shop-backups", "noncurrent_days": 20},
+    "backups": {"bucket": "shop-backups", "datacenters": {DC: "eu-west-1"}, "noncurrent_days": 20},
 }
 
 ROWS = {
@@ -126,6 +126,7 @@ ROWS = {
     "region.environment": Row({"A": "2", "B": "1"}, {}),
     "region.secret_files": Row(["a", "b"], []),
     "backups.bucket": fixed("store-backups", "mall-backups", "cannot be destroyed"),
+    "backups.datacenters": Row({DC: "eu-west-1", "us": "us-east-1"}, {"us": "us-east-1"}),
     "backups.noncurrent_days": Row(60, 1),
 }
 

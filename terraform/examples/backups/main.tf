@@ -17,4 +17,6 @@ provider "aws" {
 module "backups" {
   source = "../../modules/backups"
   bucket = var.bucket
+  # As in `regions` of the cluster's configuration.
+  datacenters = { ap = "ap-southeast-1", eu = "eu-west-1", us = "us-east-1" }
 }

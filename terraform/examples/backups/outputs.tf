@@ -8,6 +8,11 @@ output "region" {
   value       = module.backups.region
 }
 
+output "location" {
+  description = "The value for `ATOLL_BACKUP_LOCATION`: the datacenter in the bucket's region."
+  value       = module.backups.location
+}
+
 output "instance_profile" {
   description = "Instance profile for the machine that runs backups. Do not attach it to a node."
   value       = module.backups.instance_profile

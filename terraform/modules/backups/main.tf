@@ -2,10 +2,14 @@
 
 data "aws_partition" "current" {}
 
+data "aws_region" "current" {}
+
 locals {
   # Built from the name, so that a plan shows the complete policies.
   arn    = "arn:${data.aws_partition.current.partition}:s3:::${var.bucket}"
   prefix = "atoll"
+  # The datacenters in the region of the bucket.
+  locations = [for name, region in var.datacenters : name if region == data.aws_region.current.region]
 }
 
 resource "aws_s3_bucket" "backups" {

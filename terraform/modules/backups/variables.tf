@@ -8,6 +8,17 @@ variable "bucket" {
   }
 }
 
+variable "datacenters" {
+  description = "The AWS region of each datacenter. The one in the bucket's region is the `location` that residency rules must permit."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+  validation {
+    condition     = alltrue([for name, region in var.datacenters : can(regex("^[A-Za-z0-9][A-Za-z0-9._-]*$", name)) && can(regex("^[a-z-]+-[0-9]+$", region))])
+    error_message = "`datacenters` maps the name of each datacenter to its AWS region, such as `{ eu = \"eu-west-1\" }`."
+  }
+}
+
 variable "noncurrent_days" {
   description = "Days for which deleted or overwritten objects can be recovered."
   type        = number

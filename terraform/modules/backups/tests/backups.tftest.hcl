@@ -4,6 +4,9 @@ mock_provider "aws" {
   mock_data "aws_partition" {
     defaults = { partition = "aws" }
   }
+  mock_data "aws_region" {
+    defaults = { region = "eu-west-1" }
+  }
 }
 
 variables {
@@ -55,11 +58,53 @@ run "role" {
   }
 }
 
+run "location" {
+  command = plan
+  variables {
+    datacenters = { eu = "eu-west-1", us = "us-east-1" }
+  }
+  assert {
+    condition     = output.location == "eu"
+    error_message = "the location is not the datacenter in the bucket's region"
+  }
+}
+
+run "no_datacenters" {
+  command = plan
+  assert {
+    condition     = output.location == null
+    error_message = "a location was guessed"
+  }
+}
+
+run "bucket_elsewhere" {
+  command = plan
+  variables {
+    datacenters = { us = "us-east-1" }
+  }
+  assert {
+    condition     = output.location == null
+    error_message = "a datacenter in another region is the location"
+  }
+}
+
+run "ambiguous_location" {
+  command = plan
+  variables {
+    datacenters = { eu = "eu-west-1", ie = "eu-west-1" }
+  }
+  assert {
+    condition     = output.location == null
+    error_message = "one of two datacenters was guessed"
+  }
+}
+
 run "refused" {
   command = plan
   variables {
     bucket          = "s3://shop"
+    datacenters     = { eu = "Ireland" }
     noncurrent_days = 0
   }
-  expect_failures = [var.bucket, var.noncurrent_days]
+  expect_failures = [var.bucket, var.datacenters, var.noncurrent_days]
 }
