@@ -129,6 +129,10 @@ export interface Overview {
   problems_omitted: number;
   /** All problems, combined by code. Present with more than 64 nodes. */
   problem_groups?: ClusterProblem[];
+  /** Which serial keyspaces fail in a running datacenter, as the start of a sentence. Absent if none does. */
+  serial_failures?: string;
+  /** Absent if a node of an older release answers, as behind a load balancer during an upgrade. */
+  residency?: Residency[];
   requests: Requests | null;
   dcs: Dc[];
   /** One for each ordered pair of different datacenters. */
@@ -138,6 +142,15 @@ export interface Overview {
   /** Partitions that are changing owners. */
   moving: number;
   paused: boolean;
+}
+
+export interface Residency {
+  keyspace: string;
+  /** The datacenters that may store the keyspace. */
+  datacenters: string[];
+  state: "holds" | "adopting";
+  /** The nodes in other datacenters whose files may still contain the keyspace. */
+  unclean_nodes: string[];
 }
 
 /** Commands in `detail` and `remedy` are in backticks. */

@@ -75,6 +75,26 @@ export function pages() {
       await page.unroute("**/v1/admin/tombstones");
     }));
 
+  it("shows residency rules, and names the serial keyspaces that fail", () =>
+    asAdmin(async (page) => {
+      const nodes = ["ap-1", "ap-2", "ap-3", "us-1", "us-2", "us-3", "us-4"];
+      const residency = [
+        { keyspace: "default", datacenters: ["eu", "us"], state: "holds", unclean_nodes: [] },
+        { keyspace: "shop", datacenters: ["eu"], state: "adopting", unclean_nodes: nodes },
+      ];
+      const overview = await (await page.waitForResponse("**/v1/admin/overview")).json();
+      const dcs = overview.dcs.map((dc) => ({ ...dc, serial_share: dc.dc === "us" ? 0 : 1 }));
+      const json = { ...overview, dcs, residency, serial_failures: "serial keyspace `locks` fails" };
+      await page.route("**/v1/admin/overview", (route) => route.fulfill({ json }));
+      await page.getByText("serial keyspace locks fails in us").waitFor();
+      await go(page, "data");
+      const keyspaces = card(page, "Keyspaces");
+      await keyspaces.getByText("eu, us holds").waitFor();
+      await keyspaces.getByText(/^eu adopting not yet removed from ap-1, .* us-3 and 1 more$/).waitFor();
+      await inspect(page, "residency");
+      await page.unroute("**/v1/admin/overview");
+    }));
+
   it("works by keyboard, and remembers the theme", () =>
     asAdmin(async (page) => {
       await page.getByRole("link", { name: "Overview" }).focus();

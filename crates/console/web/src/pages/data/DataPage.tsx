@@ -15,7 +15,7 @@ function keyIn({ key, key_base64 }: Params): Key | undefined {
   return key_base64 && BASE64.test(key_base64) ? { key_base64 } : undefined;
 }
 
-export function DataPage({ session }: PageProps) {
+export function DataPage({ session, overview }: PageProps) {
   const selected = keyIn(useRoute().params);
   const [version, setVersion] = useState(0);
   const rescan = () => setVersion(version + 1);
@@ -42,7 +42,7 @@ export function DataPage({ session }: PageProps) {
               </div>
             )}
           </div>
-          <Keyspaces all={all} chosen={scope.keyspace} admin={session.admin} />
+          <Keyspaces all={all} chosen={scope.keyspace} admin={session.admin} rules={overview.residency ?? []} />
         </>
       )}
     </WithKeyspace>

@@ -1,10 +1,11 @@
-import type { Keyspace } from "../../api";
+import type { Keyspace, Residency } from "../../api";
 import { call } from "../../client";
 import { bytes, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
 import { Card } from "../../ui/Card";
 import { conflictMode } from "../../ui/keyspaces";
+import { Badge } from "../../ui/status";
 import { Table } from "../../ui/Table";
 import { AccessBadge } from "../access/grants";
 
@@ -15,7 +16,17 @@ const POLICIES: Record<string, string> = {
   serial: "serialized",
 };
 
-export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: string; admin: boolean }) {
+/** Further nodes that an adoption waits for are only counted. */
+const NODES_NAMED_MAX = 6;
+
+interface Props {
+  all: Keyspace[];
+  chosen: string;
+  admin: boolean;
+  rules: Residency[];
+}
+
+export function Keyspaces({ all, chosen, admin, rules }: Props) {
   const access = useResource(async () => (admin ? call("GET /v1/admin/access") : null), { everyMs: 10_000 });
   function describeAccess({ name, writable }: Keyspace) {
     if (!admin) return writable ? "you can write" : "you can read";
@@ -28,6 +39,10 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
       "–"
     );
   }
+  const residency = {
+    title: "Residency",
+    cell: ({ name }: Keyspace) => describeResidency(rules.find(({ keyspace }) => keyspace === name)),
+  };
   return (
     <Card title="Keyspaces">
       <Table
@@ -53,12 +68,27 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
                 .map(([dc, factor]) => `${dc}\u00a0${factor}`)
                 .join(", "),
           },
+          ...(rules.length > 0 ? [residency] : []),
           { title: "Conflicts", cell: (row) => POLICIES[conflictMode(row)] ?? row.conflict },
           { title: "Default TTL", cell: (row) => (row.ttl_seconds ? seconds(row.ttl_seconds) : "none") },
           { title: "Record limit", cell: (row) => bytes(row.record_bytes_max) },
         ]}
       />
     </Card>
+  );
+}
+
+function describeResidency(rule: Residency | undefined) {
+  if (!rule) return "none";
+  const { datacenters, state, unclean_nodes: nodes } = rule;
+  const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : "";
+  return (
+    <span>
+      {datacenters.join(", ")} <Badge tone={state === "holds" ? "good" : "warn"}>{state}</Badge>
+      {nodes.length > 0 && (
+        <small>{` not yet removed from ${nodes.slice(0, NODES_NAMED_MAX).join(", ")}${more}`}</small>
+      )}
+    </span>
   );
 }
 

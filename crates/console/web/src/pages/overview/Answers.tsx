@@ -28,12 +28,12 @@ export function Answers({ overview }: { overview: Overview }) {
   );
 }
 
-function Writable({ dcs, quotas }: Overview) {
+function Writable({ dcs, quotas, serial_failures = "some serial keyspaces fail" }: Overview) {
   const shares = dcs.flatMap(({ levels }) => levels.find(({ level }) => level === "LOCAL_QUORUM")?.share ?? []);
   const able = shares.filter((share) => share === 1).length;
   const failing = dcs.filter(({ up, serial_share }) => up > 0 && (serial_share ?? 1) < 1).map(({ dc }) => code(dc));
   if (able > 0 && failing.length > 0)
-    return <Stat label="Writable" value="Partly" note={`serial keyspaces fail in ${failing.join(", ")}`} tone="bad" />;
+    return <Stat label="Writable" value="Partly" note={`${serial_failures} in ${failing.join(", ")}`} tone="bad" />;
   if (able > 0 && able === shares.length && quotas === "full")
     return <Stat label="Writable" value="Partly" note="a keyspace is at its quota" tone="warn" />;
   const value = able === dcs.length ? "Everywhere" : `${able} of ${shares.length}`;
