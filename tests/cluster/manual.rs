@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 15] = [
     "README.md",
     "docs/start/quick-start.md",
     "docs/develop/keyspaces.md",
@@ -23,6 +23,7 @@ const PAGES: [&str; 14] = [
     "docs/develop/data-types.md",
     "docs/develop/feeds.md",
     "docs/operate/backups.md",
+    "docs/operate/residency.md",
 ];
 
 const INSTALLERS: [&str; 7] =
