@@ -24,6 +24,15 @@ groups:
         annotations:
           summary: 'the last backup on {{ $labels.instance }} lacks {{ $value }} keyspaces'
           runbook_url: docs/recover/alerts.md#atollbackuppartial
+      # A schedule leaves out the keyspaces whose residency rule excludes its location. Another one must have them.
+      - alert: AtollKeyspaceNotBackedUp
+        expr: max by (keyspace) (atoll_backup_resident_keyspace_included) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'no backup schedule has a location that the residency rule of {{ $labels.keyspace }} permits'
+          runbook_url: docs/recover/alerts.md#atollkeyspacenotbackedup
       # Only with --follow. It fires before a cursor expires, which takes ten minutes by default. A future mark does not count.
       - alert: AtollBackupChangesBehind
         expr: |

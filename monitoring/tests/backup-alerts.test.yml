@@ -101,6 +101,20 @@ tests:
             exp_annotations:
               summary: Prometheus cannot scrape the backup job
               runbook_url: docs/recover/alerts.md#atollbackupjobdown
+  - name: every schedule leaves out one resident keyspace
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_resident_keyspace_included{instance="us",keyspace="people"}', values: '0x10' }
+      - { series: 'atoll_backup_resident_keyspace_included{instance="eu",keyspace="people"}', values: '1x10' }
+      - { series: 'atoll_backup_resident_keyspace_included{instance="us",keyspace="tokyo"}', values: '0x10' }
+    alert_rule_test:
+      - alertname: AtollKeyspaceNotBackedUp
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: warning, keyspace: tokyo }
+            exp_annotations:
+              summary: no backup schedule has a location that the residency rule of tokyo permits
+              runbook_url: docs/recover/alerts.md#atollkeyspacenotbackedup
   - name: backups are partial after one with a future date
     interval: 1m
     input_series:

@@ -79,8 +79,17 @@ async fn a_rule_guards_factors_names_and_backups() {
     run(&cli, "keyspace drop people --confirm people").await.expect_code(0);
     run(&cli, "keyspace create people").await.expect_code(0).expect_words(&["--location eu"]);
     assert_eq!(placement(&cli, "people").await, at_home);
+    run(&cli, "keyspace alter people --residency us --rf us=1").await.expect_code(0);
+    run(&cli, "backup restore home --no-encryption -k people --as moved")
+        .await
+        .expect_code(2)
+        .expect_words(&["--residency"]);
+    run(&cli, "backup restore home --no-encryption -k people --as moved --rf us=1")
+        .await
+        .expect_code(0);
+    assert_eq!(placement(&cli, "moved").await, json!([{"us": 1}, ["us"], "holds"]));
     run(&cli, "keyspace alter people --residency none").await.expect_code(0);
-    assert_eq!(placement(&cli, "people").await, json!([{"eu": 1}, null, null]));
+    assert_eq!(placement(&cli, "people").await, json!([{"us": 1}, null, null]));
     assert!(run(&cli, "audit").await.text().contains("keyspace.residency"));
 }
 

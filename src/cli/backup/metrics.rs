@@ -26,6 +26,8 @@ const CONNECTIONS_MAX: usize = 64;
 /// The lifetime of a connection, which serves one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
+const RESIDENT: &str = "atoll_backup_resident_keyspace_included";
+
 pub(super) struct Metrics<'f> {
     follower: Option<&'f Follower<'f>>,
     interval: Duration,
@@ -35,6 +37,8 @@ pub(super) struct Metrics<'f> {
     failures: Cell<u32>,
     /// The keyspaces that the last backup could not read.
     missing: Cell<usize>,
+    /// The samples of `atoll_backup_resident_keyspace_included`.
+    residents: std::cell::RefCell<Vec<String>>,
 }
 
 impl<'f> Metrics<'f> {
@@ -50,11 +54,16 @@ impl<'f> Metrics<'f> {
             last: Cell::default(),
             failures: Cell::default(),
             missing: Cell::default(),
+            residents: Default::default(),
         }
     }
 
     pub(super) fn finished(&self, manifest: &Manifest) {
         self.missing.set(manifest.missing().len());
+        let sample = |(keyspace, is_included)| {
+            format!("{RESIDENT}{{keyspace=\"{keyspace}\"}} {}\n", u8::from(is_included))
+        };
+        self.residents.replace(manifest.resident_keyspaces().map(sample).collect());
         if manifest.partial.is_none() {
             self.last.set((manifest.started, manifest.finished, manifest.added_bytes));
         }
@@ -154,7 +163,12 @@ impl<'f> Metrics<'f> {
             )
         });
         let lines = metrics.into_iter().chain(restorable).map(|(name, kind, help, value)| format!("# HELP atoll_backup_{name} {help}\n# TYPE atoll_backup_{name} {kind}\natoll_backup_{name} {value}\n"));
-        response.body(lines.chain(self.follower.map(uncovered)).collect())
+        let help = "Whether the last backup includes this keyspace, which has a residency rule.";
+        let residents = format!(
+            "# HELP {RESIDENT} {help}\n# TYPE {RESIDENT} gauge\n{}",
+            self.residents.borrow().concat()
+        );
+        response.body(lines.chain([residents]).chain(self.follower.map(uncovered)).collect())
     }
 }
 

@@ -52,7 +52,9 @@ pub async fn alter_keyspace(
     let AlterKeyspace { name, replication_factor: factors, .. } = params;
     let unknown = || Error::Read(Invalid::UnknownKeyspace { name: name.clone() }.into());
     if factors.is_empty() {
-        return send_alter(client, params).await?.0.keyspace.ok_or_else(unknown);
+        let (report, _) = send_alter(client, params).await?;
+        report.actions.iter().for_each(|action| progress(&action.detail));
+        return report.keyspace.ok_or_else(unknown);
     }
     let keyspaces = client.keyspaces().await.map_err(Error::Read)?;
     let keyspace = named(&keyspaces, name)?;

@@ -25,8 +25,8 @@ struct StatusJson<'a> {
     conditions: Vec<ConditionJson<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     factor_changes: &'a [PendingFactors],
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    residency: &'a [atoll_protocol::wire::methods::ResidencyReport],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    residency: Vec<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -140,7 +140,7 @@ impl Status {
             nodes: self.answers.statuses.iter().map(|report| node(report, self)).collect(),
             conditions: conditions.collect(),
             factor_changes: &self.factor_changes,
-            residency: self.report.residency(),
+            residency: self.report.residency().iter().map(|rule| serde_json::json!({"keyspace": rule.keyspace, "datacenters": rule.datacenters, "state": rule.state, "unclean_nodes": rule.unclean_nodes})).collect(),
         }
     }
 }

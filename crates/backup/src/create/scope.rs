@@ -63,6 +63,7 @@ pub(crate) async fn describe(
         passwords: latest.passwords.clone(),
         partial: None,
         anchor: None,
+        excluded: Vec::new(),
     };
     if let Some(doubt) = manifest.clock_doubt(CLOCK_TOLERANCE) {
         manifest.warnings.push(format!(
@@ -130,6 +131,7 @@ fn obey_residency(cluster: &Cluster, manifest: &mut Manifest) -> Result<(), Erro
         }
         if cluster.location.is_some() && manifest.requested().is_empty() {
             manifest.warnings.push(format!("keyspace `{name}` was left out: {reason}"));
+            manifest.excluded.push(name);
         } else {
             manifest.add_missing(name, reason);
         }
@@ -206,6 +208,15 @@ impl Catalogs {
 }
 
 impl Manifest {
+    /// Each keyspace with a residency rule that a new backup was asked for, and whether the rule permits its location.
+    pub fn resident_keyspaces(&self) -> impl Iterator<Item = (&Name, bool)> {
+        let included =
+            self.keyspaces.iter().filter(|keyspace| keyspace.settings.residency.is_some());
+        included
+            .map(|keyspace| (&keyspace.definition.name, true))
+            .chain(self.excluded.iter().map(|name| (name, false)))
+    }
+
     fn add_keyspaces(&mut self, catalog: Catalog) {
         for KeyspaceReport { definition, grants, .. } in catalog.keyspaces {
             let name = &definition.name;

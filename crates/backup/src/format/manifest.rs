@@ -45,6 +45,9 @@ pub struct Manifest {
     /// Present if a follower took it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) anchor: Option<Anchor>,
+    /// Only in a new backup: the keyspaces whose residency rule excludes its location. The stored manifest has a warning for each.
+    #[serde(skip)]
+    pub(crate) excluded: Vec<Name>,
 }
 
 /// What a partial backup lacks.

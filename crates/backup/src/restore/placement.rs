@@ -2,7 +2,7 @@
 //!
 //! Invariants
 //! - A datacenter that the saved keyspace excluded gets none, unless the command names it.
-//! - One that a saved or current residency rule excludes never gets any.
+//! - One that a current residency rule excludes never gets any. Nor does one that the saved rule excludes, unless it was replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,12 @@ impl Job<'_> {
             .iter()
             .filter(|rule| names.contains(&&rule.keyspace))
             .map(|rule| &rule.datacenters);
-        let rules: Vec<&Datacenters> = backup.settings.residency.iter().chain(current).collect();
+        // After the loss of its datacenters, an administrator can replace the saved rule: with a current one, and explicit factors.
+        let is_replaced = |saved: &Datacenters| {
+            !self.options.factors.is_empty() && current.clone().any(|rule| rule.is_disjoint(saved))
+        };
+        let saved = backup.settings.residency.as_ref().filter(|saved| !is_replaced(saved));
+        let rules: Vec<&Datacenters> = saved.into_iter().chain(current).collect();
         if rules.is_empty() {
             return Ok(None);
         }
@@ -44,7 +49,7 @@ impl Job<'_> {
                     backup.definition.name,
                     Vec::from_iter(rules).join(" and only in ")
                 ),
-                "add nodes in a datacenter of that name, or restore the other keyspaces with --keyspace",
+                "add nodes in a datacenter of that name. To change the rule instead, create the keyspace with another --residency, drop it, and restore it with --keyspace NAME --rf DC=N",
             ));
         }
         *self.cluster.records_use.lock() = RecordsUse::Comparison;
