@@ -106,6 +106,13 @@ async fn a_rule_holds_only_once_the_files_abroad_are_clean() {
         .await
         .expect_code(0)
         .expect_words(&["adopting", "us-1"]);
+    until("the replica has left", async || {
+        // The default level works in every stage of the change.
+        run(&cli, &format!("get {MARKER} -k early")).await.expect_code(0);
+        let shown = placement(&cli, "early").await;
+        (shown[0] == json!({"eu": 1})).then_some(()).ok_or(shown.to_string())
+    })
+    .await;
     cluster.kill(1);
     cluster.restart(1).await;
     until("the rule holds", async || {

@@ -141,8 +141,8 @@ impl<'f> Metrics<'f> {
             (
                 "missing_keyspaces",
                 "gauge",
-                "Keyspaces that the last backup could not read.",
-                self.missing.get() as f64,
+                "Keyspaces that the last backup or the follower could not read.",
+                self.missing.get().max(self.follower.map_or(0, Follower::missing_keyspaces)) as f64,
             ),
             ("interval_seconds", "gauge", "The value of --every.", self.interval.as_secs_f64()),
             (

@@ -70,6 +70,8 @@ pub struct Follower<'a> {
     pages: Semaphore,
     mark: Mutex<Option<WallTime>>,
     last_audit: Mutex<LastAudit>,
+    /// The requested keyspaces that are not recorded.
+    missing: Mutex<Vec<Name>>,
 }
 
 /// What a feed does after a request.
@@ -98,6 +100,7 @@ impl<'a> Follower<'a> {
             pages: Semaphore::new(PAGES_IN_FLIGHT),
             mark: Mutex::default(),
             last_audit: Mutex::default(),
+            missing: Mutex::default(),
         }
     }
 
@@ -153,6 +156,11 @@ impl<'a> Follower<'a> {
         *self.mark.lock()
     }
 
+    /// The number of requested keyspaces whose changes are not recorded. The [mark](Self::mark) does not cover them.
+    pub fn missing_keyspaces(&self) -> usize {
+        self.missing.lock().len()
+    }
+
     /// The datacenters whose `LOCAL_QUORUM` writes the [mark](Self::mark) does not cover, each with the last mark that did, or zero.
     pub fn uncovered(&self) -> BTreeMap<Name, WallTime> {
         let mut uncovered = self.log.lock().as_ref().map(Log::uncovered).unwrap_or_default();
@@ -191,7 +199,18 @@ impl<'a> Follower<'a> {
     async fn catalog(&self, cluster: &Cluster) -> Result<Manifest, Error> {
         let now = self.now();
         let id = backup_id(now, self.repository.host.random());
-        Box::pin(describe(cluster, &self.options.backups.keyspaces, id, now)).await
+        let catalog = Box::pin(describe(cluster, &self.options.backups.keyspaces, id, now)).await?;
+        let known = std::mem::replace(
+            &mut *self.missing.lock(),
+            catalog.missing().iter().map(|missing| missing.name.clone()).collect(),
+        );
+        for missing in catalog.missing().iter().filter(|missing| !known.contains(&missing.name)) {
+            self.notify(&format!(
+                "the changes of keyspace `{}` are not recorded: {}",
+                missing.name, missing.reason
+            ));
+        }
+        Ok(catalog)
     }
 
     /// Returns false if the catalog needs another chain.

@@ -109,7 +109,9 @@ impl View {
                 .map_or(topology.epoch(), |view| view.stable_since),
             regional: keyspaces
                 .iter()
-                .filter(|keyspace| keyspace.pairs(&topology).count() < topology.dcs().len())
+                .filter(|keyspace| {
+                    topology.dc_indices().any(|dc| is_absent(keyspace, &topology, dc))
+                })
                 .map(|keyspace| keyspace.id)
                 .collect(),
             tables: tables_by_id(&keyspaces, &topology),
@@ -205,17 +207,16 @@ impl View {
 
     /// The level at which a request from `dc` runs. A local level becomes cluster-wide where the keyspace has no replica at all.
     pub(crate) fn level_from(&self, dc: DcIndex, keyspace: &Name, level: Level) -> Level {
-        let is_absent = || {
+        let is_widened = || {
             !self.regional.is_empty()
                 && !seeded_bug(Mutant::LocalLevelNotWidened)
                 && self.keyspace(keyspace).is_some_and(|keyspace| {
-                    self.regional.contains(&keyspace.id)
-                        && keyspace.replicas_in(&self.topology, dc) == 0
+                    self.regional.contains(&keyspace.id) && is_absent(keyspace, &self.topology, dc)
                 })
         };
         match level {
-            Level::LocalOne if is_absent() => Level::One,
-            Level::LocalQuorum if is_absent() => Level::Quorum,
+            Level::LocalOne if is_widened() => Level::One,
+            Level::LocalQuorum if is_widened() => Level::Quorum,
             level => level,
         }
     }
@@ -326,6 +327,13 @@ fn tables_by_id(keyspaces: &KeyspaceMap, topology: &Topology) -> VecMap<Keyspace
         }
     }
     tables
+}
+
+/// Whether a set of replicas that requests count has none in `dc`. While the factors are joint, they count two sets.
+fn is_absent(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> bool {
+    let next = topology.next_factors(keyspace.id).filter(|next| next.joint.is_some());
+    keyspace.replicas_in(topology, dc) == 0
+        || next.is_some_and(|next| !next.factors.contains_key(&dc))
 }
 
 #[cfg(test)]
