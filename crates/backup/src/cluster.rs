@@ -107,7 +107,7 @@ pub struct Cluster {
     versions: Mutex<BTreeMap<KeyspaceId, Option<NonZeroU64>>>,
     /// The datacenter in which the repository is stored.
     pub(crate) location: Option<Name>,
-    /// What reads of records declare. It stays undeclared without residency rules, which older nodes do not know.
+    /// What reads of records declare. It stays undeclared for older nodes.
     pub(crate) records_use: Mutex<RecordsUse>,
 }
 

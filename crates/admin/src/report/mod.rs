@@ -110,8 +110,10 @@ impl ClusterReport {
     ) -> Self {
         let cut_off = cut_off_nodes(&nodes, &observer);
         let network = NetworkSettings::of(&topology);
-        let residency =
-            ResidencyReport::all(&topology).into_iter().filter(|rule| !rule.is_dropped).collect();
+        let residency = ResidencyReport::all(&topology)
+            .into_iter()
+            .filter(ResidencyReport::is_current)
+            .collect();
         let report = Self {
             residency,
             topology,

@@ -26,7 +26,15 @@ struct StatusJson<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     factor_changes: &'a [PendingFactors],
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    residency: Vec<serde_json::Value>,
+    residency: Vec<ResidencyJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct ResidencyJson<'a> {
+    keyspace: &'a Name,
+    datacenters: &'a atoll_protocol::topology::Datacenters,
+    state: &'static str,
+    unclean_nodes: &'a [Name],
 }
 
 #[derive(Serialize)]
@@ -140,7 +148,17 @@ impl Status {
             nodes: self.answers.statuses.iter().map(|report| node(report, self)).collect(),
             conditions: conditions.collect(),
             factor_changes: &self.factor_changes,
-            residency: self.report.residency().iter().map(|rule| serde_json::json!({"keyspace": rule.keyspace, "datacenters": rule.datacenters, "state": rule.state, "unclean_nodes": rule.unclean_nodes})).collect(),
+            residency: self
+                .report
+                .residency()
+                .iter()
+                .map(|rule| ResidencyJson {
+                    keyspace: &rule.keyspace,
+                    datacenters: &rule.datacenters,
+                    state: rule.state.name(),
+                    unclean_nodes: &rule.unclean_nodes,
+                })
+                .collect(),
         }
     }
 }

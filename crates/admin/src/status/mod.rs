@@ -144,7 +144,7 @@ impl Status {
     }
 
     fn set_residency(&mut self, mut rules: Vec<ResidencyReport>) {
-        rules.retain(|rule| !rule.is_dropped);
+        rules.retain(ResidencyReport::is_current);
         self.report.residency = rules;
         self.problems = self.report.problems();
     }

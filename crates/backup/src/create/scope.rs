@@ -91,7 +91,12 @@ pub(crate) async fn describe(
         keyspace.version_max =
             (id.is_serial() && identity.features.has(Feature::Recovery)).then_some(0);
     }
-    obey_residency(cluster, &mut manifest)?;
+    let declared = cluster.location.clone().map_or(RecordsUse::Undeclared, RecordsUse::Storage);
+    // Also without a rule, because a keyspace may adopt one during the backup.
+    if identity.features.has(Feature::Version7) {
+        *cluster.records_use.lock() = declared.clone();
+    }
+    obey_residency(&declared, &mut manifest)?;
     Ok(manifest)
 }
 
@@ -108,14 +113,11 @@ fn check_location(cluster: &Cluster, catalog: &Catalog) -> Result<(), Error> {
 }
 
 /// Takes the keyspaces out of `manifest` whose residency rule does not permit the backup's location.
-fn obey_residency(cluster: &Cluster, manifest: &mut Manifest) -> Result<(), Error> {
-    let declared = cluster.location.clone().map_or(RecordsUse::Undeclared, RecordsUse::Storage);
+fn obey_residency(declared: &RecordsUse, manifest: &mut Manifest) -> Result<(), Error> {
     let mut refusals = Vec::new();
     for keyspace in std::mem::take(&mut manifest.keyspaces) {
-        let checked = keyspace.settings.residency.as_ref().map_or(Ok(()), |rule| {
-            *cluster.records_use.lock() = declared.clone();
-            declared.check(rule)
-        });
+        let checked =
+            keyspace.settings.residency.as_ref().map_or(Ok(()), |rule| declared.check(rule));
         match checked {
             Ok(()) => manifest.keyspaces.push(keyspace),
             Err(refusal) => refusals.push((keyspace.definition.name, refusal.to_string())),
@@ -129,7 +131,7 @@ fn obey_residency(cluster: &Cluster, manifest: &mut Manifest) -> Result<(), Erro
                 fixes: Vec::new(),
             });
         }
-        if cluster.location.is_some() && manifest.requested().is_empty() {
+        if *declared != RecordsUse::Undeclared && manifest.requested().is_empty() {
             manifest.warnings.push(format!("keyspace `{name}` was left out: {reason}"));
             manifest.excluded.push(name);
         } else {

@@ -117,6 +117,11 @@ pub enum CursorError {
         "the cluster's data was rolled back, or a quorum of replicas may have lost writes; discard your copy, and read from the start"
     )]
     RolledBack,
+    /// It was read at `LOCAL_QUORUM` from replicas that no longer exist.
+    #[error(
+        "the keyspace no longer has replicas in this datacenter; discard your copy, and read from the start"
+    )]
+    ReplicasLeft,
 }
 
 impl Scope {
@@ -315,9 +320,10 @@ impl Cursor {
 impl From<CursorError> for Failure {
     fn from(error: CursorError) -> Self {
         let code = match error {
-            CursorError::Expired { .. } | CursorError::OtherCluster | CursorError::RolledBack => {
-                ErrorCode::CursorExpired
-            }
+            CursorError::Expired { .. }
+            | CursorError::OtherCluster
+            | CursorError::RolledBack
+            | CursorError::ReplicasLeft => ErrorCode::CursorExpired,
             CursorError::OtherDatacenter => ErrorCode::CursorNotLocal,
             _ => ErrorCode::CursorInvalid,
         };

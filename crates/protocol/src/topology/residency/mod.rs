@@ -46,6 +46,8 @@ struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Adoption {
     since: Epoch,
+    /// The name that the keyspace had then. Another one may take it before the adoption ends.
+    name: Name,
     clean: BTreeSet<NodeIndex>,
 }
 
@@ -181,6 +183,14 @@ impl Topology {
         })
     }
 
+    /// Like [`unclean_nodes`](Self::unclean_nodes) of `owner`, and of the earlier keyspaces called `name`.
+    pub fn unclean_nodes_of_name(&self, name: &Name, owner: KeyspaceId) -> BTreeSet<NodeIndex> {
+        let earlier = self.residency.keyspaces.iter().filter(|(_, rule)| {
+            rule.adoption.as_ref().is_some_and(|adoption| adoption.name == *name)
+        });
+        earlier.map(|(id, _)| *id).chain([owner]).flat_map(|id| self.unclean_nodes(id)).collect()
+    }
+
     /// Whether nodes of `dc` are removing a keyspace from their files. Their dictionaries must not be copied meanwhile.
     pub fn is_cleaning(&self, dc: DcIndex) -> bool {
         self.adoptions().any(|(keyspace, _)| self.excludes(keyspace, dc))
@@ -196,7 +206,11 @@ impl Topology {
                     Some(rule) if rule.datacenters.is_subset(&change.datacenters) => {
                         rule.adoption.clone()
                     }
-                    _ => Some(Adoption { since: self.epoch, clean: BTreeSet::new() }),
+                    _ => Some(Adoption {
+                        since: self.epoch,
+                        name: change.name.clone(),
+                        clean: BTreeSet::new(),
+                    }),
                 };
                 self.set_rule(change, adoption)
             }

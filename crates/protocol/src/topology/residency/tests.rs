@@ -138,6 +138,12 @@ fn a_rule_holds_once_every_node_abroad_has_reported_this_adoption() {
     };
     let late = clean(&clean(&narrow, 0, &wide), 2, &narrow);
     assert_eq!(Vec::from_iter(late.unclean_nodes(PEOPLE)), [NodeIndex(0)]);
+    let successor = late
+        .after(&[
+            ResidencyEdit::Create(RuleChange::new(OTHER, name("people"), rule(&["eu"]))).into()
+        ])
+        .unwrap();
+    assert_eq!(successor.unclean_nodes_of_name(&name("people"), OTHER), [NodeIndex(0)].into());
     let holding = clean(&late, 0, &narrow);
     assert_eq!(holding.adoptions().count(), 0);
     assert_eq!(
@@ -182,7 +188,7 @@ fn the_section_is_stable() {
         }
         .into()])
         .unwrap();
-    let stored = b"\x01\x02\x01\x02eu\x01\x02\x01\x02\x01\x06people\x02\x01\x02eu";
+    let stored = b"\x01\x02\x01\x02eu\x01\x02\x06people\x01\x02\x01\x06people\x02\x01\x02eu";
     assert_eq!(codec::encode_payload(&*adopting.residency).unwrap(), &stored[..]);
     assert_eq!(Topology::from_document(&adopting.to_document().unwrap()).unwrap(), adopting);
 }

@@ -56,12 +56,18 @@ impl ResidencyState {
 }
 
 impl ResidencyReport {
+    /// Whether status shows it: a keyspace has the name, or a dropped one is still being removed.
+    pub fn is_current(&self) -> bool {
+        !self.is_dropped || self.state == ResidencyState::Adopting
+    }
+
     /// The rules in a node's topology.
     #[doc(hidden)]
     pub fn all(topology: &Topology) -> Vec<Self> {
         let report = |(name, id, datacenters): (&Name, KeyspaceId, &Datacenters)| {
             let unclean_nodes: Vec<Name> = topology
-                .unclean_nodes(id)
+                .unclean_nodes_of_name(name, id)
+                .into_iter()
                 .filter_map(|node| Some(topology.node(node)?.name.clone()))
                 .collect();
             Self {

@@ -177,7 +177,8 @@ impl Operation {
         }
     }
 
-    /// Applies [`View::level_from`]. A backup's records are exempt, because it reports the level at which it has read them.
+    /// Applies [`View::level_from`]. A backup's records are exempt, because it reports the level at which it has read them. The level
+    /// of a feed also depends on its cursor.
     fn widen_level(&mut self, view: &View, dc: DcIndex) {
         let (keyspace, level) = match self {
             Self::Get { get: GetRequest { keyspace, level, .. }, .. }
@@ -189,10 +190,11 @@ impl Operation {
             | Self::Redis(RedisRequest { keyspace, level: Some(level), .. }, _) => {
                 (&*keyspace, level)
             }
-            Self::Feed(feed) => (&feed.keyspace, feed.level.get_or_insert(Level::LocalQuorum)),
+
             Self::Redis(..)
             | Self::Records(..)
             | Self::Transaction(_)
+            | Self::Feed(_)
             | Self::CancelFeed(_)
             | Self::Admin(_) => return,
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use atoll_protocol::collections::sort;
 use atoll_protocol::feed::peer::{KEYS_MAX, Selection};
 use atoll_protocol::feed::{
-    CancelFeed, Cursor, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX,
+    CancelFeed, Cursor, CursorError, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX,
 };
 use atoll_protocol::limits::{KEY_BYTES_MAX, META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::quorum::Level;
@@ -68,12 +68,8 @@ impl ClientService {
     ) -> Result<FeedPage, Failure> {
         let deps = &self.parts.deps;
         let feeds = self.parts.feeds();
-        let feed = self.check_feed(request, params)?;
-        let scope = Scope::new(request, feed.keyspace.id, feed.level, feed.local);
-        let mut cursor = match &request.start {
-            FeedStart::Cursor(bytes) => Cursor::decode(bytes, scope)?,
-            _ => Cursor::new(scope),
-        };
+        let mut feed = self.check_feed(request, params)?;
+        let mut cursor = open_cursor(request, &mut feed)?;
         // Do not wait for changes in a new feed, or in the middle of a pass over the keys. The client first needs the `Mark` that
         // reports the end of the pass.
         let may_wait = cursor.stamp().is_some() && cursor.place().is_none();
@@ -156,6 +152,8 @@ impl ClientService {
                 "a change feed cannot be read at {level}; use LOCAL_QUORUM, QUORUM, EACH_QUORUM or ALL"
             ));
         }
+        let level =
+            self.parts.deps.cluster.view().level_from(params.local, &request.keyspace, level);
         let keys = request.keys.clone();
         if keys.prefix.len().max(keys.from.len()).max(keys.to.len().saturating_sub(1))
             > KEY_BYTES_MAX
@@ -198,6 +196,24 @@ impl ClientService {
             deadline: params.deadline,
         })
     }
+}
+
+/// The cursor of `request`. A feed that has begun at `QUORUM`, because its datacenter had no replica, stays at that level.
+fn open_cursor(request: &ReadFeed, feed: &mut Feed) -> Result<Cursor, CursorError> {
+    let scope = |level| Scope::new(request, feed.keyspace.id, level, feed.local);
+    let FeedStart::Cursor(bytes) = &request.start else {
+        return Ok(Cursor::new(scope(feed.level)));
+    };
+    match Cursor::decode(bytes, scope(feed.level)) {
+        Err(CursorError::OtherFeed) if request.level.is_none_or(Level::is_local) => {}
+        cursor => return cursor,
+    }
+    if feed.level.is_local() {
+        let cursor = Cursor::decode(bytes, scope(Level::Quorum))?;
+        feed.level = Level::Quorum;
+        return Ok(cursor);
+    }
+    Cursor::decode(bytes, scope(Level::LocalQuorum)).and(Err(CursorError::ReplicasLeft))
 }
 
 /// Ends a long poll of the same connection.
