@@ -6,13 +6,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_client::Client;
 use atoll_client::connection::{Connection, Frame, Identity, SendError};
+use atoll_protocol::codec::encode_payload;
 use atoll_protocol::identity::Role;
+use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::serial::{Outcome, Version};
 use atoll_protocol::topology::{Addresses, TopologyFile};
+use atoll_protocol::transaction::{Results, RunTransaction, TransactionReply};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Acknowledged, ClusterView, Envelope, Invalid, Reply, Request, SerialReply,
+    self, Acknowledged, ClusterView, Envelope, Invalid, Method, Reply, Request, SerialReply,
 };
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -114,6 +117,7 @@ impl Connection for Node {
         let context = Context::new(0).encode();
         let acknowledged =
             Acknowledged { context: context.clone(), siblings: 1, acked: 1, held: 0 };
+        let mut payload = Bytes::new();
         let reply = match wire::from_frame(&frame).unwrap() {
             Request::Cluster => {
                 let topology =
@@ -128,11 +132,16 @@ impl Connection for Node {
             Request::Serial(_) => {
                 Reply::Serial(SerialReply { outcome: Outcome::Sum(Version(1), 1), acknowledged })
             }
+            Request::Call(call) if call.method == RunTransaction::NAME => {
+                let sums = vec![Outcome::Sum(Version(1), 1); 2];
+                payload = encode_payload(&Results::Committed(sums)).unwrap();
+                Reply::Call(wire::to_json(&TransactionReply::new(DEFAULT_KEYSPACE_ID)))
+            }
             _ => Reply::Failed(Invalid::Message { detail: "unknown variant".to_owned() }.into()),
         };
         let envelope =
             Envelope { request: frame.request, epoch: atoll_protocol::ids::Epoch(1), budget: None };
-        frames.push(wire::to_frame(&reply, Bytes::new(), envelope).unwrap());
+        frames.push(wire::to_frame(&reply, payload, envelope).unwrap());
         Ok(())
     }
 
@@ -149,7 +158,7 @@ async fn serve_redis(stream: TcpStream, script: &Script) -> Option<()> {
         stream.read_line(&mut line).await.ok()?;
         line.get(1..)?.trim().parse().ok()
     }
-    let mut stream = BufReader::new(stream);
+    let (mut stream, mut is_transfer) = (BufReader::new(stream), false);
     loop {
         let mut words = Vec::new();
         for _ in 0..length(&mut stream).await? {
@@ -158,10 +167,12 @@ async fn serve_redis(stream: TcpStream, script: &Script) -> Option<()> {
             words.push(word);
         }
         script.stall();
+        is_transfer |= words[0].trim_ascii() == b"DECR";
         let reply = match words[0].trim_ascii() {
             b"GET" => "$-1\r\n".to_owned(),
             b"MGET" => format!("*{}\r\n{}", words.len() - 1, "$-1\r\n".repeat(words.len() - 1)),
             b"DEL" | b"INCR" => ":1\r\n".to_owned(),
+            b"EXEC" if std::mem::take(&mut is_transfer) => "*2\r\n:-1\r\n:1\r\n".to_owned(),
             b"EXEC" => "*1\r\n+OK\r\n".to_owned(),
             _ => "+OK\r\n".to_owned(),
         };
