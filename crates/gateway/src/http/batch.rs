@@ -247,7 +247,9 @@ async fn run_atomically(
         batch = batch.trace(trace);
     }
     for (index, (operation, result)) in kinds.into_iter().zip(batch.await?).enumerate() {
-        collected.lock().add(index, Outcome::of(operation, None, Ok(result))?)?;
+        Outcome::of(operation, None, Ok(result))
+            .and_then(|outcome| collected.lock().add(index, outcome))
+            .map_err(|problem| problem.at(index))?;
     }
     Ok(())
 }
