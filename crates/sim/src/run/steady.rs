@@ -13,6 +13,7 @@ const RECOVERS: &str = "I77/P7 recovery ends under steady traffic";
 /// The number of keys that the puts overwrite in turn: a few in each partition.
 const KEYS: u64 = 128;
 
+/// The size of each value. All keys together hold 1 KiB, so the traffic fills no disk.
 const VALUE_BYTES: usize = 8;
 
 /// Starts the plan's steady traffic, if it has any.
@@ -58,18 +59,17 @@ fn unfinished(world: &World) -> Option<String> {
 mod tests {
     use super::*;
 
+    use crate::exec::ProcessId;
     use crate::run::tests::{PUT, assert_reported, freeze, plan, run_for, started, write};
 
     #[test]
     fn hints_that_stay_are_reported() {
-        let mut plan = plan(1, 1);
-        plan.shape.dcs.push(plan.shape.dcs[0].clone());
-        let mut world = started(&plan);
-        // The link stays connected, but delivers almost nothing.
-        world.net.share_wan(2);
-        world.net.set_wan_rate(Some(1));
+        let mut world = started(&plan(3, 3));
+        world.exec.pause(ProcessId(2));
+        run_for(&mut world, 10);
         write(&mut world, PUT);
-        run_for(&mut world, 2);
+        run_for(&mut world, 5);
+        assert!(world.hinted() > 0);
         let (load, now) = (Load::start(&world, "idle", 1).unwrap(), world.exec.now());
         freeze(&world);
         end_steady(&mut world, &load, now);

@@ -85,6 +85,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("damaged-put-not-forwarded", "I64 an unreadable replica fails no put"),
     ("senders-share-delta-base", "I70 concurrent edits travel as deltas"),
     ("new-leader-skips-count", "I59 dead records are purged after a change of leader"),
+    ("locks-not-swept", "I80/P12 no lock stays"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

@@ -21,6 +21,7 @@ use crate::check::snapshots::Snapshot;
 use crate::check::transactions::{
     Ending, Numbers, ONCE, Operation, SERIALIZABLE, WHOLE, WRITES_MAX, find_torn, judge, judge_copy,
 };
+use crate::record::Recorder;
 use crate::run::epochs::RETRY_DELAY;
 use crate::world::World;
 
@@ -66,7 +67,10 @@ impl Transactions {
                 }
             }
         });
-        let recorder = &world.recorder;
+        self.judge_histories(&world.recorder);
+    }
+
+    fn judge_histories(&self, recorder: &Recorder) {
         recorder.check_snapshots(&keyspace(), "*", |snapshot| {
             let hidden = snapshot.values.keys().find(|key| transaction_of(key).is_some())?;
             Some(format!("{} shows the decision key {hidden:?}", snapshot.source))
@@ -273,10 +277,7 @@ impl SerialClient {
         for _ in 0..SENDS_MAX {
             match (self.send_transaction(&transaction).await, &first) {
                 (Ok(results), None) => first = Some((self.exec.now().as_nanos(), results)),
-                (Ok(again), Some((_, results))) if again == *results => {
-                    self.recorder.reach("transaction repeated")
-                }
-                (Ok(again), _) => self.recorder.find(ONCE, format!("{again:?} after {first:?}")),
+                (Ok(again), Some((_, results))) => check_repeated(&self.recorder, results, &again),
                 (Err(Ending::Unknown), _) => failure = Ending::Unknown,
                 (Err(_), _) => {}
             }
@@ -298,10 +299,71 @@ impl SerialClient {
     }
 }
 
+fn check_repeated(recorder: &Recorder, first: &Results, again: &Results) {
+    if again == first {
+        recorder.reach("transaction repeated");
+    } else {
+        recorder.find(ONCE, format!("{again:?} after {first:?}"));
+    }
+}
+
 fn name(group: usize, key: usize) -> String {
     format!("group-{group}-{key}")
 }
 
 fn addition(amount: i64) -> Change {
     Change::always(Action::Add(Addition::of(amount)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use atoll_protocol::record::TAG_BYTES;
+
+    use crate::check::fields::Reach;
+    use crate::run::tests::{assert_clean, assert_reported, plan, started};
+
+    /// A group whose first two keys got a write with an unknown outcome.
+    fn with_one_write() -> Transactions {
+        let write = Operation {
+            begin: 0,
+            ending: Ending::Unknown,
+            bit: 1,
+            writes: vec![0, 1],
+            saw: Numbers::new(),
+        };
+        Transactions(Mutex::new(vec![vec![write]]))
+    }
+
+    #[test]
+    fn a_read_of_half_a_transaction_is_reported() {
+        let (world, all) = (started(&plan(1, 1)), with_one_write());
+        let saw = [(0, 1), (1, 0)].into();
+        let read =
+            Operation { begin: 1, ending: Ending::Applied(2), bit: 0, writes: Vec::new(), saw };
+        all.with_history(0, |history| history.push(read));
+        all.judge_histories(&world.recorder);
+        assert_reported("I78/P12 transactions are strictly serializable", &world);
+    }
+
+    #[test]
+    fn a_whole_restore_of_half_a_transaction_is_reported() {
+        let (world, all) = (started(&plan(1, 1)), with_one_write());
+        let values = [(name(0, 0).into(), [&[0; TAG_BYTES][..], b"1"].concat().into())].into();
+        let snapshot = Snapshot { source: "a restore", during: 0..1, reach: Reach::Quorum, values };
+        world.recorder.note_snapshot(&WHOLE_COPIES.parse().unwrap(), snapshot);
+        all.judge_histories(&world.recorder);
+        assert_reported("I81/P12 a restore to a whole mark tears no transaction", &world);
+    }
+
+    #[test]
+    fn a_second_result_is_reported() {
+        let world = started(&plan(1, 1));
+        let (first, other) = (Results::Committed(Vec::new()), Results::Read(Vec::new()));
+        check_repeated(&world.recorder, &first, &first);
+        assert_clean(&world);
+        check_repeated(&world.recorder, &first, &other);
+        assert_reported("I79/P12 a request ID has one result", &world);
+    }
 }
