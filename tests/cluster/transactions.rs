@@ -74,8 +74,9 @@ async fn a_bad_atomic_batch_writes_nothing_and_names_the_cause() {
         atomic(&cli, &lines, options).await.expect_code(2).expect_words(&[cause]);
     }
     run(&cli, "keyspace grant s shop read").await.expect_code(0);
-    atomic(&shop(&cluster), &set("a"), &["-k", "s"]).await.expect_code(7);
-    atomic(&shop(&cluster), r#"{"op": "get", "key": "a"}"#, &["-k", "s"]).await.expect_code(0);
+    let shop = shop(&cluster);
+    atomic(&shop, &set("a"), &["-k", "s"]).await.expect_code(7);
+    atomic(&shop, r#"{"op": "get", "key": "a"}"#, &["-k", "s"]).await.expect_code(0);
     assert_eq!(run(&cli, "scan -o json").await.text(), "");
 }
 

@@ -108,10 +108,8 @@ fn the_last_replica_goes_only_with_consent_and_stays_on_record() {
     {
         let rejection = cluster.make(&change).unwrap_err();
         assert_eq!(rejection.reason, Reason::LastReplicas);
-        assert!(
-            rejection.detail.contains("`single`") && !rejection.detail.contains("`default`"),
-            "{rejection}"
-        );
+        let (lost, _advice) = rejection.detail.split_once(" were on ").unwrap();
+        assert!(lost.contains("`single`") && !lost.contains("`default`"), "{rejection}");
     }
     let accepted = remove("eu-3", Removal::LostWithData);
     assert_eq!(cluster.make(&accepted).unwrap(), ["data-lost", "node-lost"]);

@@ -137,7 +137,7 @@ fn a_rule_holds_once_every_node_abroad_has_reported_this_adoption() {
             .unwrap()
     };
     let late = clean(&clean(&narrow, 0, &wide), 2, &narrow);
-    assert_eq!(Vec::from_iter(late.unclean_nodes(PEOPLE)), [NodeIndex(0)]);
+    assert_eq!(late.unclean_nodes(PEOPLE).collect::<Vec<_>>(), [NodeIndex(0)]);
     let successor = late
         .after(&[
             ResidencyEdit::Create(RuleChange::new(OTHER, name("people"), rule(&["eu"]))).into()
@@ -188,7 +188,9 @@ fn the_section_is_stable() {
         }
         .into()])
         .unwrap();
-    let stored = b"\x01\x02\x01\x02eu\x01\x02\x06people\x01\x02\x01\x06people\x02\x01\x02eu";
+    let stored = b"\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0eu\
+        \x01\x02\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0people\x01\0\0\0\0\0\0\0\x02\0\
+        \x01\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0people\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0eu";
     assert_eq!(codec::encode_payload(&*adopting.residency).unwrap(), &stored[..]);
     assert_eq!(Topology::from_document(&adopting.to_document().unwrap()).unwrap(), adopting);
 }
