@@ -43,11 +43,12 @@ impl Job<'_> {
             existing.filter(|dc| rules.iter().all(|rule| rule.contains(*dc))).cloned().collect();
         if permitted.is_empty() {
             let rules: BTreeSet<String> = rules.into_iter().map(describe_datacenters).collect();
+            let rules: Vec<String> = rules.into_iter().collect();
             return Err(Error::invalid(
                 format!(
                     "keyspace `{}` may be stored only in {}, and this cluster has no such node; nothing was restored",
                     backup.definition.name,
-                    Vec::from_iter(rules).join(" and only in ")
+                    rules.join(" and only in ")
                 ),
                 "add nodes in a datacenter of that name. To change the rule instead, create the keyspace with another --residency, drop it, and restore it with --keyspace NAME --rf DC=N",
             ));

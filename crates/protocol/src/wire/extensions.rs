@@ -244,12 +244,8 @@ impl Extensions {
         fields.put_flag(is_renewal.then_some(RENEWAL));
         fields.put_flag(is_step.then_some(STEP));
         put_encoded(fields, OTHER_OPERATIONS, other_operations.as_ref())?;
-        if let Some(context) = session {
-            fields.put(SESSION, context);
-        }
-        if let Some(key) = rename_to {
-            fields.put(RENAME_TO, key);
-        }
+        put_bytes(fields, SESSION, session.as_deref());
+        put_bytes(fields, RENAME_TO, rename_to.as_deref());
         fields.put_flag(is_bulk.then_some(BULK));
         fields.put_flag((*order == Order::Reverse).then_some(REVERSE));
         fields.put_flag(is_lookup.then_some(LOOKUP));
@@ -294,6 +290,13 @@ impl Extensions {
             }
         }
         Ok(extensions)
+    }
+}
+
+/// Writes a field with `bytes`, if there are any.
+fn put_bytes(fields: &mut Writer, tag: u16, bytes: Option<&[u8]>) {
+    if let Some(bytes) = bytes {
+        fields.put(tag, bytes);
     }
 }
 

@@ -364,13 +364,7 @@ fn liveness(
         tenant.clone().check(world);
     }
     heal_without_reads(world, keys);
-    for round in 0..2 {
-        if !read_all(world, keys) {
-            world
-                .recorder
-                .find("I13 liveness", format!("round {round}: not every key could be read at ALL"));
-        }
-    }
+    check_readable(world, keys);
     if let Some(counters) = counters {
         counters.check(world);
     }
@@ -397,6 +391,17 @@ fn liveness(
     check_keyspaces(world, ledger);
     check_serial(world, serial);
     check_pubsub(world);
+}
+
+/// Reads every key at `ALL`, twice.
+fn check_readable(world: &mut World, keys: &[KeyId]) {
+    for round in 0..2 {
+        if !read_all(world, keys) {
+            world
+                .recorder
+                .find("I13 liveness", format!("round {round}: not every key could be read at ALL"));
+        }
+    }
 }
 
 /// Waits until all nodes are connected; reports a violation and returns false if time runs out.

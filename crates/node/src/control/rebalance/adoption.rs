@@ -24,7 +24,7 @@ use super::release::wait_for_writes;
 use crate::deps::Deps;
 use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::Coordinator;
+
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{Cleaning, Meta, MetaError};
 
@@ -49,7 +49,7 @@ type Engines = [Arc<Engine>; 2];
 pub(crate) struct Adopter {
     moves: Moves,
     handoff: Handoff,
-    coordinator: Coordinator,
+    clear_delta_bases: Box<dyn Fn() + Send + Sync>,
     engines: Engines,
     dropping: Option<Dropping>,
 }
@@ -75,14 +75,14 @@ impl Adopter {
     pub(crate) fn start(
         moves: &Moves,
         handoff: &Handoff,
-        coordinator: &Coordinator,
+        clear_delta_bases: impl Fn() + Send + Sync + 'static,
         engines: [&Arc<Engine>; 2],
     ) {
         let Deps { workers, tasks, .. } = &moves.inner.deps;
         let adopter = Self {
             moves: moves.clone(),
             handoff: handoff.clone(),
-            coordinator: coordinator.clone(),
+            clear_delta_bases: Box::new(clear_delta_bases),
             engines: engines.map(Arc::clone),
             dropping: None,
         };
@@ -141,7 +141,7 @@ impl Adopter {
             dropping.next = Partition(partition.0 + 1);
             return Ok(Next::Step);
         }
-        self.coordinator.clear_delta_bases();
+        (self.clear_delta_bases)();
         let [main, hints] = self.engines.clone();
         let begin =
             move || Ok::<_, atoll_storage::Error>([main.begin_expunge()?, hints.begin_expunge()?]);

@@ -46,7 +46,11 @@ pub(super) async fn run(
         source,
         deadline,
         arrival,
-        measurement: measurement.into(),
+        measurement: measurement
+            .map(|slot| {
+                Box::new(move |failure: Option<&Failure>, now| slot.measure(failure, now)) as _
+            })
+            .into(),
     };
     Ok((target.keyspace.id, parts.coordinator.transact(request).await?))
 }

@@ -218,7 +218,6 @@ impl Node {
             Scrub::start_with(&deps, engine.clone(), repair.clone(), parts.scrub, refills, hinted);
         let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
-        let Deps { env, workers, peers, cluster, .. } = &deps;
         start_store_workers(&deps);
         let certificates =
             parts.credentials.map(|loaded| Certificates::start(&deps, directory.clone(), loaded));
@@ -242,23 +241,22 @@ impl Node {
             facts,
             syncs: parts.syncs,
         };
-        Adopter::start(&service.moves, &handoff, &coordinator, [&engine, hints.engine()]);
-        let service = Service::with_audit_log(service, root);
+        let service = start_service(service, root, [&engine, hints.engine()]);
         let links = accept_links(&deps, &service, transport.clone());
         repair.start(&deps);
         directory.start();
         start_maintenance(&deps, engine.clone(), parts.pacing, parts.durability);
-        let membership = Membership {
-            env: env.clone(),
+        Membership {
+            env: deps.env.clone(),
             tasks: dial_tasks.clone(),
-            cluster: cluster.clone(),
-            peers: peers.clone(),
+            cluster: deps.cluster.clone(),
+            peers: deps.peers.clone(),
             links: links.clone(),
             transport: transport.clone(),
             detection: detection.clone(),
             boot,
-        };
-        membership.start(workers, inputs);
+        }
+        .start(&deps.workers, inputs);
         Self {
             deps,
             dial_tasks,
@@ -416,4 +414,15 @@ fn start_coordinator(deps: &Deps, handoff: Handoff, purge: &Purge) -> Coordinato
     purge.set_key_sweeper(Box::new(coordinator.clone()));
     coordinator.probe_datacenters();
     coordinator
+}
+
+/// Starts the service, and the worker that removes data that a residency rule forbids from `engines`.
+fn start_service(
+    parts: ServiceParts,
+    root: Option<Arc<dyn Disk>>,
+    engines: [&Arc<Engine>; 2],
+) -> Service {
+    let coordinator = parts.coordinator.clone();
+    Adopter::start(&parts.moves, &parts.handoff, move || coordinator.clear_delta_bases(), engines);
+    Service::with_audit_log(parts, root)
 }

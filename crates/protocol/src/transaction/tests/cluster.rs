@@ -118,7 +118,9 @@ impl Cluster {
     /// The way of one message. Returns whether it arrives.
     async fn travel(&self) -> bool {
         let is_unlucky = || self.prng.borrow_mut().per_mille(self.faults.get());
-        self.tasks.sleep(10 + self.below(if is_unlucky() { LATE_MAX - 10 } else { 300 })).await;
+        self.tasks
+            .wait_ticks(10 + self.below(if is_unlucky() { LATE_MAX - 10 } else { 300 }))
+            .await;
         !is_unlucky()
     }
 
@@ -171,7 +173,7 @@ impl Cluster {
                 Next::Decided(decisions) => return Some(decisions),
                 Next::GiveUp => return None,
                 Next::Offer => {}
-                Next::Retry | Next::Yield => self.tasks.sleep(self.below(1_500)).await,
+                Next::Retry | Next::Yield => self.tasks.wait_ticks(self.below(1_500)).await,
             }
         }
         None
@@ -227,7 +229,7 @@ impl Cluster {
         let turn = (self.incarnation(node), key.clone());
         for _ in 0..24 {
             if !self.busy.borrow_mut().insert(turn.clone()) {
-                self.tasks.sleep(500).await;
+                self.tasks.wait_ticks(500).await;
                 continue;
             }
             let proposal = RefCell::new(Proposal::of(vec![work.clone()]));
@@ -243,7 +245,7 @@ impl Cluster {
             if self.below(6) == 0 {
                 self.resolve(node, ending.lock().unwrap(), Some(key.clone()));
             }
-            self.tasks.sleep(500).await;
+            self.tasks.wait_ticks(500).await;
         }
         Err(Failure::locked(Level::Quorum))
     }

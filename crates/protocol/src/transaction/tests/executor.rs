@@ -56,7 +56,7 @@ impl Executor {
         }
     }
 
-    pub(super) async fn sleep(&self, span: u64) {
+    pub(super) async fn wait_ticks(&self, span: u64) {
         self.receive(&self.inbox::<()>(), span).await;
     }
 

@@ -203,7 +203,7 @@ impl Cluster {
                 transaction.id = RequestId::from_parts(self.clock(0), self.unique().into());
             }
             let pause = [0, 0, 0, 0, 0, 0, LONG / 4, LONG][self.prng.borrow_mut().index(8)];
-            self.tasks.sleep(pause).await;
+            self.tasks.wait_ticks(pause).await;
         }
         history.borrow_mut().push(Operation { program, began, ended });
     }
@@ -212,7 +212,7 @@ impl Cluster {
     async fn disturb(self: Rc<Self>, clients: Rc<()>) {
         let (mut calm, gap) = (0, [6_000, 20_000, 100_000][self.any_node()]);
         while Rc::strong_count(&clients) > 1 {
-            self.tasks.sleep(self.below(gap + calm)).await;
+            self.tasks.wait_ticks(self.below(gap + calm)).await;
             let (node, now) = (self.any_node(), self.tasks.now.get());
             match self.below(4) {
                 0 => self.tasks.crashes[node].set(self.tasks.crashes[node].get() + 1),
@@ -242,7 +242,7 @@ pub(super) fn run(seed: u64) -> usize {
         let (this, history, client) = (cluster.clone(), history.clone(), clients.clone());
         cluster.tasks.spawn(None, async move {
             for _ in 0..5 {
-                this.tasks.sleep(this.below(2_000)).await;
+                this.tasks.wait_ticks(this.below(2_000)).await;
                 this.request(this.random_program(), &history).await;
             }
             drop(client);

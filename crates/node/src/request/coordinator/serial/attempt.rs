@@ -23,7 +23,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
-use crate::request::accounts::Slot;
+use super::transaction::Measurement;
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::{Coordinator, KeyChange, Preparation, Target, answer_of};
 use crate::runtime::env::BoxFuture;
@@ -67,7 +67,7 @@ pub(super) struct OwnAttempt<'a> {
     pub(super) arrival: Arrival,
     /// The reply of its Redis commands, which the decision does not store.
     pub(super) reply: Mutex<Option<Reply>>,
-    pub(super) measurement: &'a Mutex<Option<Slot>>,
+    pub(super) measurement: &'a Mutex<Option<Measurement>>,
 }
 
 /// The result of an effect.
@@ -154,8 +154,8 @@ impl Attempt<'_> {
             }
             Effect::Prepare => {
                 let event = self.propose(self.own().deadline, Event::Prepared).await;
-                if let Some(slot) = self.own().measurement.lock().take() {
-                    slot.measure(
+                if let Some(measure) = self.own().measurement.lock().take() {
+                    measure(
                         if let Event::Overtaken(failure) = &event { Some(failure) } else { None },
                         self.node.inner.env.mono(),
                     );

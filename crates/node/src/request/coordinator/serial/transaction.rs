@@ -31,7 +31,7 @@ use tokio::sync::watch;
 
 use super::attempt::{Attempt, OwnAttempt, StepTimeout};
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
-use crate::request::accounts::Slot;
+
 use crate::request::coordinator::edits::is_of_one_node;
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::{Answer, Coordinator, Get, Source, Target, answer_of};
@@ -51,8 +51,11 @@ pub(crate) struct TransactionRequest {
     pub(crate) arrival: Arrival,
     /// Admission control measures only the first prepare phase. It passes the same queues as the locks, but never waits for another
     /// transaction, so a hot key does not look like an overload.
-    pub(in crate::request) measurement: Mutex<Option<Slot>>,
+    pub(crate) measurement: Mutex<Option<Measurement>>,
 }
+
+/// Gives admission control the outcome and the end time of a phase.
+pub(crate) type Measurement = Box<dyn FnOnce(Option<&Failure>, MonoTime) + Send>;
 
 /// Asks a replica of the decision key to drive the transaction in the payload.
 #[derive(Serialize, Deserialize)]

@@ -340,16 +340,19 @@ fn convert(
         Request::ReplaceVoters { lost } => admin(AdminRequest::ReplaceVoters { lost }),
         Request::Fault(command) => admin(AdminRequest::Fault(command)),
         Request::ConsoleLink(token) => admin(AdminRequest::ConsoleLink(token)),
-        Request::Call(call) if call.method == ReadFeed::NAME => {
-            Operation::Feed(Box::new(call_params(&call)?))
-        }
-        Request::Call(call) if call.method == RunTransaction::NAME => {
-            Operation::Transaction(Box::new(call_params(&call)?))
-        }
-        Request::Call(call) if call.method == CancelFeed::NAME => {
-            Operation::CancelFeed(call_params(&call)?)
-        }
-        Request::Call(call) => admin(AdminRequest::Call(decode_call(&call)?)),
+        Request::Call(call) => convert_call(&call)?,
+    })
+}
+
+fn convert_call(call: &wire::Call) -> Result<Operation, Failure> {
+    Ok(if call.method == ReadFeed::NAME {
+        Operation::Feed(Box::new(call_params(call)?))
+    } else if call.method == RunTransaction::NAME {
+        Operation::Transaction(Box::new(call_params(call)?))
+    } else if call.method == CancelFeed::NAME {
+        Operation::CancelFeed(call_params(call)?)
+    } else {
+        admin(AdminRequest::Call(decode_call(call)?))
     })
 }
 
