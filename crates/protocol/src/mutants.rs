@@ -949,4 +949,14 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: the only permitted datacenter is removed as lost.
     LossUsesDefaultFactors = "loss-uses-default-factors", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
         "new writes are stored abroad";
+
+    /// The reads of an ordered pipeline are answered from their first, concurrent reads (`protocol/transaction/ordered`).
+    /// Circumstance: two keys change while the pipeline runs.
+    PipelineReadsOnce = "pipeline-reads-once", "Atoll 2027-01", "P3", Tests("atoll_protocol", "transaction::tests::ordered"),
+        "a later read shows an older state";
+
+    /// The two reads of an ordered pipeline compare their replies (`protocol/transaction/ordered`).
+    /// Circumstance: a key changes, and returns to its earlier value.
+    PipelineComparesReplies = "pipeline-compares-replies", "Atoll 2027-01", "P3", Tests("atoll_protocol", "transaction::tests::ordered"),
+        "a later read shows an older state";
 }

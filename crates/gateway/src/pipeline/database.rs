@@ -18,6 +18,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Commands, Operation, ScanOptions, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Pipelines, Right};
+use atoll_protocol::transaction::{Found, Pass};
 use atoll_protocol::types::{Reply, Rules};
 use atoll_protocol::wire::{Failure, RedisRequest};
 use bytes::Bytes;
@@ -220,6 +221,63 @@ impl Database {
         let mut replies = result.unwrap_or_else(|error| vec![error; operations.len()]);
         replies.iter_mut().for_each(|reply| self.share.charge(reply));
         replies
+    }
+
+    /// Whether `operation` is a linearizable read that may share its round trips with those around it.
+    pub(super) fn may_share(&self, operation: &Operation) -> bool {
+        self.is_ordered()
+            && self.open.keyspace.id.is_serial()
+            && matches!(operation, Operation::Single(Step::Command(_) | Step::Cache(_)))
+            && operation.right() == Right::Read
+            && !matches!(
+                self.level.or(self.open.database.modes.read_level),
+                Some(Level::One | Level::LocalOne)
+            )
+    }
+
+    /// Runs one `pass` of such a read. A shared one is not retried, and its failure halts nothing: earlier commands may be unanswered.
+    pub(super) async fn read_in_order(
+        &self,
+        key: &Bytes,
+        operation: &Operation,
+        pass: Pass,
+        comparable_until: MonoTime,
+    ) -> Found {
+        let Self { backend, identity, open, reads, .. } = self;
+        let read = |deadline| {
+            backend.service.read_in_order(
+                identity,
+                open,
+                reads,
+                self.request(key, Right::Read),
+                (operation.clone(), pass),
+                deadline,
+            )
+        };
+        let result = match pass {
+            Pass::First | Pass::Second => match read(self.deadline()).await {
+                Err(Failure::Overloaded { .. } | Failure::NotServing { .. }) => {
+                    return Found::Refused;
+                }
+                result => result.map_err(|failure| failure_reply(&failure)),
+            },
+            _ => {
+                Box::pin(self.send(
+                    &mut Window::default().enter(0),
+                    self.at_rate_limit,
+                    |_| 0,
+                    read,
+                ))
+                .await
+            }
+        };
+        match result {
+            Ok((mut reply, stamp)) => {
+                self.share.charge(&mut reply);
+                Found::Reply(reply, stamp.filter(|_| backend.host.env().mono() <= comparable_until))
+            }
+            Err(error) => Found::Failed(error),
+        }
     }
 
     /// Runs one part of a command.

@@ -4,7 +4,8 @@
 //! limited by the round-trip time.
 //!
 //! With ordered pipelines, a command is held back until no other key has an operation in flight. That includes reads: of two
-//! concurrent reads, the second could see an older state than the first. The keys of one command, such as `MGET`, run concurrently.
+//! concurrent reads, the second could see an older state than the first. Only linearizable reads can rule that out, so consecutive ones
+//! run together (`shared_reads.rs`). The keys of one command, such as `MGET`, run concurrently.
 //!
 //! Invariant: waiting operations share their client and level, because commands that change these wait for all earlier ones.
 
@@ -27,6 +28,7 @@ use tokio::sync::oneshot;
 
 use super::Database;
 use super::backend::OPERATION_BYTES;
+use super::shared_reads::{Backoff, COMMANDS_MAX, SharedReads};
 
 /// What a read counts for in the window, beside the size of the last reply. It limits the first round trip to 64 reads, whose
 /// replies may be large.
@@ -83,6 +85,9 @@ pub(crate) struct Lanes {
     due: VecDeque<(Arc<Database>, LaneId)>,
     running: FuturesUnordered<BoxFuture<'static, Finished>>,
     window: Window,
+    /// While it runs, all other operations are held.
+    shared: Option<Box<SharedReads>>,
+    backoff: Backoff,
     /// The memory of the operations that were submitted since it was last taken.
     pub(super) submitted_bytes: usize,
 }
@@ -126,6 +131,12 @@ impl Pending {
     }
 }
 
+impl Held {
+    fn may_share(&self) -> bool {
+        matches!(self.gate, Gate::OtherKeys) && self.database.may_share(&self.operation)
+    }
+}
+
 impl Lane {
     /// Takes as many waiting operations as fit one request.
     fn take_request(&mut self) -> Vec<Operation> {
@@ -152,6 +163,8 @@ impl Lanes {
             due: VecDeque::new(),
             running: FuturesUnordered::new(),
             window: Window::default(),
+            shared: None,
+            backoff: Backoff::default(),
             submitted_bytes: 0,
         }
     }
@@ -196,7 +209,8 @@ impl Lanes {
 
     /// Sends the requests that the order and the window allow. Returns whether a held operation has advanced.
     pub(super) fn launch(&mut self) -> bool {
-        let has_released = self.release();
+        let has_released =
+            self.release() | self.shared.as_mut().is_some_and(|shared| shared.launch());
         while !self.due.is_empty()
             && self.has_room()
             && let Some((database, id)) = self.due.pop_front()
@@ -226,7 +240,11 @@ impl Lanes {
                 self.due.push_back((database, entry.key().clone()))
             }
         }
-        self.running.len() < before
+        let has_read = self.shared.as_mut().is_some_and(|shared| shared.poll(cx));
+        if let Some(ended) = self.shared.take_if(|shared| shared.is_answered()) {
+            self.backoff.note_end(&ended);
+        }
+        has_read || self.running.len() < before
     }
 
     fn enqueue(
@@ -247,7 +265,8 @@ impl Lanes {
         }
         let (sender, reply) = oneshot::channel();
         let held = Held { database: database.clone(), id, operation, gate, sender };
-        if may_enter {
+        // A read waits for the commands that have arrived with it.
+        if may_enter && !held.may_share() {
             self.enter(held)
         } else {
             self.held.push_back(held)
@@ -268,7 +287,7 @@ impl Lanes {
                     reply_bytes += reply.size();
                     drop(next.sender.send(reply));
                 }
-                None => self.enter(next),
+                None => self.enter_or_share(next),
             }
         }
         if self.held.is_empty() {
@@ -277,12 +296,32 @@ impl Lanes {
         self.held.len() < before
     }
 
+    /// Runs `first` together with the reads that follow it, if they have other keys.
+    fn enter_or_share(&mut self, first: Held) {
+        let may_share = self.backoff.left == 0 && self.lanes.is_empty() && first.may_share();
+        self.backoff.left = self.backoff.left.saturating_sub(1);
+        let followers = self
+            .held
+            .iter()
+            .take(if may_share { COMMANDS_MAX - 1 } else { 0 })
+            .take_while(|next| next.may_share() && next.id.0 == first.id.0);
+        if followers.clone().next().is_none_or(|next| next.id == first.id) {
+            return self.enter(first);
+        }
+        let (count, database) = (followers.count(), first.database.clone());
+        let all = std::iter::once(first).chain(self.held.drain(..count));
+        let (commands, senders) =
+            all.map(|held| ((held.id.1, held.operation), held.sender)).unzip();
+        self.shared = Some(Box::new(SharedReads::new(database, commands, senders)));
+    }
+
     fn has_room(&self) -> bool {
         self.running.is_empty() || self.window.has_room()
     }
 
     fn is_open(&self, gate: Gate, id: &LaneId) -> bool {
         match gate {
+            _ if self.shared.is_some() => false,
             Gate::Nothing => true,
             Gate::OtherKeys => self.lanes.keys().all(|busy| busy == id),
             Gate::AllKeys => self.lanes.is_empty(),

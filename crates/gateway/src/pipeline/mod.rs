@@ -15,6 +15,7 @@ mod connection;
 mod exchange;
 mod context;
 mod lanes;
+mod shared_reads;
 mod database;
 mod backend;
 mod key_counts;

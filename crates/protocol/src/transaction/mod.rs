@@ -12,6 +12,7 @@
 //! - Transactions and linearizable operations on single keys are strictly serializable, and a cell never holds an uncommitted write (I78).
 //! - A request ID has one result, and takes effect at most once (I79).
 
+mod ordered;
 mod driver;
 mod waiting;
 mod request;
@@ -22,6 +23,7 @@ mod tests;
 use bytes::Bytes;
 
 pub use driver::{Answer, Driver, Effect, Ticket};
+pub use ordered::{Found, OrderedReads, Pass, Stamp};
 pub use program::{Cause, Computed, KeyWrite, Limits, Program, Results};
 pub use request::{GetLock, LockReport, RunTransaction, Transaction, TransactionReply};
 pub use waiting::{is_snapshot, patience};

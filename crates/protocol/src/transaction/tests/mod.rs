@@ -5,6 +5,7 @@ mod executor;
 mod history;
 mod model;
 mod programs;
+mod ordered;
 mod steps;
 
 use bytes::Bytes;

@@ -7,6 +7,7 @@ use atoll_protocol::redis::{NoScripts, Operation, ScanOptions, ScriptEngine};
 use atoll_protocol::serial::{is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
+use atoll_protocol::transaction::Stamp;
 use atoll_protocol::types::{Key, Merged, Reply, Rules};
 use atoll_protocol::wire::{Failure, Feature};
 use bytes::Bytes;
@@ -61,6 +62,15 @@ impl Coordinator {
         call: RedisCall,
         answer: impl FnOnce(Result<Vec<Reply>, Failure>) + Send + 'static,
     ) {
+        self.stamped_redis_read(call, |found| answer(found.map(|(replies, _)| replies)));
+    }
+
+    /// Also gives the stamp of the key, if the read is linearizable.
+    pub(crate) fn stamped_redis_read(
+        &self,
+        call: RedisCall,
+        answer: impl FnOnce(Result<(Vec<Reply>, Option<Stamp>), Failure>) + Send + 'static,
+    ) {
         let RedisCall { target, rules, operations, level, deadline, arrival } = call;
         let get = Get::plain(target, level, self.inner.cluster.own_dc(), deadline, arrival);
         let (this, is_decided) = (self.clone(), get.is_linearizable());
@@ -68,7 +78,10 @@ impl Coordinator {
             answer(found.map(|found| {
                 let now = this.inner.env.wall();
                 let mut key = this.key_of(&found.record, rules, now, (!is_decided).then_some(now));
-                key.run(&operations, rules, &NoScripts)
+                (
+                    key.run(&operations, rules, &NoScripts),
+                    is_decided.then(|| Stamp::of(&found.record)),
+                )
             }));
         });
     }

@@ -449,7 +449,7 @@ impl ClientService {
             .redis_write(call, Box::new(|replies| answer(replies.map(with_refusals))));
     }
 
-    fn check_redis(
+    pub(super) fn check_redis(
         &self,
         request: RedisRequest,
         operations: Vec<Operation>,

@@ -3,10 +3,15 @@
 //! Pipelines keep thousands of requests in flight, so the size of their futures decides how much fits in the CPU's cache. A request
 //! therefore starts synchronously, and only one that has to wait keeps its arguments.
 
+use std::time::Duration;
+
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Operation;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
+use atoll_protocol::transaction::{Pass, Stamp};
 use atoll_protocol::types::Reply;
 use atoll_protocol::wire::{Failure, RedisRequest};
 use futures_util::FutureExt;
@@ -14,9 +19,11 @@ use futures_util::future::Either;
 
 use super::redis::{OpenDatabase, RedisService, requirements_of};
 use crate::request::accounts::Slot;
+use crate::request::coordinator::answer_of;
 use crate::request::service::params::RequestParams;
 use crate::runtime::read_memory::{ReadKind, ReadQueue, Reservation};
 use crate::telemetry::Arrival;
+use crate::telemetry::request_latency::RequestKind;
 
 impl RedisService {
     /// Like [`execute_in`](Self::execute_in), for a connection to the database `open`. Reads first wait for memory.
@@ -41,10 +48,7 @@ impl RedisService {
             return Either::Left(begin(None));
         }
         let reader = parts.coordinator.read_memory().client(&client.role);
-        let view = parts.deps.cluster.view();
-        let default = || self.0.default_level(&view, &open.keyspace, open.database, right);
-        let level = level.unwrap_or_else(default);
-        let kind = self.0.read_at(ReadKind::key(&open.keyspace), &view, &open.keyspace, level);
+        let kind = self.read_kind(open, level, right);
         match reader.try_reserve(kind) {
             Some(memory) => Either::Left(begin(Some(memory))),
             None => Either::Right(Box::pin(async move {
@@ -52,6 +56,70 @@ impl RedisService {
                     .await
             })),
         }
+    }
+
+    /// Runs one `pass` of a read in an ordered pipeline. Only one pass of a command is admitted, so rate limits count it once.
+    ///
+    /// # Errors
+    /// As [`submit`](Self::submit).
+    pub async fn read_in_order(
+        &self,
+        client: &Identity,
+        open: &OpenDatabase,
+        connection: &ReadQueue,
+        request: RedisRequest,
+        (operation, pass): (Operation, Pass),
+        deadline: MonoTime,
+    ) -> Result<(Reply, Option<Stamp>), Failure> {
+        let (parts, operations) = (&self.0.parts, vec![operation]);
+        let (env, kind) = (&parts.deps.env, self.read_kind(open, request.level, Right::Read));
+        let reader = parts.coordinator.read_memory().client(&client.role);
+        let mut memory = match reader.try_reserve(kind) {
+            Some(memory) => memory,
+            None => Box::pin(reader.reserve_in(connection, env, kind, deadline)).await?,
+        };
+        let (arrival, expected) =
+            (Arrival { at: env.mono(), trace: None }, Some(ExpectedKeyspace::of(&open.keyspace)));
+        let (is_counted, mut slot) = (matches!(pass, Pass::First | Pass::Retry), None);
+        if is_counted {
+            slot = self
+                .admit(
+                    client,
+                    &requirements_of(&request, &operations, deadline),
+                    &request.key,
+                    deadline,
+                )
+                .await?
+                .1;
+        }
+        parts.deps.replica.pacer().note_request(arrival.at);
+        let params =
+            RequestParams { local: parts.deps.cluster.own_dc(), deadline, arrival, expected };
+        let call = self.0.check_redis(request, operations, params)?;
+        let level = call.level;
+        let found = answer_of(|answer| parts.coordinator.stamped_redis_read(call, answer))
+            .await
+            .unwrap_or_else(|_| Err(self.0.is_stopping()));
+        if is_counted {
+            parts.record_latency(RequestKind::Get(level), arrival.at, found.as_ref().err());
+            self.release(slot, client, found.as_ref().err());
+        }
+        let (mut replies, stamp) = found?;
+        let reply = replies.pop().unwrap_or(Reply::Null);
+        memory.settle(reply.size());
+        Ok((reply, stamp))
+    }
+
+    /// The longest time for which two stamps can be compared. A purge could hide a change during a longer one.
+    pub fn comparison_time_max(&self) -> Duration {
+        self.0.parts.purge.get_max()
+    }
+
+    fn read_kind(&self, open: &OpenDatabase, level: Option<Level>, right: Right) -> ReadKind {
+        let view = self.0.parts.deps.cluster.view();
+        let level = level
+            .unwrap_or_else(|| self.0.default_level(&view, &open.keyspace, open.database, right));
+        self.0.read_at(ReadKind::key(&open.keyspace), &view, &open.keyspace, level)
     }
 
     pub(super) fn begin<'a>(
