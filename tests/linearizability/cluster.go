@@ -32,6 +32,8 @@ rtt = '100ms'
 // cluster is a running `atoll dev`.
 type cluster struct {
 	atoll, dir string
+	// Further entries of the topology file.
+	moreNodes  string
 	supervisor *exec.Cmd
 	// A gateway of each datacenter, in their order.
 	urls     []string
@@ -50,6 +52,7 @@ func (c *cluster) start(ctx context.Context, mutant string) error {
 	for _, dc := range datacenters {
 		topology += fmt.Sprintf("[[dc]]\nname = '%s'\nreplication_factor = 1\n[[node]]\nid = '%[1]s-1'\ndc = '%[1]s'\nrack = 'a'\n", dc)
 	}
+	topology += c.moreNodes
 	start := "dev --topology topology.toml"
 	if *wan {
 		topology, start = topology+links, start+" --wan"

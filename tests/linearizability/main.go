@@ -26,6 +26,8 @@ var (
 	mutant    = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
 	wan       = flag.Bool("wan", false, "emulate round trips of 80 to 120 ms between the datacenters")
 
+	reads        = flag.Bool("reads", false, "check ordered pipelines of reads against writers in other datacenters")
+	readSeconds  = flag.Int("read-seconds", 5, "minimum duration of -reads")
 	transactions = flag.Bool("transactions", false, "check transfers, atomic reads and operations on single keys")
 	orders       = flag.Bool("orders", false, "check that orders keep the stock exact through ten kills")
 	unusableMax  = flag.Duration("unusable-max", 3*time.Second, "with -orders, the longest time for which a kill may block a key")
@@ -49,6 +51,8 @@ func run(ctx context.Context, dir string) error {
 	switch {
 	case (*transactions || *orders) && *viaRedis, *orders && *mutant != "":
 		return errors.New("-transactions and -orders do not take -redis, and -orders does not take -mutant")
+	case *reads:
+		return checkReads(ctx, dir)
 	case *pipelines:
 		return checkPipelines(ctx, dir)
 	case *transactions:
