@@ -92,3 +92,32 @@ async fn a_failure_stops_the_rest_of_an_ordered_pipeline_only() {
     cache.send("delete a noreply\r\ndelete b noreply\r\n").await;
     assert_eq!(cache.closed().await, "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn shared_reads_see_earlier_writes_and_survive_an_error() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let gateways = Gateways::enable(&mut cluster, 0, OPEN).await;
+    atoll(&cluster.cli(), "redis create 0 shop").await;
+    let mut redis = gateways.database(0).await;
+    let keys = 0..150;
+    let sets = keys.clone().map(|key| (format!("SET {key} {key}"), "+OK".to_owned()));
+    let gets = keys.map(|key| (format!("GET {key}"), format!("${key}")));
+    let others = [
+        ("HLEN 7", "-WRONGTYPE"),
+        ("GET missing", "nil$"),
+        ("INCR 7", ":8"),
+        ("GET 7", "$8"),
+        ("GET 6", "$6"),
+        ("GET 7", "$8"),
+    ];
+    let (commands, expected): (Vec<_>, Vec<_>) = sets
+        .chain(gets)
+        .chain(others.map(|(command, reply)| (command.to_owned(), reply.to_owned())))
+        .unzip();
+    let replies = redis.pipeline(&commands.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    assert_eq!(
+        replies.iter().map(|reply| reply.split(' ').next().unwrap()).collect::<Vec<_>>(),
+        expected
+    );
+}
