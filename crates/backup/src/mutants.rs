@@ -63,7 +63,7 @@ atoll_seeded_bug::mutants! {
     PruneTrustsOwnClock = "prune-trusts-own-clock", "backups Atoll 2026-12", "P1", Tests("atoll_backup", "wrong_clock"),
         "pruning deletes recent changes";
 
-    /// The end of a quiet pass is a whole mark, whatever the next pass finds (`format/changes`).
+    /// The end of a quiet pass is a whole mark, whatever the next pass finds (`follow/log`).
     /// Circumstance: a transaction commits during a pass, behind its decision key.
     WholeAfterOneQuietPass = "whole-after-one-quiet-pass", "backups Atoll 2027-01", "P12", Tests("atoll_backup", "whole"),
         "a restore to a whole mark tears a transaction";

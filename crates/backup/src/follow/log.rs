@@ -15,7 +15,18 @@ use crate::format::Manifest;
 use crate::format::changes::{
     Changes, End, Feed, FormerName, Header, Link, Overlap, Page, Pass, Quiet, Uncovered,
 };
+use crate::mutants::{Mutant, seeded_bug};
 use crate::timeline::Branch;
+
+impl Quiet {
+    /// Ends the pass in progress at `time`.
+    fn end_pass(&mut self, time: WallTime) {
+        let previous = std::mem::replace(&mut self.last, self.is_open.then_some(time));
+        if self.is_open || seeded_bug(Mutant::WholeAfterOneQuietPass) {
+            self.whole = previous.or(self.whole);
+        }
+    }
+}
 
 pub(super) struct Log {
     chain: String,

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, Part};
 use super::manifest::Manifest;
-use crate::mutants::{Mutant, seeded_bug};
 
 /// The first byte of the content.
 pub(crate) const VERSION: u8 = 1;
@@ -152,14 +151,6 @@ pub(crate) struct Page {
 impl Quiet {
     fn is_unknown(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Ends the pass in progress at `time`.
-    pub(crate) fn end_pass(&mut self, time: WallTime) {
-        let previous = std::mem::replace(&mut self.last, self.is_open.then_some(time));
-        if self.is_open || seeded_bug(Mutant::WholeAfterOneQuietPass) {
-            self.whole = previous.or(self.whole);
-        }
     }
 }
 
