@@ -231,7 +231,7 @@ async fn run_atomically(
     let (mut batch, mut kinds) = (keyspace.batch(), Vec::new());
     for (index, operation) in operations.into_iter().enumerate() {
         let prepared = operation.validate(index, options.clone()).and_then(|step| {
-            kinds.push(step.operation);
+            kinds.push((step.operation, step.options.key.clone().unwrap_or_default()));
             prepare(keyspace, step.operation, &step.options, step.value)
         });
         batch = batch.with(prepared.map_err(|problem| problem.at(index))?.0);
@@ -246,9 +246,14 @@ async fn run_atomically(
     if let Some(trace) = options.trace {
         batch = batch.trace(trace);
     }
-    for (index, (operation, result)) in kinds.into_iter().zip(batch.await?).enumerate() {
+    for (index, ((operation, key), result)) in kinds.into_iter().zip(batch.await?).enumerate() {
         Outcome::of(operation, None, Ok(result))
-            .and_then(|outcome| collected.lock().add(index, outcome))
+            .and_then(|outcome| {
+                if let Outcome::Found(found) = &outcome {
+                    options.types.check(&key, found)?;
+                }
+                collected.lock().add(index, outcome)
+            })
             .map_err(|problem| problem.at(index))?;
     }
     Ok(())
