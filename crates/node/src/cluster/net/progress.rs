@@ -42,6 +42,10 @@ impl Peers {
     /// is sent again unless it is acknowledged soon.
     pub(crate) fn relay_progress(&self, peer: NodeIndex, class: Class) -> PeerProgress {
         let mut progress = self.progress(peer, class);
+        if self.is_contested(peer) {
+            // What is heard may come from the successor of the process that got the copy.
+            progress.heard = MonoTime::ZERO;
+        }
         if class == Class::Request
             && let Some(id) = self.newest_link(peer)
         {
@@ -51,10 +55,10 @@ impl Peers {
         progress
     }
 
-    /// Whether `peer` has been silent since it was probed. Another node is then a better relay.
+    /// Whether `peer` has been silent since it was probed, or may have restarted. Another node is then a better relay.
     pub(crate) fn is_doubted(&self, peer: NodeIndex) -> bool {
         let probed = self.slots[peer].probes.lock().progress.probed_since;
-        probed.is_some_and(|probed| probed > self.last_heard(peer))
+        probed.is_some_and(|probed| probed > self.last_heard(peer) || self.is_contested(peer))
     }
 
     /// Whether `peer` is disconnected, or has been silent since a probe that is overdue.
@@ -165,6 +169,21 @@ mod tests {
     use super::*;
     use crate::cluster::net::fake_link::FakeLink;
     use crate::runtime::env::RealEnv;
+
+    #[tokio::test]
+    async fn a_restarted_peer_is_no_relay_while_copies_go_to_its_predecessor() {
+        let peers = Arc::new(Peers::new(RealEnv::create(), Arc::default(), 2, || 0));
+        let peer = NodeIndex(1);
+        let old = peers.adopt(peer, FakeLink::create());
+        peers.learn_boot(peer, old, 7);
+        peers.slots[peer].probes.lock().progress.probed_since = Some(MonoTime::ZERO);
+        peers.heard(peer);
+        assert!(!peers.is_doubted(peer));
+        peers.adopt(peer, FakeLink::create());
+        peers.heard(peer);
+        assert!(peers.is_doubted(peer));
+        assert_eq!(peers.relay_progress(peer, Class::Request).heard, MonoTime::ZERO);
+    }
 
     #[tokio::test]
     async fn losing_one_of_two_silent_connections_does_not_end_an_isolation() {
