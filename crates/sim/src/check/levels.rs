@@ -93,6 +93,15 @@ pub(crate) fn fewest(replicas: &[u8], asked: Asked) -> Option<u16> {
     smallest_counts(replicas, asked).iter().map(|count| sum(count)).min()
 }
 
+/// The level at which `asked` runs: a local one is cluster-wide where its datacenter has none of the `replicas`.
+pub(super) fn widened(replicas: &[u8], (level, local): Asked) -> Asked {
+    match (level, replicas.get(usize::from(local.0)).copied().unwrap_or(0)) {
+        (Level::LocalOne, 0) => (Level::One, local),
+        (Level::LocalQuorum, 0) => (Level::Quorum, local),
+        _ => (level, local),
+    }
+}
+
 /// Whether `count` of `replicas` satisfies `level`.
 pub(crate) fn satisfies(replicas: &[u8], (level, local): Asked, count: &[u8]) -> bool {
     let is_majority = |some: u16, total: u16| 2 * some > total;

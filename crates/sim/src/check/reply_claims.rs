@@ -11,7 +11,7 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::Failure;
 
-use super::levels::{Count, fewest, satisfies};
+use super::levels::{Count, fewest, satisfies, widened};
 use super::promise;
 use super::view::{AckedWrite, KeyView, asked};
 use crate::history::{Op, OpKind, Outcome, Violation};
@@ -33,7 +33,8 @@ pub(super) fn dishonest_counts(view: &KeyView<'_>) -> Vec<Violation> {
 
 fn wrong_count(view: &KeyView<'_>, op: &Op, count: u16) -> Option<String> {
     let (level, all) = (op.level, view.key.all_owners().count());
-    let fewest = view.key.all_counts().filter_map(|counts| fewest(counts, asked(op))).min();
+    let fewest =
+        view.key.all_counts().filter_map(|counts| fewest(counts, widened(counts, asked(op)))).min();
     let Some(fewest) = fewest else {
         return Some(format!("{level} cannot be satisfied by {all} replicas"));
     };
@@ -65,7 +66,8 @@ fn wrong_holders(view: &KeyView<'_>, write: &AckedWrite<'_>) -> Option<String> {
         return Some(format!("{} copies of {dot} were counted; {total} were durable", write.acked));
     }
     let mut counts = view.key.all_counts();
-    let is_enough = counts.any(|counts| satisfies(counts, asked(write.op), &holders));
+    let is_enough =
+        counts.any(|counts| satisfies(counts, widened(counts, asked(write.op)), &holders));
     (!is_enough).then(|| {
         format!("durable copies of {dot} by datacenter: {holders:?}; {} needs more", write.op.level)
     })

@@ -110,7 +110,9 @@ impl View {
             regional: keyspaces
                 .iter()
                 .filter(|keyspace| {
-                    topology.dc_indices().any(|dc| is_absent(keyspace, &topology, dc))
+                    topology
+                        .dc_indices()
+                        .any(|dc| presence(keyspace, &topology, dc) != Presence::Present)
                 })
                 .map(|keyspace| keyspace.id)
                 .collect(),
@@ -206,18 +208,19 @@ impl View {
     }
 
     /// The level at which a request from `dc` runs. A local level becomes cluster-wide where the keyspace has no replica at all.
+    ///
+    /// While `dc` gets its first replicas or loses its last, other requests run at either level. Only `EACH_QUORUM` meets both.
     pub(crate) fn level_from(&self, dc: DcIndex, keyspace: &Name, level: Level) -> Level {
-        let is_widened = || {
-            !self.regional.is_empty()
-                && !seeded_bug(Mutant::LocalLevelNotWidened)
-                && self.keyspace(keyspace).is_some_and(|keyspace| {
-                    self.regional.contains(&keyspace.id) && is_absent(keyspace, &self.topology, dc)
-                })
-        };
-        match level {
-            Level::LocalOne if is_widened() => Level::One,
-            Level::LocalQuorum if is_widened() => Level::Quorum,
-            level => level,
+        if self.regional.is_empty() || !level.is_local() || seeded_bug(Mutant::LocalLevelNotWidened)
+        {
+            return level;
+        }
+        let regional = self.keyspace(keyspace).filter(|found| self.regional.contains(&found.id));
+        match regional.map(|found| (presence(found, &self.topology, dc), found.id.is_serial())) {
+            None | Some((Presence::Present, _)) => level,
+            Some((Presence::Changing, false)) => Level::EachQuorum,
+            Some(_) if level == Level::LocalOne => Level::One,
+            Some(_) => Level::Quorum,
         }
     }
 
@@ -329,11 +332,23 @@ fn tables_by_id(keyspaces: &KeyspaceMap, topology: &Topology) -> VecMap<Keyspace
     tables
 }
 
-/// Whether a set of replicas that requests count has none in `dc`. While the factors are joint, they count two sets.
-fn is_absent(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> bool {
+/// Whether a keyspace has replicas in a datacenter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    Absent,
+    /// The factors are joint, and only one of the two replica sets has any there.
+    Changing,
+}
+
+fn presence(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> Presence {
+    let is_present = keyspace.replicas_in(topology, dc) > 0;
     let next = topology.next_factors(keyspace.id).filter(|next| next.joint.is_some());
-    keyspace.replicas_in(topology, dc) == 0
-        || next.is_some_and(|next| !next.factors.contains_key(&dc))
+    match next.map_or(is_present, |next| next.factors.contains_key(&dc)) {
+        will_be if will_be != is_present => Presence::Changing,
+        true => Presence::Present,
+        false => Presence::Absent,
+    }
 }
 
 #[cfg(test)]
@@ -345,7 +360,25 @@ mod tests {
 
     use super::*;
 
-    #[test]
+        #[test]
+    fn a_local_level_meets_both_replica_sets_while_a_datacenter_loses_its_last_replicas() {
+        let text = include_str!("../../../../../topology/two-dcs.toml");
+        let first = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+        let Keyspace { id, name, .. } = Keyspace::default_for(&first);
+        let factors = first.dcs().iter().map(|dc| dc.name.clone()).zip([1, 0]).collect();
+        let copying = first.after(&[Edit::Replicate { keyspace: id, factors }]).unwrap();
+        let joint = copying.after(&[Edit::JoinKeyspace(id)]).unwrap();
+        let settled = joint.after(&[Edit::SettleKeyspace(id, joint.epoch())]).unwrap();
+        for (topology, abroad) in
+            [(copying, Level::LocalQuorum), (joint, Level::EachQuorum), (settled, Level::Quorum)]
+        {
+            let view = View::new(topology.into(), KeyspaceMap::new(&first));
+            let levels = [0, 1].map(|dc| view.level_from(DcIndex(dc), &name, Level::LocalQuorum));
+            assert_eq!(levels, [Level::LocalQuorum, abroad]);
+        }
+    }
+
+#[test]
     fn a_keyspace_that_arrives_before_its_table_is_open_is_hidden() {
         let text = include_str!("../../../../../topology/single-dc.toml");
         let first = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();

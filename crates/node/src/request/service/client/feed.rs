@@ -152,8 +152,10 @@ impl ClientService {
                 "a change feed cannot be read at {level}; use LOCAL_QUORUM, QUORUM, EACH_QUORUM or ALL"
             ));
         }
-        let level =
-            self.parts.deps.cluster.view().level_from(params.local, &request.keyspace, level);
+        let view = self.parts.deps.cluster.view();
+        // A cursor records its level, so a feed takes the cluster-wide one at once.
+        let is_widened = view.level_from(params.local, &request.keyspace, level) != level;
+        let level = if is_widened { Level::Quorum } else { level };
         let keys = request.keys.clone();
         if keys.prefix.len().max(keys.from.len()).max(keys.to.len().saturating_sub(1))
             > KEY_BYTES_MAX
