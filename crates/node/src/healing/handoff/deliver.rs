@@ -174,6 +174,9 @@ impl Deliverer {
     /// Announces whether hints from the target's outage or overdue ones remain, so that anti-entropy on all nodes can wait for them.
     fn announce(&self, state: OutageBacklog) {
         let inner = &self.handoff.inner;
+        // Hints may themselves wait for a comparison: a replica that has handed over its keys refuses them until the change ends.
+        let is_stuck = self.stall.duration(inner.env.mono()) > REPAIR_WAITS;
+        let state = if is_stuck { OutageBacklog::Waiting } else { state };
         let oldest = self.handoff.waits_since(self.target);
         let remains =
             oldest.is_some_and(|oldest| self.connected_since.is_none_or(|since| oldest <= since));

@@ -1,6 +1,7 @@
 //! Reports hints that are not delivered although their target is connected.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
@@ -31,6 +32,11 @@ impl StallWatch {
         let (name, count) = (inner.cluster.view().label(target), handoff.waiting_for(target));
         let detail = format!("{count} hint(s) for {name} are not being delivered: {cause}");
         inner.conditions.raise(ConditionKind::HintsStalled, &target.to_string(), detail);
+    }
+
+    /// How long hints have waited without any delivery.
+    pub(super) fn duration(&self, now: MonoTime) -> Duration {
+        self.0.lock().map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Notes that a hint was delivered, or that none can be.

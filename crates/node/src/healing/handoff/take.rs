@@ -144,12 +144,14 @@ impl Handoff {
         let began = inner.env.mono();
         let (mut lacks, mut coming) = (Vec::new(), Vec::new());
         let mut unreadable: usize = 0;
+        let keys = keys.iter().map(|key| StoredKey::parse(key.clone()).ok_or_else(malformed));
+        let keys: Vec<StoredKey> = keys.collect::<Result<_, _>>()?;
+        // Refuse before reserving any key, or other senders of that key would wait for a delivery that never comes.
+        if keys.iter().any(|key| self.has_handed_over(key)) {
+            return Ok((HandoffReply::Busy, Vec::new()));
+        }
         for (place, (key, digest)) in (0u16..).zip(keys.iter().zip(digests)) {
-            let key = StoredKey::parse(key.clone()).ok_or_else(malformed)?;
-            if self.has_handed_over(&key) {
-                return Ok((HandoffReply::Busy, Vec::new()));
-            }
-            let held = match inner.replica.read_encoded(&key, ReadSource::Disk) {
+            let held = match inner.replica.read_encoded(key, ReadSource::Disk) {
                 Ok(held) => held,
                 Err(error) => {
                     unreadable += 1;
@@ -177,7 +179,7 @@ impl Handoff {
                 lacks.push(place);
                 continue;
             }
-            match inner.awaited.ask(from, &key, began) {
+            match inner.awaited.ask(from, key, began) {
                 Holder::This => lacks.push(place),
                 Holder::Other => coming.push(place),
                 Holder::None => return Ok((HandoffReply::Busy, Vec::new())),
