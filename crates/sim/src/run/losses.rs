@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::epochs::{Changes, Fate, RETRY_DELAY};
 use super::recovery::{Doing, Operator};
 use super::status::check_status_of_reads;
-use super::visitor::PATIENCE;
+use super::visitor::{PATIENCE, time_for_moves};
 use crate::clients::Control;
 use crate::exec::Owner;
 use crate::history::LossKind;
@@ -230,7 +230,7 @@ pub(super) fn check_losses(world: &mut World, losses: &Losses, changes: &Changes
     if lost.is_empty() {
         return;
     }
-    let end = world.exec.now().after(PATIENCE);
+    let end = world.exec.now().after(time_for_moves(world));
     if losses.is_pending() {
         check_status_of_reads(world);
     }

@@ -55,6 +55,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(super) struct Residents {
     home: (DcIndex, Name),
+    /// The initial replication factor there.
+    factor: u8,
     has_transactions: bool,
     /// The keys of the adopting keyspace that a majority has acknowledged.
     acknowledged: Arc<Mutex<BTreeSet<u64>>>,
@@ -71,6 +73,7 @@ impl Residents {
             .min_by_key(|(_, dc)| u8::MAX - dc.replication_factor)?;
         let residents = Self {
             home: (index, dc.name.clone()),
+            factor: dc.replication_factor,
             has_transactions: data.serial_clients > 0,
             acknowledged: Arc::default(),
         };
@@ -78,11 +81,11 @@ impl Residents {
         for keyspace in
             [RESIDENT, ADOPTING].into_iter().chain(residents.has_transactions.then_some(SERIAL))
         {
-            create(
-                world,
-                keyspace,
-                if keyspace == ADOPTING { KeyspaceSettings::default() } else { residents.rule() },
-            )?;
+            let mut request = CreateKeyspace::new(name(keyspace));
+            if keyspace != ADOPTING {
+                request.settings = residents.rule();
+            }
+            create(world, request)?;
         }
         Some(residents)
     }
@@ -135,7 +138,12 @@ impl Residents {
                 Some((Reply::Changed(Ok(_)) | Reply::Failed(Failure::Invalid(_)), _))
             ) {}
         });
-        create(world, RESIDENT, KeyspaceSettings::default());
+        let mut again = CreateKeyspace::new(name(RESIDENT));
+        if world.plan().workload.factor_changes > 0 {
+            // `default` may have fewer replicas at home by now than the plan's faults need, or none.
+            again.replication_factor = vec![(self.home.1.clone(), self.factor)];
+        }
+        create(world, again);
         write_once(world);
         self.search(world, Search::Decoded);
     }
@@ -251,10 +259,8 @@ fn holds(world: &World) -> bool {
 }
 
 /// Creates a keyspace, and waits until all nodes know it.
-fn create(world: &mut World, keyspace: &str, settings: KeyspaceSettings) -> Option<()> {
-    let mut create = CreateKeyspace::new(name(keyspace));
-    (create.conflict, create.serial, create.settings) =
-        (Conflict::Lww, keyspace == SERIAL, settings);
+fn create(world: &mut World, mut create: CreateKeyspace) -> Option<()> {
+    (create.conflict, create.serial) = (Conflict::Lww, create.name.as_str() == SERIAL);
     let request = Request::Call(Call::new(&create));
     perform(world, async move |mut client| {
         loop {

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::admin::Admin;
 use super::epochs::{Changes, FINISHING, drain_unstarted};
-use super::visitor::PATIENCE;
+use super::visitor::time_for_moves;
 use crate::clients::Control;
 use crate::world::World;
 
@@ -84,7 +84,7 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
         *told.lock() = true;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
-    let end = world.exec.now().after(PATIENCE);
+    let end = world.exec.now().after(time_for_moves(world));
     let have_left = |world: &World| {
         let topologies = world.topologies();
         let mut all = topologies.iter().flat_map(|topology| topology.scaling().dcs());

@@ -14,6 +14,11 @@ use crate::world::World;
 
 /// The time allowed for all nodes to come up after faults have healed, and for reading every key.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+/// The time allowed for moving all partitions of a node. The keyspaces with a residency rule are a placement group of their own, and
+/// a move takes its round trips once for each group.
+pub(super) fn time_for_moves(world: &World) -> Duration {
+    PATIENCE * (1 + u32::from(world.plan().workload.data.resident_pause_ms > 0))
+}
 
 /// The deadline of reads in the liveness phase.
 pub(super) const READ_DEADLINE: Duration = Duration::from_secs(2);
