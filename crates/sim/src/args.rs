@@ -133,14 +133,23 @@ pub(crate) struct RecoverArgs {
 /// The tracing options.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct TraceArgs {
-    /// Print every event of a single run to standard error
+    /// Print every event of a single run, and the logs of its nodes, to standard error
     #[arg(long)]
     pub(crate) trace: bool,
 }
 
 impl TraceArgs {
     pub(crate) fn mode(self) -> Trace {
-        if self.trace { Trace::Print } else { Trace::Hash }
+        if !self.trace {
+            return Trace::Hash;
+        }
+        // The nodes' logs appear among the events. This fails only if they already do.
+        let _ = tracing_subscriber::fmt()
+            .without_time()
+            .with_ansi(false)
+            .with_writer(std::io::stderr)
+            .try_init();
+        Trace::Print
     }
 }
 
