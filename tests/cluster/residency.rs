@@ -100,12 +100,12 @@ async fn a_rule_holds_only_once_the_files_abroad_are_clean() {
     run(&cli, "keyspace create early --kind lww").await.expect_code(0);
     run(&cli, &format!("set {MARKER} {MARKER} -k early --level ALL")).await.expect_code(0);
     run(&cli, "set greeting hello --level ALL").await.expect_code(0);
-    let abroad = cluster.path("us-1");
+    let abroad = cluster.path("us-0");
     assert!(has_marker(&abroad));
     run(&cli, "keyspace alter early --residency eu")
         .await
         .expect_code(0)
-        .expect_words(&["adopting", "us-1"]);
+        .expect_words(&["adopting", "us-0"]);
     until("the replica has left", async || {
         // The default level works in every stage of the change.
         run(&cli, &format!("get {MARKER} -k early")).await.expect_code(0);

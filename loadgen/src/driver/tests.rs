@@ -126,6 +126,7 @@ impl Connection for Node {
                     (KeyspaceMap::new(&topology), self.identity.role.name().clone());
                 Reply::Cluster(ClusterView { topology, keyspaces, answered_by })
             }
+            Request::Features => Reply::Features(wire::Features::OWN),
             Request::Get(_) => Reply::Get { context, cells: Vec::new(), answered: 1 },
             Request::Put(_) => Reply::Put(acknowledged),
             Request::Scan(_) => Reply::Page { items: Vec::new(), cursor: None, examined: 0 },
