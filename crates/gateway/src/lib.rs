@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 mod server;
+mod accept;
 #[doc(hidden)]
 pub mod fuzzing;
 mod http;
@@ -27,6 +28,7 @@ pub mod console;
 mod login;
 mod throttle;
 mod tls;
+mod arrival;
 mod connections;
 mod memory;
 mod per_client;

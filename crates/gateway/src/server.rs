@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +17,9 @@ use atoll_protocol::wire::{
     REDIS_LISTENER, REDIS_TLS_LISTENER,
 };
 use rustix::process::{Resource, getrlimit};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream};
 
+use crate::accept::{self, BACKLOG, accept};
 use crate::connections::{Connections, Slot};
 use crate::console::WebConsole;
 use crate::http::HttpServer;
@@ -27,17 +28,35 @@ use crate::pipeline::{self, Backend};
 use crate::redis::Redis;
 use crate::tls::{ServerCertificate, Tls};
 
-/// Connections that the kernel queues; Linux allows no more by default.
-const BACKLOG: u32 = 4_096;
-
-/// Pause after a failed accept, which usually means that no file descriptor is free.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-
 /// Serves one connection.
 type Serve = Box<dyn Fn(TcpStream, SocketAddr, Slot) -> BoxFuture<'static, ()> + Send>;
 
-/// Starts to serve an accepted connection.
-type Admit = Box<dyn Fn(TcpStream, SocketAddr) + Send>;
+/// The server of one listener.
+struct Listening {
+    serve: Serve,
+    /// Set for HTTP, which refuses sooner once callers give up.
+    http: Option<Arc<HttpServer>>,
+    connections: Arc<Connections>,
+    host: GatewayHost,
+    tasks: Tasks,
+}
+
+impl accept::Server for Listening {
+    fn start(&self, stream: TcpStream, remote: SocketAddr) {
+        self.tasks
+            .spawn("gateway-connection", (self.serve)(stream, remote, self.connections.admit()));
+    }
+
+    fn room(&self) -> usize {
+        let counts = self.connections.counts();
+        counts.limit.saturating_sub(counts.open)
+    }
+
+    fn on_abandoned(&self) {
+        self.host.count_abandoned();
+        self.http.iter().for_each(|http| http.on_abandoned());
+    }
+}
 
 /// Why a gateway cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -148,7 +167,7 @@ impl BoundGateway {
         // HTTP opens last: `atoll dev env` takes it as the sign that all are open.
         for (protocol, address, socket) in sockets.into_iter().rev() {
             let listener = socket
-                .listen(BACKLOG)
+                .listen(BACKLOG.into())
                 .map_err(|source| GatewayError::Listen { address, source })?;
             let tls = tls.clone().filter(|_| !config.plaintext.contains(&protocol));
             let (title, plain, secure) = match protocol {
@@ -168,13 +187,12 @@ impl BoundGateway {
                 if protocol == GatewayProtocol::Http { config.idle_timeout } else { Duration::MAX };
             let connections =
                 Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
-            let serve =
+            let (serve, http) =
                 server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
-            let tasks = tasks.clone();
-            let admit = move |stream, remote| {
-                tasks.spawn("gateway-connection", serve(stream, remote, connections.admit()))
-            };
-            listeners.spawn("gateway-accept", accept(listener, Box::new(admit), listeners.clone()));
+            let server =
+                Listening { serve, http, connections, host: host.clone(), tasks: tasks.clone() };
+            let accepting = accept(listener, server, host.env().clone(), listeners.clone());
+            listeners.spawn("gateway-accept", accepting);
             tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");
         }
         Ok(Gateway { listeners, tasks })
@@ -198,11 +216,13 @@ fn server_for(
     meter: Arc<GatewayMeter>,
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
-) -> Serve {
+) -> (Serve, Option<Arc<HttpServer>>) {
     let config = Arc::new(config.clone());
-    match protocol {
+    let mut http = None;
+    let serve: Serve = match protocol {
         GatewayProtocol::Http => {
             let server = Arc::new(HttpServer::new(&config, console, host, meter, tls, tasks));
+            http = Some(server.clone());
             Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
         }
         GatewayProtocol::Redis => {
@@ -233,7 +253,8 @@ fn server_for(
                 Box::pin(pipeline::serve(backend.clone(), memcached, tcp, remote, slot))
             })
         }
-    }
+    };
+    (serve, http)
 }
 
 /// `wanted`, but all listeners together get at most half of the file descriptors: the storage engine must never run out.
@@ -250,37 +271,4 @@ fn connection_limit(wanted: usize, listeners: usize) -> usize {
         );
     }
     limit
-}
-
-/// Accepts connections until `listeners` stop, and then those that the kernel has queued.
-async fn accept(listener: TcpListener, admit: Admit, listeners: Tasks) {
-    let mut stopped = pin!(listeners.cancelled());
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = &mut stopped => break,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, remote)) => {
-                admit(stream, remote);
-                // Lets this connection authenticate, and an evicted one close, before the next one is accepted.
-                tokio::task::yield_now().await;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "the gateway cannot accept a connection");
-                tokio::time::sleep(ACCEPT_RETRY).await;
-            }
-        }
-    }
-    // Closing a listener resets its queued connections, whose clients may have sent requests.
-    let Ok(listener) = listener.into_std() else { return };
-    let queued: Vec<_> = (0..BACKLOG).map_while(|_| listener.accept().ok()).collect();
-    drop(listener);
-    for (stream, remote) in queued {
-        if let Ok(stream) = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream))
-        {
-            admit(stream, remote);
-        }
-    }
 }

@@ -55,6 +55,14 @@ pub(crate) struct Tls {
     key: RwLock<Arc<CertifiedKey>>,
 }
 
+/// Saves the handshake for a client that has already closed its side. It cannot complete it, so it has sent no request.
+pub(crate) fn check_open(tcp: &tokio::net::TcpStream) -> std::io::Result<()> {
+    if atoll_platform::TcpInput::of(tcp).has_ended {
+        return Err(std::io::ErrorKind::ConnectionAborted.into());
+    }
+    Ok(())
+}
+
 /// Verifies a client certificate as the node does, but only if there is one.
 #[derive(Debug)]
 struct Optional(PeerVerifier);

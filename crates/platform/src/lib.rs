@@ -10,6 +10,7 @@
 
 mod priority;
 pub mod process;
+mod tcp;
 
 use std::fs::File;
 use std::num::NonZeroU64;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 pub use priority::{cpu_wait, has_yielded, lower_thread_priority, yield_if_low_priority};
+pub use tcp::TcpInput;
 
 /// Whether this build uses the features of Linux.
 pub const USES_LINUX: bool = cfg!(target_os = "linux") && option_env!("ATOLL_PORTABLE").is_none();

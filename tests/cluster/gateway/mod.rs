@@ -13,6 +13,7 @@ mod quotas;
 mod sessions;
 mod types;
 mod updates;
+mod waiting;
 
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};

@@ -21,9 +21,11 @@ use super::hang_up::HangUp;
 use super::origin::Origins;
 use super::preconditions::IDEMPOTENCY_KEY;
 use super::problem::{Code, Problem};
+use super::queue::RequestQueue;
 use super::reply::{IGNORED, Reply};
 use super::session_tokens::SessionTokens;
 use super::sessions::{self, SESSION_PREFIX};
+use crate::arrival::Arrival;
 use crate::connections::Slot;
 use crate::login::{Caller, LoginError, Logins};
 use crate::memory::{Budget, Exhausted, Reservation};
@@ -43,6 +45,7 @@ pub(super) struct Peer {
     pub(super) caller: Caller,
     pub(super) slot: Arc<Slot>,
     pub(super) hang_up: HangUp,
+    pub(super) arrival: Arc<Arrival>,
 }
 
 impl Peer {
@@ -58,7 +61,8 @@ pub(super) struct Received {
     pub(super) started: MonoTime,
     /// The header that the response reports as ignored. A route that enforces it clears this.
     pub(super) ignored: Option<&'static str>,
-    has_body: bool,
+    /// Whether a part of its body may be unread.
+    pub(super) has_body: bool,
 }
 
 pub(super) struct Api {
@@ -70,7 +74,8 @@ pub(super) struct Api {
     pub(super) closes_at: OnceLock<MonoTime>,
     buffers: Budget,
     public_buffers: Budget,
-    meter: Arc<GatewayMeter>,
+    pub(super) meter: Arc<GatewayMeter>,
+    pub(super) queue: RequestQueue,
 }
 
 impl Api {
@@ -90,6 +95,7 @@ impl Api {
             buffers: Budget::new(BUFFER_BYTES),
             closes_at: OnceLock::new(),
             public_buffers: Budget::new(PUBLIC_BUFFER_BYTES),
+            queue: RequestQueue::new(host.env().clone()),
             host,
             meter,
         }
@@ -159,7 +165,9 @@ impl Api {
             Ok(reply) => reply,
             Err(problem) => Box::pin(self.refusal(problem, &mut request)).await,
         };
-        self.meter.record(operation, reply.result, self.host.env().mono().since(request.started));
+        let now = self.host.env().mono();
+        Peer::of(&request.head).arrival.note(now);
+        self.meter.record(operation, reply.result, now.since(request.started));
         reply.with(IGNORED, request.ignored.map(str::to_owned)).into_response()
     }
 

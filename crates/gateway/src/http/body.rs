@@ -21,9 +21,10 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits for the end of an unwanted body. An earlier response resets an HTTP/2 stream, and some clients then lose the response.
-pub(super) async fn discard(body: &mut Body) {
+/// Returns whether it has ended.
+pub(super) async fn discard(body: &mut Body) -> bool {
     let ended = async { while let Some(Ok(_)) = body.frame().await {} };
-    let _ = tokio::time::timeout(DISCARD_TIMEOUT, ended).await;
+    tokio::time::timeout(DISCARD_TIMEOUT, ended).await.is_ok()
 }
 
 /// Refuses headers that would change the meaning of a write if they were honoured.

@@ -1,5 +1,6 @@
 //! One HTTP connection: TLS, the choice between HTTP/1.1 and HTTP/2, and a close that loses no response.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -13,7 +14,9 @@ use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
 use atoll_protocol::time::MonoTime;
 use axum::Router;
-use futures_util::TryFutureExt;
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::FutureExt;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
@@ -29,6 +32,7 @@ use super::api::{Api, Peer};
 use super::corked::Corked;
 use super::hang_up::{HangUp, ReadAhead};
 use super::router::router;
+use crate::arrival::{Arrival, Timed};
 use crate::connections::Slot;
 use crate::console::WebConsole;
 use crate::login::Caller;
@@ -83,7 +87,19 @@ impl HttpServer {
         let env = host.env().clone();
         let api = Arc::new(Api::new(config, host, meter, tls.clone()));
         let router = router(api.clone(), console, &tasks);
+        let (counted, stopping) = (api.clone(), tasks.clone());
+        tasks.spawn("gateway-queue", async move {
+            tokio::select! {
+                () = counted.queue.run() => {}
+                () = stopping.cancelled() => counted.queue.open(),
+            }
+        });
         Self { router, api, tls, tasks, env }
+    }
+
+    /// Reports that a caller has closed its connection before that could start.
+    pub(crate) fn on_abandoned(&self) {
+        self.api.queue.on_abandoned();
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -120,8 +136,10 @@ impl HttpServer {
         slot: &Arc<Slot>,
     ) -> io::Result<()> {
         tcp.set_nodelay(true)?;
+        let arrival = Arc::<Arrival>::default();
         let peer = |chain| {
             Arc::new(Peer {
+                arrival: arrival.clone(),
                 caller: Caller::new(remote, chain),
                 slot: slot.clone(),
                 hang_up: HangUp::default(),
@@ -129,11 +147,19 @@ impl HttpServer {
         };
         let Some(tls) = &self.tls else {
             let version = if first == *b"PRI" { Version::Http2 } else { Version::Http1 };
-            return self.exchange(tcp, version, peer(Vec::new())).await;
+            return self
+                .exchange(
+                    &mut Timed::new(tcp, &self.env, arrival.clone()),
+                    version,
+                    peer(Vec::new()),
+                )
+                .await;
         };
         if first.iter().all(u8::is_ascii_uppercase) {
             return tcp.write_all(USE_TLS).await;
         }
+        crate::tls::check_open(tcp)?;
+        let tcp = Timed::new(tcp, &self.env, arrival.clone());
         let mut stream = self
             .unless_closing(slot, Box::pin(tls.acceptor(ALPN).accept(tcp)))
             .await
@@ -152,15 +178,11 @@ impl HttpServer {
         peer: Arc<Peer>,
     ) -> io::Result<()> {
         let (server, extension) = (self.clone(), peer.clone());
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(extension.clone());
-            let server = server.clone();
-            server.router.clone().call(request).map_ok(move |mut response| {
-                if version == Version::Http1 && server.api.closes_at.get().is_some() {
-                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-                }
-                response
-            })
+        let service = service_fn(move |request: Request<Incoming>| {
+            server
+                .clone()
+                .answer(extension.clone(), version, request.map(Body::new))
+                .map(Ok::<_, Infallible>)
         });
         let closing = pin!(self.closing_of(&peer, version));
         match version {
@@ -190,6 +212,30 @@ impl HttpServer {
                     .await
             }
         }
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        peer: Arc<Peer>,
+        version: Version,
+        mut request: Request<Body>,
+    ) -> Response {
+        let admitted = if self.api.queue.try_start() {
+            Ok(())
+        } else {
+            Box::pin(self.api.await_turn(&peer, &mut request)).await
+        };
+        let Ok(mut response) = match admitted {
+            Ok(()) => {
+                request.extensions_mut().insert(peer);
+                self.router.clone().call(request).await
+            }
+            Err(refusal) => Ok(refusal),
+        };
+        if version == Version::Http1 && self.api.closes_at.get().is_some() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 
     async fn unless_closing<T>(

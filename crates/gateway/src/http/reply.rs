@@ -25,6 +25,7 @@ pub(super) const IGNORED: HeaderName = HeaderName::from_static("atoll-ignored");
 pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("atoll-expires-at");
 
 /// A response whose body is complete.
+#[derive(Clone)]
 pub(super) struct Reply {
     status: StatusCode,
     headers: HeaderMap,

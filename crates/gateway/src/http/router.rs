@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use atoll_client::{Client, Name};
 use atoll_node::runtime::tasks::Tasks;
 use atoll_protocol::identity::Role;
+
 use axum::Router;
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
@@ -74,7 +75,7 @@ impl Api {
     }
 
     async fn answer(&self, endpoint: Endpoint, request: &mut Received) -> Result<Reply, Problem> {
-        let Received { head, body, started, ignored, .. } = request;
+        let Received { head, body, started, ignored, has_body } = request;
         // Whether the header has an effect here depends on the keyspace.
         let undecided: Option<&'static str> =
             ignored.take_if(|_| endpoint.operation.takes_request_id());
@@ -99,6 +100,8 @@ impl Api {
         } else {
             Box::pin(body::read(body, operation.body_bytes_max(), &mut memory)).await?
         };
+        *has_body = false;
+        self.charge_wait(operation, &mut options, head)?;
         let _executing = peer.slot.execute();
         let login = Login { peer, client: self.logins.client(role.clone()).await?, role };
         let reply =

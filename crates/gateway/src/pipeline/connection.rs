@@ -100,6 +100,7 @@ async fn accept<P: Protocol>(
         linger(&mut tcp).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
+    crate::tls::check_open(&tcp)?;
     let accepted = tls.acceptor(&[]).accept(tcp).await;
     let stream = Box::new(
         accepted.inspect_err(|error| backend.logins.record_failed_handshake(remote, error))?,

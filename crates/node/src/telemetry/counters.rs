@@ -48,7 +48,7 @@ counters! {
     RemoteRequestsShed = "remote_requests_shed", Count, "atoll.admission.remote_requests_shed" "{request}";
     /// Reads and writes that were refused because of the queue for this node's disk.
     DiskRequestsShed = "disk_requests_shed", Count, "atoll.admission.disk_requests_shed" "{request}";
-    /// Requests for this node that SDKs refused without sending them, as they have reported.
+    /// Requests for this node that SDKs refused without sending them, and connections that callers closed while they waited for a gateway.
     ShedByClients = "shed_by_clients", Count, "atoll.admission.shed_by_clients" "{request}";
     /// Changes of serial keys that this node decided, including failed conditions.
     SerialChanges = "serial_changes", Count, "atoll.serial.changes" "{change}";

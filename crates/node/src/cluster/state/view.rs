@@ -360,7 +360,7 @@ mod tests {
 
     use super::*;
 
-        #[test]
+    #[test]
     fn a_local_level_meets_both_replica_sets_while_a_datacenter_loses_its_last_replicas() {
         let text = include_str!("../../../../../topology/two-dcs.toml");
         let first = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
@@ -378,7 +378,7 @@ mod tests {
         }
     }
 
-#[test]
+    #[test]
     fn a_keyspace_that_arrives_before_its_table_is_open_is_hidden() {
         let text = include_str!("../../../../../topology/single-dc.toml");
         let first = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();

@@ -126,6 +126,21 @@ impl GatewayHost {
         self.service.upgrade_status(topology)
     }
 
+    /// Counts a request that a gateway has refused because it had waited too long to be read. `right` is what it needed.
+    pub fn count_expired(&self, right: atoll_protocol::topology::Right) {
+        use crate::telemetry::counters::Counter::{ReadsShed, WritesShed};
+        self.deps.replica.counters().increment(if right == atoll_protocol::topology::Right::Read {
+            ReadsShed
+        } else {
+            WritesShed
+        });
+    }
+
+    /// Counts a connection that its caller has closed before a gateway had CPU time for it.
+    pub fn count_abandoned(&self) {
+        self.deps.replica.counters().increment(crate::telemetry::counters::Counter::ShedByClients);
+    }
+
     /// Whether `caller` may know that `keyspace` exists.
     pub fn may_see(&self, caller: &Role, keyspace: KeyspaceId) -> bool {
         self.service.may_see(&Identity { cluster: self.cluster(), role: caller.clone() }, keyspace)

@@ -1,0 +1,130 @@
+//! Counts the wait of a request for the gateway against its timeout, and refuses it if too little remains.
+//!
+//! Refusals compete with the admitted requests for CPU time. So the [queue](super::queue) comes before routing and login, and its
+//! response is prepared. Reports, feeds and the console never wait in it.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use atoll_protocol::topology::Right;
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::response::Response;
+use hyper::Version;
+use hyper::header::{CONNECTION, EXPECT};
+use hyper::http::request::Parts;
+
+use super::api::{Api, Peer};
+use super::body;
+use super::endpoints::{ENDPOINTS, Endpoint, Operation};
+use super::params::Options;
+use super::problem::{Code, Problem};
+use super::queue::Budget;
+use super::reply::Reply;
+
+/// The SDK's default timeouts. That of a batch is an atomic one's.
+const KEY_TIMEOUT: Duration = Duration::from_secs(1);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
+
+static REFUSAL: LazyLock<Reply> = LazyLock::new(|| refusal().into());
+
+/// How long a request had waited when it left the queue; an extension of such a request.
+#[derive(Clone, Copy)]
+struct Queued(Duration);
+
+fn refusal() -> Problem {
+    let detail = "not started: the request has waited too long for the gateway, whose CPU is saturated; retry later";
+    Problem::new(Code::Overloaded, detail)
+}
+
+/// `None` for an operation that is exempt.
+fn default_timeout(operation: Operation) -> Option<Duration> {
+    match operation {
+        Operation::Changes | Operation::Keyspaces | Operation::Keyspace | Operation::Status => None,
+        Operation::Scan => Some(SCAN_TIMEOUT),
+        Operation::Batch => Some(BATCH_TIMEOUT),
+        _ => Some(KEY_TIMEOUT),
+    }
+}
+
+/// The operation on a keyspace that `request` asks for, and its timeout; `None` if it is exempt or invalid.
+fn classify(request: &Request) -> Option<(Operation, Duration)> {
+    let (_, rest) = request.uri().path().strip_prefix("/v1/keyspaces/")?.split_once('/')?;
+    let route = rest.split_once('/').map_or(rest, |(route, _)| route);
+    let is_meant = |endpoint: &&Endpoint| {
+        let own = endpoint.path.strip_prefix("/v1/keyspaces/{keyspace}/");
+        own == Some(route) && endpoint.operation.method() == request.method()
+    };
+    let endpoint = ENDPOINTS.iter().find(is_meant)?;
+    let default = default_timeout(endpoint.operation)?;
+    let query = request.uri().query().unwrap_or_default();
+    if !query.contains("timeout") && !request.headers().contains_key("atoll-timeout") {
+        return Some((endpoint.operation, default));
+    }
+    let options = Options::parse(endpoint.params(), query, request.headers()).ok()?;
+    Some((endpoint.operation, options.timeout.unwrap_or(default)))
+}
+
+impl Api {
+    /// Waits until `request` may start, for which this round has had no room.
+    ///
+    /// # Errors
+    /// The response to a request that is refused.
+    pub(super) async fn await_turn(
+        &self,
+        peer: &Peer,
+        request: &mut Request,
+    ) -> Result<(), Response> {
+        let Some((operation, timeout)) = classify(request) else { return Ok(()) };
+        let (env, arrived) = (self.host.env(), peer.arrival.time());
+        // A connection with a queued request is not idle.
+        let _executing = peer.slot.execute();
+        if self.queue.wait(peer.slot.owner(), Budget { arrived, timeout }).await {
+            request.extensions_mut().insert(Queued(env.mono().since(arrived)));
+            return Ok(());
+        }
+        self.count_refusal(operation);
+        let mut reply = REFUSAL.clone();
+        let is_read = request.body().is_end_stream()
+            || !request.headers().contains_key(EXPECT) && body::discard(request.body_mut()).await;
+        if !is_read && request.version() < Version::HTTP_2 {
+            *request.body_mut() = Body::empty();
+            reply = reply.with(CONNECTION, "close".to_owned());
+        }
+        let now = env.mono();
+        peer.arrival.note(now);
+        self.meter.record(operation.name(), reply.result, now.since(arrived));
+        Err(reply.into_response())
+    }
+
+    /// Shortens the timeout in `options` by the time for which the request has waited to be accepted, read and started.
+    pub(super) fn charge_wait(
+        &self,
+        operation: Operation,
+        options: &mut Options,
+        head: &Parts,
+    ) -> Result<(), Problem> {
+        let queued = head.extensions.get().map_or(Duration::ZERO, |Queued(waited)| *waited);
+        let waited = Peer::of(head).arrival.waited(self.host.env().mono()).max(queued);
+        let Some(default) = default_timeout(operation).filter(|_| !waited.is_zero()) else {
+            return Ok(());
+        };
+        let timeout = options.timeout.unwrap_or(default);
+        let left = timeout.saturating_sub(waited);
+        if left < timeout / 8 {
+            self.count_refusal(operation);
+            return Err(refusal());
+        }
+        // The timeout of a batch applies to each of its operations.
+        if operation != Operation::Batch {
+            options.timeout = Some(left);
+        }
+        Ok(())
+    }
+
+    fn count_refusal(&self, operation: Operation) {
+        let is_read = operation.method().is_safe();
+        self.host.count_expired(if is_read { Right::Read } else { Right::Write });
+    }
+}
