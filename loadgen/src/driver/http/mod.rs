@@ -1,6 +1,8 @@
 //! Drives Atoll's HTTP gateway. Like most of its users, it keeps no contexts between requests.
 
 mod transport;
+mod connection;
+mod message;
 mod documents;
 
 use std::time::Duration;
@@ -10,9 +12,8 @@ use atoll_client::{Context, ErrorKind, Level};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
-use reqwest::header::{CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH};
-use reqwest::{Method, RequestBuilder};
+use futures_util::future::BoxFuture;
+use hyper::header::HeaderName;
 use serde_json::{Value, json};
 
 use super::support::{KeyspaceKind, SETUP_TIMEOUT, check_keyspace, unusable};
@@ -24,7 +25,8 @@ use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::plan::Plan;
 use documents::{Item, Keyspace, Page, Status, decode};
-use transport::{Lease, Response, Transport};
+use message::{Headers, Request};
+use transport::{Answer, Lease, Transport};
 
 const CONTEXT: &str = "atoll-context";
 
@@ -34,7 +36,8 @@ pub(super) struct Http {
     keyspace: String,
     kind: KeyspaceKind,
     timeout: Duration,
-    /// The TTL of writes, as the API spells it.
+    /// The timeout, and the TTL of writes, as the API spells them.
+    timeout_text: String,
     ttl: Option<String>,
     default_ttl: Option<Duration>,
 }
@@ -46,12 +49,9 @@ impl Http {
         connections: usize,
     ) -> Result<Self, Error> {
         let transport = Transport::new(endpoint, &plan.target.tls, connections)?;
-        let describe = || {
-            let request =
-                transport.request(Method::GET, &["keyspaces", &plan.target.keyspace], &[]);
-            transport.fetch::<Keyspace>(request, Read, SETUP_TIMEOUT)
-        };
-        let keyspace = describe().await.map_err(|failure| unusable(endpoint, &failure))?;
+        let request = transport.request("GET", ["keyspaces", &plan.target.keyspace], &[]);
+        let keyspace = transport.fetch::<Keyspace>(request, Read, SETUP_TIMEOUT).await;
+        let keyspace = keyspace.map_err(|failure| unusable(endpoint, &failure))?;
         let kind = match keyspace.conflict.as_str() {
             "serial" => KeyspaceKind::Serial,
             _ if keyspace.data_types => KeyspaceKind::Merged,
@@ -61,38 +61,43 @@ impl Http {
             .grouping
             .and_then(|text| text.strip_prefix("first ")?.split(' ').next()?.parse().ok());
         check_keyspace(plan, kind, group_bytes)?;
-        // Concurrent requests open the connections. One that fails here is opened when it is needed.
-        join_all((0..connections).map(|_| describe())).await;
-        Ok(Self {
+        let this = Self {
             transport,
             keyspace: plan.target.keyspace.clone(),
             kind,
             timeout: plan.target.deadline(),
+            timeout_text: format!("{}ms", plan.target.deadline().as_millis().max(1)),
             ttl: plan.workload.ttl_millis.map(|millis| format!("{millis}ms")),
             default_ttl: keyspace.ttl_seconds.and_then(|ttl| Duration::try_from_secs_f64(ttl).ok()),
-        })
+        };
+        // A get from one replica is the cheapest request that logs in. Its result does not matter.
+        let key = plan.workload.key_format.text(0);
+        let first = || this.request("GET", &["keys", &key], &[], Level::LocalOne);
+        this.transport.open(connections, first).await;
+        Ok(this)
     }
 
     /// A request for the `path` below the keyspace.
     fn request(
         &self,
-        method: Method,
+        method: &str,
         path: &[&str],
         query: &[(&str, &str)],
         level: Level,
-    ) -> RequestBuilder {
-        let path = [&["keyspaces", &self.keyspace], path].concat();
-        let timeout = format!("{}ms", self.timeout.as_millis().max(1));
-        let request = self.transport.request(method, &path, query);
-        request.header("atoll-level", level.to_string()).header("atoll-timeout", timeout)
+    ) -> Request {
+        let path = ["keyspaces", &self.keyspace].into_iter().chain(path.iter().copied());
+        let request = self.transport.request(method, path, query);
+        request
+            .header(const { HeaderName::from_static("atoll-level") }, level.to_string())
+            .header(const { HeaderName::from_static("atoll-timeout") }, &self.timeout_text)
     }
 
-    fn with_ttl(&self, request: RequestBuilder) -> RequestBuilder {
+    fn with_ttl(&self, request: Request) -> Request {
         self.ttl.iter().fold(request, |request, ttl| request.header("atoll-ttl", ttl))
     }
 
-    fn put_request(&self, key: &str, value: Bytes, level: Level) -> RequestBuilder {
-        self.with_ttl(self.request(Method::PUT, &["keys", key], &[], level)).body(value)
+    fn put_request(&self, key: &str, value: Bytes, level: Level) -> Request {
+        self.with_ttl(self.request("PUT", &["keys", key], &[], level)).body(value)
     }
 
     async fn read(
@@ -100,9 +105,9 @@ impl Http {
         key: &str,
         level: Level,
         lease: &Lease<'_>,
-    ) -> Result<(Vec<Bytes>, HeaderMap), Failure> {
-        let request = self.request(Method::GET, &["keys", key], &[], level);
-        let Response { headers, body } = lease.send(request, Read).await?;
+    ) -> Result<(Vec<Bytes>, Headers), Failure> {
+        let request = self.request("GET", &["keys", key], &[], level);
+        let Answer { headers, body } = lease.send(request, Read).await?;
         match body {
             Ok(value) => Ok((vec![value], headers)),
             Err(problem) if ["key-not-found", "siblings"].contains(&problem.code.as_str()) => {
@@ -112,8 +117,8 @@ impl Http {
         }
     }
 
-    async fn write(request: RequestBuilder, lease: &Lease<'_>) -> Result<Stored, Failure> {
-        let Response { headers, body } = lease.send(request, Write).await?;
+    async fn write(request: Request, lease: &Lease<'_>) -> Result<Stored, Failure> {
+        let Answer { headers, body } = lease.send(request, Write).await?;
         body?;
         let has_siblings = headers.get("atoll-siblings").is_some_and(|count| count != "1");
         Ok(Stored { context: None, has_siblings })
@@ -129,9 +134,9 @@ impl Http {
         for round in 1..=UPDATE_ROUNDS_MAX {
             let (values, headers) = self.read(key, level, lease).await?;
             let put = self.put_request(key, next(values.iter().map(Bytes::len).sum()), level);
-            let put = match (self.kind, headers.get(ETAG), headers.get(CONTEXT)) {
-                (KeyspaceKind::Serial, Some(version), _) => put.header(IF_MATCH, version),
-                (KeyspaceKind::Serial, None, _) => put.header(IF_NONE_MATCH, "*"),
+            let put = match (self.kind, headers.get("etag"), headers.get(CONTEXT)) {
+                (KeyspaceKind::Serial, Some(version), _) => put.header("if-match", version),
+                (KeyspaceKind::Serial, None, _) => put.header("if-none-match", "*"),
                 (_, _, Some(context)) => put.header(CONTEXT, context),
                 (_, _, None) => return Err(Failure::malformed("no context")),
             };
@@ -151,10 +156,10 @@ impl Http {
         level: Level,
     ) -> Result<impl Iterator<Item = Result<Item, Failure>>, Failure> {
         let body = json!({ "operations": operations }).to_string();
-        let request = self
-            .request(Method::POST, &["batch"], &[], level)
-            .header(CONTENT_TYPE, "application/json");
-        let page: Page = self.transport.fetch(request.body(body), operation, self.timeout).await?;
+        let request =
+            self.request("POST", &["batch"], &[], level).header("content-type", "application/json");
+        let page: Page =
+            self.transport.fetch(request.body(body.into()), operation, self.timeout).await?;
         Ok(page
             .items
             .into_iter()
@@ -202,14 +207,15 @@ impl Driver for Http {
         _: Option<Context>,
         level: Level,
     ) -> Reply<'a, Option<Stored>> {
-        let request = self.request(Method::DELETE, &["keys", key], &[], level);
+        let request = self.request("DELETE", &["keys", key], &[], level);
         Box::pin(async move {
             Self::write(request, &self.transport.lease(self.timeout).await?).await.map(Some)
         })
     }
 
     fn add<'a>(&'a self, key: &'a str, level: Level) -> Reply<'a, ()> {
-        let request = self.with_ttl(self.request(Method::POST, &["add", key], &[], level));
+        let request = self.with_ttl(self.request("POST", &["add", key], &[], level));
+        let request = request.body(Bytes::new());
         Box::pin(async move {
             Self::write(request, &self.transport.lease(self.timeout).await?).await.map(drop)
         })
@@ -220,10 +226,13 @@ impl Driver for Http {
             [(from, -1), (to, 1)].map(|(key, by)| json!({ "op": "add", "key": key, "by": by }));
         let body = json!({ "atomic": true, "operations": operations }).to_string();
         let request = self
-            .request(Method::POST, &["batch"], &[], Level::Quorum)
-            .header(CONTENT_TYPE, "application/json");
+            .request("POST", &["batch"], &[], Level::Quorum)
+            .header("content-type", "application/json");
         Box::pin(async move {
-            self.transport.fetch::<Page>(request.body(body), Write, self.timeout).await.map(drop)
+            self.transport
+                .fetch::<Page>(request.body(body.into()), Write, self.timeout)
+                .await
+                .map(drop)
         })
     }
 
@@ -238,7 +247,7 @@ impl Driver for Http {
                 let mut query =
                     vec![("prefix", range.group), ("from", range.from), ("to", range.to)];
                 query.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
-                let request = self.request(Method::GET, &["scan"], &query, level);
+                let request = self.request("GET", &["scan"], &query, level);
                 let page: Page = self.transport.fetch(request, Read, self.timeout).await?;
                 for item in page.items {
                     found.push((item.key.into(), decode(item.values)?));
@@ -282,7 +291,7 @@ impl Driver for Http {
 
     fn nodes_up(&self) -> BoxFuture<'_, Option<usize>> {
         Box::pin(async {
-            let request = self.transport.request(Method::GET, &["status"], &[]);
+            let request = self.transport.request("GET", ["status"], &[]);
             let status: Status = self.transport.fetch(request, Read, SETUP_TIMEOUT).await.ok()?;
             Some(status.nodes.iter().filter(|node| node.up).count())
         })
