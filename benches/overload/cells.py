@@ -20,6 +20,8 @@ class Cell:
     link_kbit: int = 0
     partitions: int = 64
     is_default: bool = True
+    # Set only for callers that reconnect: the scheme of their URL.
+    scheme: str = ""
 
     @property
     def name(self) -> str:
@@ -47,11 +49,17 @@ CELLS = [
 
 CLOSED_CELLS = [
     *(cell for cell in CELLS if cell.limit != "cpu" and cell.workload != "http"),
+    *(cell for cell in CELLS if cell.name == "cpu-http"),
     Cell("disk", "batch", sync_ms=200),
     Cell("disk", "pipeline", sync_ms=100),
     # With larger values, release 40105c18 has errors too, which removes the target.
     Cell("link", "batch", value_bytes=400, link_kbit=4000),
     Cell("link", "pipeline", value_bytes=700, link_kbit=4000),
+]
+
+RECONNECTING_CELLS = [
+    Cell("cpu", scheme, cores=0.05, partitions=16, scheme=scheme)
+    for scheme in ("http", "https", "redis", "rediss", "memcached")
 ]
 
 # Moving a partition takes several syncs, which `--haste` does not shorten.

@@ -27,6 +27,9 @@ STATUS_SECONDS_MAX = 6
 UNCACHED = (
     '[storage]\ncache_bytes = 0\nmemtable_bytes_max = "1MiB"\nscrub_bytes_per_second_max = 0\n'
 )
+# The gateway of each scheme with TLS.
+TLS_SCHEMES = {"https": "http", "rediss": "redis"}
+GATEWAY_TLS = 'certificate = "../certs/gateway.crt"\nkey = "../certs/gateway.key"\n'
 
 _cluster_numbers = itertools.count()
 
@@ -70,6 +73,13 @@ class LimitedCluster(Cluster):
         self.disk_times.write_bytes(struct.pack("qq", 0, 0))
         dcs = ["eu", "us"] if self.cell.link_kbit else ["eu"]
         self.founders = self.found(dict.fromkeys(dcs, NODES_PER_DC), self.cell.partitions)
+        if self.cell.scheme in TLS_SCHEMES:
+            subprocess.run(
+                [self.program, "cert", "gateway", "127.0.0.1", "--ca-dir", self.out / "certs"],
+                env=self.env,
+                capture_output=True,
+                check=True,
+            )
         for node in self.founders:
             self.configure(node)
         self.start(self.nodes)
@@ -78,6 +88,8 @@ class LimitedCluster(Cluster):
             self.wait_finalized()
         if self.cell.workload == "pipeline":
             self.atoll("redis", "create", "0", KEYSPACE, "--pipelines", "concurrent")
+        elif self.cell.scheme:
+            self.atoll("redis", "create", "0", KEYSPACE, "--kind", "lww")
         else:
             conflict = "serial" if self.cell.workload == "serial" else "siblings"
             self.atoll("keyspace", "create", KEYSPACE, "--conflict", conflict)
@@ -89,7 +101,10 @@ class LimitedCluster(Cluster):
             if self.cell.workload == "pipeline":
                 config.write(f'[gateway]\nredis = "{node.address}"\nredis_client = "bench"\n')
             else:
-                config.write(f'[gateway]\nhttp = "{node.address}"\n')
+                scheme = self.cell.scheme or "http"
+                config.write(f'[gateway]\n{TLS_SCHEMES.get(scheme, scheme)} = "{node.address}"\n')
+                config.write('memcached_client = "bench"\n' if scheme == "memcached" else "")
+                config.write(GATEWAY_TLS if scheme in TLS_SCHEMES else "")
             config.write(UNCACHED if self.cell.workload == "get" else "")
 
     def node_command(self, node: Node) -> list[str | Path]:
