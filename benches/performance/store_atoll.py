@@ -103,9 +103,10 @@ class Atoll:
         """The output of `atoll dev`."""
         return self.command("dev", *arguments, "--dir", self.home)
 
-    def exports(self) -> dict[str, str]:
+    def exports(self, *options: str) -> dict[str, str]:
         """The URLs and the password. The first call creates the Redis databases."""
-        return dict(word.split("=", 1) for word in shlex.split(self.dev("env")) if "=" in word)
+        words = shlex.split(self.dev("env", *options))
+        return dict(word.split("=", 1) for word in words if "=" in word)
 
     def timed(self, records: int, *arguments: str | Path) -> Sample:
         """Measures a command that handles this many records."""

@@ -62,14 +62,16 @@ class RedisClient:
 
 def durable_redis(stack: ExitStack) -> RedisClient:
     """A new Redis that syncs every write."""
-    [port] = free_ports(1)
-    # A rewrite of its log would take CPU time from Atoll's turn.
-    log = "--appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0"
-    command = f"redis-server --bind 127.0.0.1 --port {port} {log}".split()
-    command += ["--dir", str(scratch(stack)), "--save", ""]
-    process = stack.enter_context(server(command, "Ready to accept"))
-    register(stack, lambda: [process.pid])
-    return RedisClient(["-p", str(port)], [process.pid])
+    port, pid = _start_durable(stack)
+    client = RedisClient(["-p", str(port)], [pid])
+    register(stack, lambda: client.pids)
+    return client
+
+
+def add_replica(stack: ExitStack, primary: RedisClient, port: int) -> None:
+    """Starts a durable replica that reaches `primary` at `port`, and counts as a part of it."""
+    _, pid = _start_durable(stack, "--replicaof", "127.0.0.1", str(port))
+    primary.pids.append(pid)
 
 
 def redis_gets(stack: ExitStack, name: str) -> Shapes:
@@ -138,3 +140,13 @@ def memcached_gets(stack: ExitStack) -> Shapes:
             tell("version")
             break
     return {f"-c {count} -d {IN_FLIGHT // count}": partial(send, count) for count in (1, 2, 4)}
+
+
+def _start_durable(stack: ExitStack, *options: str) -> tuple[int, int]:
+    """The port and the process of a new Redis."""
+    [port] = free_ports(1)
+    # A rewrite of its log would take CPU time from Atoll's turn.
+    log = "--appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0"
+    command = f"redis-server --bind 127.0.0.1 --port {port} {log}".split()
+    command += ["--dir", str(scratch(stack)), "--save", "", *options]
+    return port, stack.enter_context(server(command, "Ready to accept")).pid
