@@ -49,5 +49,6 @@ fn votes_avoid_a_node_that_has_just_died() {
 #[ignore = "slow"]
 fn a_table_is_quarantined_while_a_replica_is_down() {
     SavedPlan::load(include_str!("quarantine_across_a_power_loss.json"))
+        .reseeded(2)
         .reproduces(["damaged table quarantined", "damaged file salvaged"]);
 }

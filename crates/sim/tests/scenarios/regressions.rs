@@ -366,7 +366,7 @@ fn a_returning_owner_keeps_its_loss_on_record() {
 #[ignore = "slow"]
 fn the_key_index_completes_after_a_repair() {
     SavedPlan::load(include_str!("key_index_after_salvage.json"))
-        .reseeded(8)
+        .reseeded(11)
         .reproduces(["key index incomplete at rest", "damaged file salvaged"]);
 }
 
@@ -421,4 +421,20 @@ fn the_lag_ends_after_abstentions_on_a_flooded_link() {
 fn a_full_node_serves_serial_gets_after_their_replicas_have_moved() {
     SavedPlan::load(include_str!("full_disk_beside_a_move.json"))
         .reproduces(["read of a full node refused for its old topology"]);
+}
+
+/// A write failed because its relay had restarted, and was heard on a new connection while the copy went to the old one (I32).
+#[test]
+#[ignore = "slow"]
+fn a_write_passes_a_relay_that_has_just_restarted() {
+    SavedPlan::load(include_str!("restarted_relay.json"))
+        .reproduces(["power loss", "record relayed to another datacenter"]);
+}
+
+/// A factor change waited for a comparison, which waited for hints that a sealed replica refused (I13).
+#[test]
+#[ignore = "slow"]
+fn a_factor_change_ends_beside_hints_for_a_sealed_replica() {
+    SavedPlan::load(include_str!("hints_for_a_sealed_replica.json"))
+        .reproduces(["replication factors changed", "hint delivered"]);
 }
