@@ -33,13 +33,13 @@ pub(crate) const BACKLOG: u16 = 4_096;
 const SHORT_BACKLOG: u16 = 64;
 
 /// The maximum number of accepted connections that have not started.
-const QUEUED_MAX: usize = 2_048;
+const QUEUED_MAX: usize = 4_096;
 
-/// The connections that start in one round of the scheduler.
-const STARTS_PER_ROUND: usize = 8;
+/// The most connections that start in one round of the scheduler.
+const STARTS_PER_ROUND: usize = 4;
 
-/// How many of them are the oldest, while callers give up.
-const OLDEST_PER_ROUND: usize = 1;
+/// After a longer round, only one starts: the established connections already have more requests than the CPU can answer.
+const LONG_ROUND: Duration = Duration::from_millis(70);
 
 /// A connection that is closed after waiting this long counts as abandoned.
 const LATE: Duration = Duration::from_millis(250);
@@ -53,6 +53,12 @@ pub(crate) trait Server: Send + 'static {
 
     /// How many more connections fit below the limit.
     fn room(&self) -> usize;
+
+    /// Whether excess requests are refused at little cost. Otherwise, more connections only take CPU time from the others.
+    fn refuses_cheaply(&self) -> bool;
+
+    /// Reports how many connections wait after a round.
+    fn on_round(&self, waiting: usize);
 
     /// Reports that a caller has closed its connection before that could start.
     fn on_abandoned(&self);
@@ -69,16 +75,26 @@ struct Acceptor<S> {
     server: S,
     env: Env,
     queue: VecDeque<Accepted>,
-    /// Whether the last of the oldest connections was abandoned.
-    prefers_newest: bool,
+    /// Whether the last of the oldest connections was abandoned. They then get one start in [`STARTS_PER_ROUND`].
+    is_abandoned: bool,
+    starts: usize,
+    round_began: MonoTime,
+
     backlog: u16,
 }
 
 /// Accepts connections until `listeners` stop, and then those that the kernel has queued.
 pub(crate) async fn accept(listener: TcpListener, server: impl Server, env: Env, listeners: Tasks) {
-    let queue = VecDeque::new();
-    let mut acceptor =
-        Acceptor { listener, server, env, queue, prefers_newest: false, backlog: BACKLOG };
+    let mut acceptor = Acceptor {
+        listener,
+        server,
+        round_began: env.mono(),
+        env,
+        queue: VecDeque::new(),
+        is_abandoned: false,
+        starts: 0,
+        backlog: BACKLOG,
+    };
     let mut stopped = pin!(listeners.cancelled());
     loop {
         let accepted = tokio::select! {
@@ -100,7 +116,8 @@ impl<S: Server> Acceptor<S> {
     async fn round(&mut self) -> io::Result<()> {
         if self.queue.is_empty() {
             let (stream, remote) = self.listener.accept().await?;
-            self.queue.push_back(Accepted { stream, remote, at: self.env.mono() });
+            (self.round_began, self.is_abandoned) = (self.env.mono(), false);
+            self.queue.push_back(Accepted { stream, remote, at: self.round_began });
         }
         // At the connection limit, each new connection replaces an old one, so they come one at a time.
         let capacity = self.server.room().clamp(1, QUEUED_MAX);
@@ -124,7 +141,6 @@ impl<S: Server> Acceptor<S> {
     /// A long queue in the kernel would hide the new connections behind thousands of abandoned ones.
     fn fit_backlog(&mut self, capacity: usize) {
         let backlog = match self.queue.len() {
-            // The kernel's queue is filling already, so this does not wait for the first caller to give up.
             length if length >= capacity && self.is_late() => SHORT_BACKLOG,
             length if length <= capacity.div_ceil(2) => BACKLOG,
             _ => return,
@@ -139,22 +155,27 @@ impl<S: Server> Acceptor<S> {
     }
 
     fn start_some(&mut self) {
-        for turn in 0..STARTS_PER_ROUND {
-            let next = if turn < OLDEST_PER_ROUND || !self.prefers_newest {
+        let now = self.env.mono();
+        let is_long = now.since(std::mem::replace(&mut self.round_began, now)) > LONG_ROUND;
+        let starts = if is_long || !self.server.refuses_cheaply() { 1 } else { STARTS_PER_ROUND };
+        for _ in 0..starts {
+            self.starts += 1;
+            let next = if !self.is_abandoned || self.starts.is_multiple_of(STARTS_PER_ROUND) {
                 self.take_oldest()
             } else {
                 self.queue.pop_back()
             };
-            let Some(Accepted { stream, remote, .. }) = next else { return };
+            let Some(Accepted { stream, remote, .. }) = next else { break };
             self.server.start(stream, remote);
         }
+        self.server.on_round(self.queue.len());
     }
 
     fn take_oldest(&mut self) -> Option<Accepted> {
         let is_late = self.is_late();
         let oldest = self.queue.pop_front()?;
-        self.prefers_newest = is_late && TcpInput::of(&oldest.stream).has_ended;
-        if self.prefers_newest {
+        self.is_abandoned = is_late && TcpInput::of(&oldest.stream).has_ended;
+        if self.is_abandoned {
             self.server.on_abandoned();
         }
         Some(oldest)

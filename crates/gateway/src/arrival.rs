@@ -7,7 +7,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -22,7 +22,11 @@ const RESOLUTION: Duration = Duration::from_millis(20);
 
 /// Since when the last request of a connection has waited for the gateway.
 #[derive(Default)]
-pub(crate) struct Arrival(AtomicU64);
+pub(crate) struct Arrival {
+    nanos: AtomicU64,
+    /// Set while the next request will be refused anyway, which saves a system call.
+    pub(crate) skip_measuring: AtomicBool,
+}
 
 /// A socket that updates an [`Arrival`].
 pub(crate) struct Timed<'a> {
@@ -36,11 +40,11 @@ pub(crate) struct Timed<'a> {
 impl Arrival {
     /// Notes that no request has waited for the gateway before `at`. A pipelined one waits for its predecessor instead.
     pub(crate) fn note(&self, at: MonoTime) {
-        self.0.fetch_max(at.as_nanos(), Relaxed);
+        self.nanos.fetch_max(at.as_nanos(), Relaxed);
     }
 
     pub(crate) fn time(&self) -> MonoTime {
-        MonoTime::from_nanos(self.0.load(Relaxed))
+        MonoTime::from_nanos(self.nanos.load(Relaxed))
     }
 
     pub(crate) fn waited(&self, now: MonoTime) -> Duration {
@@ -75,7 +79,8 @@ impl AsyncRead for Timed<'_> {
             // A busy connection saves the system call.
             let is_busy =
                 self.last_read.replace(now).is_some_and(|last| now.since(last) < RESOLUTION);
-            let age = if is_busy { Duration::ZERO } else { TcpInput::of(self.tcp).age };
+            let is_skipped = is_busy || self.arrival.skip_measuring.load(Relaxed);
+            let age = if is_skipped { Duration::ZERO } else { TcpInput::of(self.tcp).age };
             self.arrival.note(MonoTime::ZERO.after(now.since(MonoTime::ZERO).saturating_sub(age)));
         }
         Poll::Ready(Ok(()))

@@ -54,7 +54,15 @@ impl accept::Server for Listening {
 
     fn on_abandoned(&self) {
         self.host.count_abandoned();
-        self.http.iter().for_each(|http| http.on_abandoned());
+        self.http.iter().for_each(|http| http.queue().on_abandoned());
+    }
+
+    fn refuses_cheaply(&self) -> bool {
+        self.http.is_some()
+    }
+
+    fn on_round(&self, waiting: usize) {
+        self.http.iter().for_each(|http| http.queue().note_connections(waiting));
     }
 }
 

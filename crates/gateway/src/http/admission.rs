@@ -4,23 +4,26 @@
 //! response is prepared. Reports, feeds and the console never wait in it.
 
 use std::sync::LazyLock;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use atoll_protocol::topology::Right;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
+use bytes::Bytes;
 use hyper::Version;
-use hyper::header::{CONNECTION, EXPECT};
+use hyper::header::{CONNECTION, EXPECT, HeaderValue};
 use hyper::http::request::Parts;
 
 use super::api::{Api, Peer};
 use super::body;
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
-use super::params::Options;
+use super::params::{Options, Param};
 use super::problem::{Code, Problem};
 use super::queue::Budget;
 use super::reply::Reply;
+use super::screen::{Head, Judge};
 
 /// The SDK's default timeouts. That of a batch is an atomic one's.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,6 +31,7 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 static REFUSAL: LazyLock<Reply> = LazyLock::new(|| refusal().into());
+static ENCODED_REFUSAL: LazyLock<Bytes> = LazyLock::new(|| REFUSAL.encode());
 
 /// How long a request had waited when it left the queue; an extension of such a request.
 #[derive(Clone, Copy)]
@@ -48,22 +52,57 @@ fn default_timeout(operation: Operation) -> Option<Duration> {
     }
 }
 
-/// The operation on a keyspace that `request` asks for, and its timeout; `None` if it is exempt or invalid.
-fn classify(request: &Request) -> Option<(Operation, Duration)> {
-    let (_, rest) = request.uri().path().strip_prefix("/v1/keyspaces/")?.split_once('/')?;
+/// The operation on a keyspace that a request asks for, and its timeout; `None` if it is exempt or invalid.
+fn classify(Head { method, target, timeout }: &Head<'_>) -> Option<(Operation, Duration)> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (_, rest) = path.strip_prefix("/v1/keyspaces/")?.split_once('/')?;
     let route = rest.split_once('/').map_or(rest, |(route, _)| route);
     let is_meant = |endpoint: &&Endpoint| {
         let own = endpoint.path.strip_prefix("/v1/keyspaces/{keyspace}/");
-        own == Some(route) && endpoint.operation.method() == request.method()
+        own == Some(route) && endpoint.operation.method() == *method
     };
-    let endpoint = ENDPOINTS.iter().find(is_meant)?;
-    let default = default_timeout(endpoint.operation)?;
-    let query = request.uri().query().unwrap_or_default();
-    if !query.contains("timeout") && !request.headers().contains_key("atoll-timeout") {
-        return Some((endpoint.operation, default));
+    let operation = ENDPOINTS.iter().find(is_meant)?.operation;
+    let default = default_timeout(operation)?;
+    let in_query = query.split('&').find_map(|pair| pair.strip_prefix("timeout="));
+    let Some(text) = in_query.map(str::as_bytes).or(*timeout) else {
+        return Some((operation, default));
+    };
+    let mut options = Options::default();
+    options.set(Param::Timeout, text).ok()?;
+    Some((operation, options.timeout?))
+}
+
+/// Decides which requests of an HTTP/1.1 connection are refused before hyper reads them.
+pub(super) struct EarlyRefusals<'a> {
+    api: &'a Api,
+    peer: &'a Peer,
+    timeout_needed: Duration,
+}
+
+impl<'a> EarlyRefusals<'a> {
+    pub(super) fn new(api: &'a Api, peer: &'a Peer) -> Self {
+        Self { api, peer, timeout_needed: Duration::ZERO }
     }
-    let options = Options::parse(endpoint.params(), query, request.headers()).ok()?;
-    Some((endpoint.operation, options.timeout.unwrap_or(default)))
+}
+
+impl Judge for EarlyRefusals<'_> {
+    fn is_refusing(&mut self) -> bool {
+        let needed = self.api.queue.timeout_needed(|| self.peer.slot.owner());
+        self.timeout_needed = needed.unwrap_or_default();
+        self.peer.arrival.skip_measuring.store(needed.is_some(), Relaxed);
+        needed.is_some()
+    }
+
+    fn refusal(&mut self, head: &Head<'_>) -> Option<Bytes> {
+        let (operation, _) =
+            classify(head).filter(|(_, timeout)| *timeout < self.timeout_needed)?;
+        // The connection is not idle.
+        drop(self.peer.slot.execute());
+        self.api.queue.on_refused();
+        self.api.count_refusal(operation);
+        self.api.meter.record(operation.name(), REFUSAL.result, Duration::ZERO);
+        Some(ENCODED_REFUSAL.clone())
+    }
 }
 
 impl Api {
@@ -76,7 +115,12 @@ impl Api {
         peer: &Peer,
         request: &mut Request,
     ) -> Result<(), Response> {
-        let Some((operation, timeout)) = classify(request) else { return Ok(()) };
+        let head = Head {
+            method: request.method().as_str(),
+            target: request.uri().path_and_query().map_or("", |target| target.as_str()),
+            timeout: request.headers().get("atoll-timeout").map(HeaderValue::as_bytes),
+        };
+        let Some((operation, timeout)) = classify(&head) else { return Ok(()) };
         let (env, arrived) = (self.host.env(), peer.arrival.time());
         // A connection with a queued request is not idle.
         let _executing = peer.slot.execute();

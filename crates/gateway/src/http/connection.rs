@@ -28,10 +28,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
+use super::admission::EarlyRefusals;
 use super::api::{Api, Peer};
 use super::corked::Corked;
 use super::hang_up::{HangUp, ReadAhead};
+use super::queue::RequestQueue;
 use super::router::router;
+use super::screen::Screen;
 use crate::arrival::{Arrival, Timed};
 use crate::connections::Slot;
 use crate::console::WebConsole;
@@ -97,9 +100,8 @@ impl HttpServer {
         Self { router, api, tls, tasks, env }
     }
 
-    /// Reports that a caller has closed its connection before that could start.
-    pub(crate) fn on_abandoned(&self) {
-        self.api.queue.on_abandoned();
+    pub(crate) fn queue(&self) -> &RequestQueue {
+        &self.api.queue
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -187,7 +189,8 @@ impl HttpServer {
         let closing = pin!(self.closing_of(&peer, version));
         match version {
             Version::Http1 => {
-                let stream = ReadAhead::new(stream);
+                let stream =
+                    ReadAhead::new(Screen::new(stream, EarlyRefusals::new(&self.api, &peer)));
                 let connection = http1::Builder::new()
                     .half_close(true)
                     .header_read_timeout(None)

@@ -13,6 +13,7 @@ mod console;
 mod admission;
 mod api;
 mod queue;
+mod screen;
 mod sessions;
 mod origin;
 mod batch_lines;

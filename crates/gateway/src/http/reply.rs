@@ -68,6 +68,16 @@ impl Reply {
         self.with(header::ETAG, version.map(|version| format!("\"{version}\"")))
     }
 
+    /// The bytes of this response in HTTP/1.1.
+    pub(super) fn encode(&self) -> Bytes {
+        let (status, length) = (self.status, self.body.len());
+        let mut bytes = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n").into_bytes();
+        for (name, value) in &self.headers {
+            bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+        }
+        [&bytes[..], b"\r\n", &self.body].concat().into()
+    }
+
     pub(super) fn into_response(self) -> Response {
         let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = self.status;

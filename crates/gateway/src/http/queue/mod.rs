@@ -1,0 +1,281 @@
+//! Limits the requests that start in one round of the scheduler. The others wait here, where they take no CPU time.
+//!
+//! The limit follows the length of the rounds, so that a request that has started also ends soon. With enough CPU time, it is never reached.
+//! Otherwise the client names take turns. Callers that wait for their replies are only slowed down, up to [`PATIENCE`] of their timeout.
+//!
+//! In a *flood*, callers do not wait: the queue keeps growing, or they abandon connections. The excess is then refused at once, which frees
+//! the open connections for their next requests.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use atoll_node::runtime::env::Env;
+use atoll_protocol::identity::Role;
+use atoll_protocol::time::MonoTime;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+/// The share of its timeout for which a request may wait. With less than the rest, a write would often end with an unknown outcome.
+const PATIENCE: f64 = 0.75;
+
+/// The same for its time in the queue during a flood.
+const FLOOD_PATIENCE: f64 = 0.05;
+
+/// A flood ends after this time without a refusal.
+const CALM_AFTER: Duration = Duration::from_secs(1);
+
+/// It also ends this long after its last sign, because callers that retry at once would keep the refusals going.
+const FLOOD_MAX: Duration = Duration::from_secs(30);
+
+/// The queue keeps growing if it has become longer in this many such intervals in a row. A pool that starts fills it sooner.
+const GROWTHS_MIN: u32 = 4;
+const GROWTH_INTERVAL: Duration = Duration::from_millis(70);
+
+/// The number of requests that start in a round.
+const STARTS_MIN: usize = 12;
+const STARTS_FIRST: usize = 32;
+const STARTS_MAX: usize = 4_096;
+
+/// The length of a round under overload. A write takes about five.
+const ROUND: Duration = Duration::from_millis(60);
+
+/// The queue of one listener.
+pub(crate) struct RequestQueue {
+    env: Env,
+    state: Mutex<State>,
+    /// Notified when a new round is needed.
+    due: Notify,
+    /// Whether `State::flooded_at` is set.
+    is_flooded: AtomicBool,
+}
+
+/// The time budget of a request.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    pub(super) arrived: MonoTime,
+    pub(super) timeout: Duration,
+}
+
+struct Waiter {
+    budget: Budget,
+    queued: MonoTime,
+    /// Dropping it refuses the request.
+    start: oneshot::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    starts_per_round: usize,
+    /// The requests that may still start in this round. It is 0 while any wait.
+    starts_left: usize,
+    /// By client name; `None` before a connection's first login. No queue is empty.
+    waiting: BTreeMap<Option<Role>, VecDeque<Waiter>>,
+    /// The connections that wait to start.
+    connections: usize,
+    growth: Growth,
+    /// The length of the recent rounds. Short ones lower it slowly, because a CPU quota makes them alternate with long ones.
+    round: Duration,
+    refused_at: Option<MonoTime>,
+    /// The last sign of the current flood.
+    flooded_at: Option<MonoTime>,
+}
+
+/// The trend of the queue's length.
+#[derive(Default)]
+struct Growth {
+    sampled_at: MonoTime,
+    length: usize,
+    /// The consecutive samples with a longer queue.
+    streak: u32,
+}
+
+impl Growth {
+    /// Returns whether the queue, which has `length` now, keeps growing.
+    fn observe(&mut self, length: usize, now: MonoTime) -> bool {
+        if length == 0 || now.since(self.sampled_at) >= GROWTH_INTERVAL {
+            let streak = if length > self.length { self.streak + 1 } else { 0 };
+            *self = Self { sampled_at: now, length, streak };
+        }
+        self.streak >= GROWTHS_MIN
+    }
+}
+
+impl Waiter {
+    fn is_overdue(&self, patience: f64, now: MonoTime) -> bool {
+        let share = |since| now.since(since).div_duration_f64(self.budget.timeout);
+        share(self.budget.arrived) > PATIENCE || share(self.queued) > patience
+    }
+}
+
+impl RequestQueue {
+    pub(super) fn new(env: Env) -> Self {
+        Self { env, state: Mutex::new(State::new()), due: Notify::new(), is_flooded: false.into() }
+    }
+
+    /// Takes one of this round's starts, if any is left.
+    pub(super) fn try_start(&self) -> bool {
+        let mut state = self.state.lock();
+        let Some(left) = state.starts_left.checked_sub(1) else { return false };
+        state.starts_left = left;
+        // An early round keeps light traffic from ever waiting.
+        if left == state.starts_per_round / 2 {
+            self.due.notify_one();
+        }
+        true
+    }
+
+    /// Returns whether a request of `client` may start, once it is its turn.
+    pub(super) async fn wait(&self, client: Option<Role>, budget: Budget) -> bool {
+        let turn = self.state.lock().push(client, budget, self.env.mono());
+        self.due.notify_one();
+        turn.await.is_ok()
+    }
+
+    /// Notes how many connections wait to start. Each has a request.
+    pub(crate) fn note_connections(&self, waiting: usize) {
+        self.state.lock().connections = waiting;
+    }
+
+    /// Notes that a caller has closed its connection before that could start.
+    pub(crate) fn on_abandoned(&self) {
+        let mut state = self.state.lock();
+        state.flooded_at = Some(self.env.mono());
+        self.is_flooded.store(true, Relaxed);
+    }
+
+    /// During a flood, the timeout below which a new request of `client` should be refused at once.
+    pub(super) fn timeout_needed(&self, client: impl FnOnce() -> Option<Role>) -> Option<Duration> {
+        let client = self.is_flooded.load(Relaxed).then(client)?;
+        self.state.lock().timeout_needed(client)
+    }
+
+    /// Notes a refusal because of [`timeout_needed`](Self::timeout_needed).
+    pub(super) fn on_refused(&self) {
+        self.state.lock().refused_at = Some(self.env.mono());
+    }
+
+    /// Counts the rounds.
+    pub(super) async fn run(&self) {
+        loop {
+            self.due.notified().await;
+            loop {
+                let began = self.env.mono();
+                tokio::task::yield_now().await;
+                let (mut state, now) = (self.state.lock(), self.env.mono());
+                state.next_round(now.since(began), now);
+                self.is_flooded.store(state.flooded_at.is_some(), Relaxed);
+                if state.starts_left > state.starts_per_round / 2 {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Starts all requests, now and later. It follows [`run`](Self::run) when the gateway stops.
+    pub(super) fn open(&self) {
+        let mut state = self.state.lock();
+        state.starts_left = usize::MAX;
+        for waiter in std::mem::take(&mut state.waiting).into_values().flatten() {
+            let _ = waiter.start.send(());
+        }
+    }
+}
+
+impl State {
+    fn new() -> Self {
+        Self { starts_per_round: STARTS_FIRST, starts_left: STARTS_FIRST, ..Self::default() }
+    }
+
+    fn timeout_needed(&self, client: Option<Role>) -> Option<Duration> {
+        let rounds = self.waiting.get(&client)?.len() / self.starts_per_round;
+        let wait = ROUND * u32::try_from(rounds).ok().filter(|rounds| *rounds > 0)?;
+        Some(wait.div_f64(FLOOD_PATIENCE))
+    }
+
+    fn push(
+        &mut self,
+        client: Option<Role>,
+        budget: Budget,
+        now: MonoTime,
+    ) -> oneshot::Receiver<()> {
+        let (start, turn) = oneshot::channel();
+        // A round may have begun since `try_start`.
+        if self.starts_left > 0 {
+            let _ = start.send(());
+        } else {
+            self.waiting.entry(client).or_default().push_back(Waiter {
+                budget,
+                queued: now,
+                start,
+            });
+        }
+        turn
+    }
+
+    /// Starts the requests of a round that follows one of `length`, and refuses those that have waited too long.
+    fn next_round(&mut self, length: Duration, now: MonoTime) {
+        self.adjust(length);
+        self.refuse(PATIENCE, now);
+        self.starts_left = self.starts_per_round;
+        while self.starts_left > 0 && !self.waiting.is_empty() {
+            // The last turn is completed, so that the order of the names gives no advantage.
+            self.waiting.retain(|_, queue| {
+                if queue.pop_front().is_some_and(|waiter| waiter.start.send(()).is_ok()) {
+                    self.starts_left = self.starts_left.saturating_sub(1);
+                }
+                !queue.is_empty()
+            });
+        }
+        self.detect_flood(now);
+        if self.flooded_at.is_some() {
+            self.refuse(FLOOD_PATIENCE, now);
+        }
+    }
+
+    fn adjust(&mut self, length: Duration) {
+        self.round = length.max(self.round * 7 / 8);
+        let (starts, is_limit) = (self.starts_per_round, !self.waiting.is_empty());
+        // A request's work is spread over several rounds, so larger steps would oscillate.
+        let step = starts.div_ceil(32);
+        let next = if length > ROUND * 3 {
+            starts / 2
+        } else if length > ROUND {
+            starts - step
+        } else if is_limit && self.round < ROUND / 10 {
+            starts * 2
+        } else if is_limit && length > self.round / 8 && self.connections == 0 {
+            starts + step
+        } else {
+            starts
+        };
+        self.starts_per_round = next.clamp(STARTS_MIN, STARTS_MAX);
+    }
+
+    fn detect_flood(&mut self, now: MonoTime) {
+        let length = self.connections + self.waiting.values().map(VecDeque::len).sum::<usize>();
+        let rounds = u32::try_from(length / self.starts_per_round).unwrap_or(u32::MAX);
+        // A short wait is harmless, whatever its trend.
+        if self.growth.observe(length, now) && self.round.saturating_mul(rounds) > ROUND * 2 {
+            // Refusals free connections sooner than replies do.
+            self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
+            self.flooded_at = Some(now);
+        }
+        let refused_at = self.refused_at;
+        self.flooded_at.take_if(|at| {
+            now.since(*at) > FLOOD_MAX || now.since(refused_at.unwrap_or(*at).max(*at)) > CALM_AFTER
+        });
+    }
+
+    fn refuse(&mut self, patience: f64, now: MonoTime) {
+        self.waiting.retain(|_, queue| {
+            while queue.pop_front_if(|waiter| waiter.is_overdue(patience, now)).is_some() {
+                self.refused_at = Some(now);
+            }
+            !queue.is_empty()
+        });
+    }
+}

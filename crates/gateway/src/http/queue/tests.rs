@@ -1,0 +1,120 @@
+use tokio::sync::oneshot::error::TryRecvError;
+
+use super::*;
+
+/// A queue in simulated time, and the requests that are in it.
+struct Model {
+    state: State,
+    now: MonoTime,
+    turns: Vec<(&'static str, oneshot::Receiver<()>)>,
+}
+
+fn client(name: &str) -> Option<Role> {
+    Some(Role::Client { name: name.parse().unwrap() })
+}
+
+impl Model {
+    fn new() -> Self {
+        Self { state: State::new(), now: MonoTime::ZERO, turns: Vec::new() }
+    }
+
+    fn push(&mut self, name: &'static str, count: usize) {
+        self.state.starts_left = 0;
+        let budget = Budget { arrived: self.now, timeout: Duration::from_secs(1) };
+        for _ in 0..count {
+            self.turns.push((name, self.state.push(client(name), budget, self.now)));
+        }
+    }
+
+    /// Ends a round of `millis`. Returns the names of the requests that have started, and the number of refusals.
+    fn round(&mut self, millis: u64) -> (Vec<&'static str>, usize) {
+        let length = Duration::from_millis(millis);
+        self.now = self.now.after(length);
+        self.state.next_round(length, self.now);
+        let (mut started, mut refused) = (Vec::new(), 0);
+        self.turns.retain_mut(|(name, turn)| {
+            let result = turn.try_recv();
+            started.extend(result.is_ok().then_some(*name));
+            refused += usize::from(result == Err(TryRecvError::Closed));
+            result == Err(TryRecvError::Empty)
+        });
+        (started, refused)
+    }
+
+    /// Ends a round that takes 1.5 ms for each request that the previous one has started.
+    fn busy_round(&mut self) -> (usize, usize) {
+        let (started, refused) = self.round(self.state.starts_per_round as u64 * 3 / 2);
+        (started.len(), refused)
+    }
+
+    /// Offers twice the capacity until that is noticed.
+    fn flood(&mut self) {
+        while self.state.flooded_at.is_none() {
+            self.push("shop", 2 * self.state.starts_per_round);
+            assert!(self.now < MonoTime::ZERO.after(Duration::from_millis(500)));
+            self.busy_round();
+        }
+    }
+}
+
+#[test]
+fn callers_that_wait_are_only_slowed_down() {
+    let mut model = Model::new();
+    model.push("shop", 400);
+    for round in 0..200 {
+        let (started, refused) = model.busy_round();
+        assert!(started >= STARTS_FIRST && refused == 0, "round {round}: {started}, {refused}");
+        model.push("shop", started);
+    }
+}
+
+#[test]
+fn a_light_client_passes_the_queue_of_a_heavy_one() {
+    let mut model = Model::new();
+    model.push("heavy", 500);
+    model.push("light", 5);
+    assert_eq!(model.round(50).0.iter().filter(|name| **name == "light").count(), 5);
+}
+
+#[test]
+fn an_expired_request_never_starts() {
+    let mut model = Model::new();
+    model.push("shop", 3);
+    assert_eq!(model.round(800), (Vec::new(), 3));
+}
+
+#[test]
+fn a_flood_refuses_only_the_excess_of_its_client_and_ends_with_it() {
+    let mut model = Model::new();
+    model.flood();
+    model.round(60);
+    assert!(model.turns.is_empty());
+    model.push("shop", model.state.starts_per_round);
+    model.push("light", 1);
+    assert_eq!(model.state.timeout_needed(client("shop")), Some(Duration::from_millis(1_200)));
+    assert_eq!(model.state.timeout_needed(client("light")), None);
+    (0..30).for_each(|_| drop(model.round(50)));
+    assert_eq!(model.state.flooded_at, None);
+}
+
+#[test]
+fn callers_that_retry_at_once_do_not_keep_a_flood_going() {
+    let mut model = Model::new();
+    model.flood();
+    let mut refused_last = MonoTime::ZERO;
+    for _ in 0..1_500 {
+        let (_, refused) = model.busy_round();
+        refused_last = if refused > 0 { model.now } else { refused_last };
+        model.push("shop", 300 - model.turns.len().min(300));
+    }
+    assert!(refused_last.since(MonoTime::ZERO) < FLOOD_MAX + CALM_AFTER * 2);
+    assert!(model.now.since(refused_last) > FLOOD_MAX / 2);
+}
+
+#[test]
+fn short_rounds_raise_the_limit_and_long_ones_lower_it() {
+    let mut model = Model::new();
+    model.push("shop", 1_000);
+    let started = [1, 1, 1, 70, 200].map(|millis| model.round(millis).0.len());
+    assert_eq!(started, [64, 128, 256, 248, 124]);
+}
