@@ -36,7 +36,7 @@ async fn an_expired_request_does_not_run_and_keeps_its_connection() {
         stream.write_all(request.as_bytes()).await.unwrap();
     }
     patient.shutdown().await.unwrap();
-    tokio::time::sleep(PAUSE).await;
+    assert!(tokio::time::timeout(PAUSE, Response::read(&mut probe)).await.is_err());
     cluster.node(0).signal(Signal::CONT);
 
     for (stream, key) in [(&mut established, "a"), (&mut queued, "b")] {

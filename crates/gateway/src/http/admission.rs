@@ -25,9 +25,11 @@ use super::queue::Budget;
 use super::reply::Reply;
 use super::screen::{Head, Judge};
 
-/// The SDK's default timeouts. That of a batch is an atomic one's.
+/// The SDK's default timeout for one key.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The SDK's default timeout for an atomic batch.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The SDK's default timeout for a page of a scan.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 static REFUSAL: LazyLock<Reply> = LazyLock::new(|| refusal().into());

@@ -31,13 +31,18 @@ const CALM_AFTER: Duration = Duration::from_secs(1);
 /// It also ends this long after its last sign, because callers that retry at once would keep the refusals going.
 const FLOOD_MAX: Duration = Duration::from_secs(30);
 
-/// The queue keeps growing if it has become longer in this many such intervals in a row. A pool that starts fills it sooner.
+/// The queue keeps growing if it is longer in this many samples in a row. A pool that starts fills it sooner.
 const GROWTHS_MIN: u32 = 4;
+/// The time between two samples. Four take 0.28 s, so refusals begin well before a timeout of 1 s.
 const GROWTH_INTERVAL: Duration = Duration::from_millis(70);
 
-/// The number of requests that start in a round.
+/// The fewest requests that start in a round. Smaller groups share too few packets and syncs.
 const STARTS_MIN: usize = 12;
+
+/// How many start before any round was measured: those that 5% of a core can serve in [`ROUND`].
 const STARTS_FIRST: usize = 32;
+
+/// The most that start in a round: one for each of the default number of connections.
 const STARTS_MAX: usize = 4_096;
 
 /// The length of a round under overload. A write takes about five.
