@@ -78,26 +78,26 @@ fn classify(Head { method, target, timeout }: &Head<'_>) -> Option<(Operation, D
 pub(super) struct EarlyRefusals<'a> {
     api: &'a Api,
     peer: &'a Peer,
-    timeout_needed: Duration,
+    /// `None` while nothing is refused.
+    timeout_needed: Option<Duration>,
 }
 
 impl<'a> EarlyRefusals<'a> {
     pub(super) fn new(api: &'a Api, peer: &'a Peer) -> Self {
-        Self { api, peer, timeout_needed: Duration::ZERO }
+        Self { api, peer, timeout_needed: None }
     }
 }
 
 impl Judge for EarlyRefusals<'_> {
-    fn is_refusing(&mut self) -> bool {
+    fn prepare(&mut self) {
         let needed = self.api.queue.timeout_needed(|| self.peer.slot.owner());
-        self.timeout_needed = needed.unwrap_or_default();
+        self.timeout_needed = needed;
         self.peer.arrival.skip_measuring.store(needed.is_some(), Relaxed);
-        needed.is_some()
     }
 
     fn refusal(&mut self, head: &Head<'_>) -> Option<Bytes> {
-        let (operation, _) =
-            classify(head).filter(|(_, timeout)| *timeout < self.timeout_needed)?;
+        let needed = self.timeout_needed?;
+        let (operation, _) = classify(head).filter(|(_, timeout)| *timeout < needed)?;
         // The connection is not idle.
         drop(self.peer.slot.execute());
         self.api.queue.on_refused();

@@ -18,8 +18,8 @@ const HEADERS_MAX: usize = 32;
 
 /// What decides on the requests of one connection.
 pub(super) trait Judge: Unpin {
-    /// Whether requests may be refused now. It is asked before each read.
-    fn is_refusing(&mut self) -> bool;
+    /// Called before each read.
+    fn prepare(&mut self) {}
 
     /// The response to a request that is refused.
     fn refusal(&mut self, head: &Head<'_>) -> Option<Bytes>;
@@ -88,14 +88,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin, J: Judge> Screen<S, J> {
         Self { stream, judge, position, is_answering: false, unsent: None }
     }
 
-    /// Follows `input`. Returns a refusal instead if `may_refuse`, and that is one request which the judge refuses.
-    fn follow(&mut self, input: &[u8], may_refuse: bool) -> Option<Bytes> {
+    /// Follows `input`. Returns a refusal instead if that is one request which the judge refuses.
+    fn follow(&mut self, input: &[u8]) -> Option<Bytes> {
         let rest = match self.position {
             Position::Body(0) if self.is_answering => None,
             Position::Body(0) => match parse(input) {
                 Some((head, bytes)) => {
-                    if may_refuse
-                        && bytes == input.len()
+                    if bytes == input.len()
                         && let Some(refusal) = self.judge.refusal(&head)
                     {
                         return Some(refusal);
@@ -145,9 +144,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, J: Judge> AsyncRead for Screen<S, J> {
         let (this, start) = (&mut *self, buffer.filled().len());
         loop {
             ready!(this.poll_refusal(context))?;
-            let may_refuse = this.judge.is_refusing();
+            this.judge.prepare();
             ready!(Pin::new(&mut this.stream).poll_read(context, buffer))?;
-            this.unsent = this.follow(buffer.filled().get(start..).unwrap_or_default(), may_refuse);
+            this.unsent = this.follow(buffer.filled().get(start..).unwrap_or_default());
             if this.unsent.is_none() {
                 return Poll::Ready(Ok(()));
             }
@@ -202,10 +201,6 @@ mod tests {
     struct ByPath;
 
     impl Judge for ByPath {
-        fn is_refusing(&mut self) -> bool {
-            true
-        }
-
         fn refusal(&mut self, head: &Head<'_>) -> Option<Bytes> {
             (head.target == "/excess").then_some(Bytes::from_static(b"[503]"))
         }
