@@ -256,7 +256,12 @@ impl Database {
         };
         let result = match pass {
             Pass::First | Pass::Second => match read(self.deadline()).await {
-                Err(Failure::Overloaded { .. } | Failure::NotServing { .. }) => {
+                // The reads of later commands may have used up the time.
+                Err(
+                    Failure::Overloaded { .. }
+                    | Failure::NotServing { .. }
+                    | Failure::Deadline { .. },
+                ) => {
                     return Found::Refused;
                 }
                 result => result.map_err(|failure| failure_reply(&failure)),

@@ -28,7 +28,7 @@ use tokio::sync::oneshot;
 
 use super::Database;
 use super::backend::OPERATION_BYTES;
-use super::shared_reads::{Backoff, COMMANDS_MAX, SharedReads};
+use super::shared_reads::{Backoff, SharedReads};
 
 /// What a read counts for in the window, beside the size of the last reply. It limits the first round trip to 64 reads, whose
 /// replies may be large.
@@ -303,7 +303,7 @@ impl Lanes {
         let followers = self
             .held
             .iter()
-            .take(if may_share { COMMANDS_MAX - 1 } else { 0 })
+            .take(if may_share { self.backoff.group_max() - 1 } else { 0 })
             .take_while(|next| next.may_share() && next.id.0 == first.id.0);
         if followers.clone().next().is_none_or(|next| next.id == first.id) {
             return self.enter(first);

@@ -16,7 +16,13 @@ use tokio::sync::oneshot;
 use super::Database;
 
 /// The most commands that share their round trips.
-pub(super) const COMMANDS_MAX: usize = 128;
+const COMMANDS_MAX: usize = 128;
+
+/// The replies of a group should have no more than this: 0.1 s on a link of 10 Mbit/s, which other requests need too.
+const GROUP_BYTES: usize = 128 << 10;
+
+/// Smaller groups save too few round trips for reading each value twice.
+const COMMANDS_MIN: usize = 4;
 
 /// After a key has changed, this many commands are read alone for each one whose reads were shared. That doubles while it recurs.
 const BACKOFF: std::ops::RangeInclusive<usize> = 4..=64;
@@ -29,12 +35,16 @@ pub(super) struct SharedReads {
     machine: OrderedReads,
     running: FuturesUnordered<BoxFuture<'static, ((usize, Pass), Found)>>,
     comparable_until: MonoTime,
+    /// The size of the largest reply so far.
+    reply_bytes: usize,
 }
 
-/// Keeps a connection whose keys keep changing from reading each of them three times.
+/// Limits the groups of a connection whose values are large, or whose keys keep changing and would be read three times.
 #[derive(Default)]
 pub(super) struct Backoff {
     factor: usize,
+    /// How many replies like those of the last group fit one.
+    fitting: usize,
     /// The commands that are still to be read alone.
     pub(super) left: usize,
 }
@@ -56,6 +66,7 @@ impl SharedReads {
             machine,
             running,
             comparable_until,
+            reply_bytes: 0,
         }
     }
 
@@ -84,6 +95,7 @@ impl SharedReads {
             self.machine.next_answer().and_then(|reply| Some((reply, self.senders.next()?)))
         {
             self.database.note_failure(&reply);
+            self.reply_bytes = self.reply_bytes.max(reply.size());
             drop(sender.send(reply));
         }
         self.running.len() < before
@@ -95,8 +107,14 @@ impl SharedReads {
 }
 
 impl Backoff {
+    /// The most commands of the next group. Without a known size of the replies, two find that out.
+    pub(super) fn group_max(&self) -> usize {
+        if self.fitting < COMMANDS_MIN { 2 } else { self.fitting.min(COMMANDS_MAX) }
+    }
+
     pub(super) fn note_end(&mut self, reads: &SharedReads) {
-        if reads.machine.has_fallen_back() {
+        self.fitting = GROUP_BYTES / reads.reply_bytes.max(1);
+        if reads.machine.has_fallen_back() || self.fitting < COMMANDS_MIN {
             self.factor = (self.factor * 2).clamp(*BACKOFF.start(), *BACKOFF.end());
             self.left = self.factor * reads.commands.len();
         } else {
