@@ -7,7 +7,7 @@
 //! 3. Once callers have begun to give up, most turns go to the newest connections, whose callers still wait.
 //! 4. While the queue is full of old connections, the kernel's queue is short. What it drops was never received.
 //!
-//! Invariant: every accepted connection starts, even if its caller has closed it.
+//! Invariant: every accepted connection starts, even if its caller has closed it. Closed ones start in the order of their arrival.
 //!
 //! Source: `docs/internals/decisions/0100-gateways-under-overload.md`.
 
@@ -85,16 +85,7 @@ struct Acceptor<S> {
 
 /// Accepts connections until `listeners` stop, and then those that the kernel has queued.
 pub(crate) async fn accept(listener: TcpListener, server: impl Server, env: Env, listeners: Tasks) {
-    let mut acceptor = Acceptor {
-        listener,
-        server,
-        round_began: env.mono(),
-        env,
-        queue: VecDeque::new(),
-        is_abandoned: false,
-        starts: 0,
-        backlog: BACKLOG,
-    };
+    let mut acceptor = Acceptor::new(listener, server, env);
     let mut stopped = pin!(listeners.cancelled());
     loop {
         let accepted = tokio::select! {
@@ -113,6 +104,19 @@ pub(crate) async fn accept(listener: TcpListener, server: impl Server, env: Env,
 }
 
 impl<S: Server> Acceptor<S> {
+    fn new(listener: TcpListener, server: S, env: Env) -> Self {
+        Self {
+            listener,
+            server,
+            round_began: env.mono(),
+            env,
+            queue: VecDeque::new(),
+            is_abandoned: false,
+            starts: 0,
+            backlog: BACKLOG,
+        }
+    }
+
     async fn round(&mut self) -> io::Result<()> {
         if self.queue.is_empty() {
             let (stream, remote) = self.listener.accept().await?;
@@ -160,11 +164,12 @@ impl<S: Server> Acceptor<S> {
         let starts = if is_long || !self.server.refuses_cheaply() { 1 } else { STARTS_PER_ROUND };
         for _ in 0..starts {
             self.starts += 1;
-            let next = if !self.is_abandoned || self.starts.is_multiple_of(STARTS_PER_ROUND) {
-                self.take_oldest()
-            } else {
-                self.queue.pop_back()
-            };
+            let may_pass = self.is_abandoned && !self.starts.is_multiple_of(STARTS_PER_ROUND);
+            // A client that expects no reply closes each connection, and its writes must keep their order.
+            let newest = self
+                .queue
+                .pop_back_if(|newest| may_pass && !TcpInput::of(&newest.stream).has_ended);
+            let next = newest.or_else(|| self.take_oldest());
             let Some(Accepted { stream, remote, .. }) = next else { break };
             self.server.start(stream, remote);
         }
@@ -196,5 +201,63 @@ impl<S: Server> Acceptor<S> {
                 self.server.start(stream, remote);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_node::runtime::env::RealEnv;
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    /// Records the ports of the connections that start.
+    #[derive(Default)]
+    struct Started(Mutex<Vec<u16>>);
+
+    impl Server for Started {
+        fn start(&self, _: TcpStream, remote: SocketAddr) {
+            self.0.lock().push(remote.port());
+        }
+
+        fn room(&self) -> usize {
+            QUEUED_MAX
+        }
+
+        fn refuses_cheaply(&self) -> bool {
+            false
+        }
+
+        fn on_round(&self, _: usize) {}
+
+        fn on_abandoned(&self) {}
+    }
+
+    #[tokio::test]
+    async fn an_open_connection_passes_closed_ones_which_keep_their_order() {
+        if !atoll_platform::USES_LINUX {
+            return;
+        }
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, env) = (listener.local_addr().unwrap(), RealEnv::create());
+        let mut acceptor = Acceptor::new(listener, Started::default(), env);
+        let (mut ports, mut open) = (Vec::new(), None);
+        for _ in 0..6 {
+            let client = TcpStream::connect(address).await.unwrap();
+            ports.push(client.local_addr().unwrap().port());
+            // This closes the previous one.
+            open = Some(client);
+            let (stream, remote) = acceptor.listener.accept().await.unwrap();
+            acceptor.queue.push_back(Accepted { stream, remote, at: acceptor.env.mono() });
+        }
+        for closed in acceptor.queue.iter().take(5) {
+            assert_eq!(closed.stream.peek(&mut [0]).await.unwrap(), 0);
+        }
+        while !acceptor.queue.is_empty() {
+            acceptor.is_abandoned = true;
+            acceptor.start_some();
+        }
+        ports.rotate_right(1);
+        assert_eq!((acceptor.server.0.into_inner(), open.is_some()), (ports, true));
     }
 }
