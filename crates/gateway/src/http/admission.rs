@@ -21,7 +21,7 @@ use super::body;
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{Options, Param};
 use super::problem::{Code, Problem};
-use super::queue::Budget;
+use super::queue::{Budget, flood_patience};
 use super::reply::Reply;
 use super::screen::{Head, Judge};
 
@@ -78,26 +78,27 @@ fn classify(Head { method, target, timeout }: &Head<'_>) -> Option<(Operation, D
 pub(super) struct EarlyRefusals<'a> {
     api: &'a Api,
     peer: &'a Peer,
-    /// `None` while nothing is refused.
-    timeout_needed: Option<Duration>,
+    /// How long the next request would be queued; `None` while nothing is refused.
+    wait: Option<Duration>,
 }
 
 impl<'a> EarlyRefusals<'a> {
     pub(super) fn new(api: &'a Api, peer: &'a Peer) -> Self {
-        Self { api, peer, timeout_needed: None }
+        Self { api, peer, wait: None }
     }
 }
 
 impl Judge for EarlyRefusals<'_> {
     fn prepare(&mut self) {
-        let needed = self.api.queue.timeout_needed(|| self.peer.slot.owner());
-        self.timeout_needed = needed;
-        self.peer.arrival.skip_measuring.store(needed.is_some(), Relaxed);
+        let wait = self.api.queue.flood_wait(|| self.peer.slot.owner());
+        self.wait = wait;
+        self.peer.arrival.skip_measuring.store(wait.is_some(), Relaxed);
     }
 
     fn refusal(&mut self, head: &Head<'_>) -> Option<Bytes> {
-        let needed = self.timeout_needed?;
-        let (operation, _) = classify(head).filter(|(_, timeout)| *timeout < needed)?;
+        let wait = self.wait?;
+        let (operation, _) =
+            classify(head).filter(|(_, timeout)| flood_patience(*timeout) < wait)?;
         // The connection is not idle.
         drop(self.peer.slot.execute());
         self.api.queue.on_refused();

@@ -22,8 +22,11 @@ use tokio::sync::{Notify, oneshot};
 /// The share of its timeout for which a request may wait. With less than the rest, a write would often end with an unknown outcome.
 const PATIENCE: f64 = 0.75;
 
-/// The same for its time in the queue during a flood.
+/// During a flood, a request may be queued for this share of its timeout, and for half of what that has beyond [`SHORT_TIMEOUT`].
 const FLOOD_PATIENCE: f64 = 0.05;
+
+/// The default timeout. With a longer one, there is time to see whether a growing queue is only a pool that starts.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A flood ends after this time without a refusal.
 const CALM_AFTER: Duration = Duration::from_secs(1);
@@ -109,11 +112,9 @@ impl Growth {
     }
 }
 
-impl Waiter {
-    fn is_overdue(&self, patience: f64, now: MonoTime) -> bool {
-        let share = |since| now.since(since).div_duration_f64(self.budget.timeout);
-        share(self.budget.arrived) > PATIENCE || share(self.queued) > patience
-    }
+/// How long a request with `timeout` may be queued during a flood.
+pub(super) fn flood_patience(timeout: Duration) -> Duration {
+    timeout.mul_f64(FLOOD_PATIENCE) + timeout.saturating_sub(SHORT_TIMEOUT) / 2
 }
 
 impl RequestQueue {
@@ -152,13 +153,13 @@ impl RequestQueue {
         self.is_flooded.store(true, Relaxed);
     }
 
-    /// During a flood, the timeout below which a new request of `client` should be refused at once.
-    pub(super) fn timeout_needed(&self, client: impl FnOnce() -> Option<Role>) -> Option<Duration> {
+    /// During a flood, how long a new request of `client` would be queued; `None` if it would start in the next round.
+    pub(super) fn flood_wait(&self, client: impl FnOnce() -> Option<Role>) -> Option<Duration> {
         let client = self.is_flooded.load(Relaxed).then(client)?;
-        self.state.lock().timeout_needed(client)
+        self.state.lock().wait_of(client)
     }
 
-    /// Notes a refusal because of [`timeout_needed`](Self::timeout_needed).
+    /// Notes a refusal because of [`flood_wait`](Self::flood_wait).
     pub(super) fn on_refused(&self) {
         self.state.lock().refused_at = Some(self.env.mono());
     }
@@ -195,10 +196,9 @@ impl State {
         Self { starts_per_round: STARTS_FIRST, starts_left: STARTS_FIRST, ..Self::default() }
     }
 
-    fn timeout_needed(&self, client: Option<Role>) -> Option<Duration> {
+    fn wait_of(&self, client: Option<Role>) -> Option<Duration> {
         let rounds = self.waiting.get(&client)?.len() / self.starts_per_round;
-        let wait = ROUND * u32::try_from(rounds).ok().filter(|rounds| *rounds > 0)?;
-        Some(wait.div_f64(FLOOD_PATIENCE))
+        Some(ROUND * u32::try_from(rounds).ok().filter(|rounds| *rounds > 0)?)
     }
 
     fn push(
@@ -224,7 +224,9 @@ impl State {
     /// Starts the requests of a round that follows one of `length`, and refuses those that have waited too long.
     fn next_round(&mut self, length: Duration, now: MonoTime) {
         self.adjust(length);
-        self.refuse(PATIENCE, now);
+        self.refuse(now, |Waiter { budget, .. }| {
+            now.since(budget.arrived) > budget.timeout.mul_f64(PATIENCE)
+        });
         self.starts_left = self.starts_per_round;
         while self.starts_left > 0 && !self.waiting.is_empty() {
             // The last turn is completed, so that the order of the names gives no advantage.
@@ -237,7 +239,9 @@ impl State {
         }
         self.detect_flood(now);
         if self.flooded_at.is_some() {
-            self.refuse(FLOOD_PATIENCE, now);
+            self.refuse(now, |waiter| {
+                now.since(waiter.queued) > flood_patience(waiter.budget.timeout)
+            });
         }
     }
 
@@ -275,9 +279,9 @@ impl State {
         });
     }
 
-    fn refuse(&mut self, patience: f64, now: MonoTime) {
+    fn refuse(&mut self, now: MonoTime, is_overdue: impl Fn(&Waiter) -> bool) {
         self.waiting.retain(|_, queue| {
-            while queue.pop_front_if(|waiter| waiter.is_overdue(patience, now)).is_some() {
+            while queue.pop_front_if(|waiter| is_overdue(waiter)).is_some() {
                 self.refused_at = Some(now);
             }
             !queue.is_empty()

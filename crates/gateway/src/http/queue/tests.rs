@@ -6,6 +6,7 @@ use super::*;
 struct Model {
     state: State,
     now: MonoTime,
+    timeout: Duration,
     turns: Vec<(&'static str, oneshot::Receiver<()>)>,
 }
 
@@ -15,12 +16,12 @@ fn client(name: &str) -> Option<Role> {
 
 impl Model {
     fn new() -> Self {
-        Self { state: State::new(), now: MonoTime::ZERO, turns: Vec::new() }
+        Self { state: State::new(), now: MonoTime::ZERO, timeout: SHORT_TIMEOUT, turns: Vec::new() }
     }
 
     fn push(&mut self, name: &'static str, count: usize) {
         self.state.starts_left = 0;
-        let budget = Budget { arrived: self.now, timeout: Duration::from_secs(1) };
+        let budget = Budget { arrived: self.now, timeout: self.timeout };
         for _ in 0..count {
             self.turns.push((name, self.state.push(client(name), budget, self.now)));
         }
@@ -91,8 +92,8 @@ fn a_flood_refuses_only_the_excess_of_its_client_and_ends_with_it() {
     assert!(model.turns.is_empty());
     model.push("shop", model.state.starts_per_round);
     model.push("light", 1);
-    assert_eq!(model.state.timeout_needed(client("shop")), Some(Duration::from_millis(1_200)));
-    assert_eq!(model.state.timeout_needed(client("light")), None);
+    assert!(model.state.wait_of(client("shop")) > Some(flood_patience(model.timeout)));
+    assert_eq!(model.state.wait_of(client("light")), None);
     (0..30).for_each(|_| drop(model.round(50)));
     assert_eq!(model.state.flooded_at, None);
 }
@@ -117,4 +118,14 @@ fn short_rounds_raise_the_limit_and_long_ones_lower_it() {
     model.push("shop", 1_000);
     let started = [1, 1, 1, 70, 200].map(|millis| model.round(millis).0.len());
     assert_eq!(started, [64, 128, 256, 248, 124]);
+}
+
+#[test]
+fn a_pool_that_starts_slowly_is_not_refused_within_its_timeout() {
+    let mut model = Model { timeout: Duration::from_secs(10), ..Model::new() };
+    for round in 0..300 {
+        let (started, refused) = model.busy_round();
+        assert_eq!(refused, 0, "round {round}");
+        model.push("shop", started + if round < 40 { 20 } else { 0 });
+    }
 }
