@@ -175,7 +175,7 @@ impl Deliverer {
     fn announce(&self, state: OutageBacklog) {
         let inner = &self.handoff.inner;
         // Hints may themselves wait for a comparison: a replica that has handed over its keys refuses them until the change ends.
-        let is_stuck = self.stall.duration(inner.env.mono()) > REPAIR_WAITS;
+        let is_stuck = self.stall.is_stalled(inner.env.mono());
         let state = if is_stuck { OutageBacklog::Waiting } else { state };
         let oldest = self.handoff.waits_since(self.target);
         let remains =

@@ -1,7 +1,6 @@
 //! Reports hints that are not delivered although their target is connected.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
@@ -34,9 +33,9 @@ impl StallWatch {
         inner.conditions.raise(ConditionKind::HintsStalled, &target.to_string(), detail);
     }
 
-    /// How long hints have waited without any delivery.
-    pub(super) fn duration(&self, now: MonoTime) -> Duration {
-        self.0.lock().map_or(Duration::ZERO, |since| now.since(since))
+    /// Whether hints have waited too long without any delivery.
+    pub(super) fn is_stalled(&self, now: MonoTime) -> bool {
+        self.0.lock().is_some_and(|since| now.since(since) >= STALLED_AFTER)
     }
 
     /// Notes that a hint was delivered, or that none can be.
