@@ -348,7 +348,7 @@ fn a_replacement_survives_the_loss_of_a_second_voter() {
 #[ignore = "slow"]
 fn a_returning_owner_keeps_its_loss_on_record() {
     SavedPlan::load(include_str!("sole_holder_returns.json"))
-        .reseeded(1)
+        .reseeded(12)
         .adjusted(|plan| {
             // Node 3 acknowledges writes that reach no other node, until it loses its store.
             let workload = &mut plan.workload;
