@@ -877,9 +877,9 @@ atoll_seeded_bug::mutants! {
     ReadErrorDropsHints = "read-error-drops-hints", "Atoll 2027-01", "P1", Tests("atoll_node", "a_read_error_drops_no_hint"),
         "the only copies of sloppy writes are lost";
 
-    /// A step of a repair is charged all of its elapsed time (`healing/repair/pace`).
+    /// A step of a repair is charged all of its elapsed time (`runtime/pacer/work`).
     /// Circumstance: steady writes, while every step waits for a busy CPU or disk.
-    WaitsCountAsWork = "waits-count-as-work", "Atoll 2027-01", "P7", Tests("scenarios", "steady::a_refill"),
+    WaitsCountAsWork = "waits-count-as-work", "Atoll 2027-01", "P7", Tests("atoll_node", "runtime::pacer::work::"),
         "a refill spends most of its time in pauses";
 
     /// A refilling node answers no comparison while it runs its own (`healing/repair/serve`).

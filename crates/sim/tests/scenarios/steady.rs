@@ -45,9 +45,9 @@ fn half_a_minute_of_read_errors_discards_nothing() {
 #[test]
 #[ignore = "slow"]
 fn a_sector_that_recovers_keeps_the_only_copy() {
-    let scenario = Scenario::nodes(3).replicas(1).busy_storage().seeds(1..=3).lasting(40_000);
+    let scenario = Scenario::nodes(3).replicas(1).busy_storage().seeds(1..=3).lasting(80_000);
     let failing = (0..6).fold(scenario, |scenario, index| {
-        scenario.during(6_000..36_000, FaultKind::BadSector { node: index % 3 })
+        scenario.during(6_000..76_000, FaultKind::BadSector { node: index % 3 })
     });
-    failing.run().all_had(&["bad sector"]).nothing_was_lost();
+    failing.run().all_had(&["bad sector"]).none_had("damaged table quarantined").nothing_was_lost();
 }

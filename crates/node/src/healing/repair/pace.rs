@@ -10,7 +10,7 @@ use atoll_protocol::time::MonoTime;
 use tokio::sync::SemaphorePermit;
 
 use super::state::Initiator;
-use crate::mutants::{Mutant, seeded_bug};
+
 use crate::runtime::pacer::{Work, WorkClass};
 
 /// Writes in flight make a comparison transfer up to this many records, although nothing was missed.
@@ -61,10 +61,8 @@ impl Initiator {
     pub(super) async fn rest(&self, peer: NodeIndex, step: &mut Step) {
         if let Some(class) = self.class_of(step.purpose) {
             let round_trips = self.peers.rtt(peer).unwrap_or_default() * step.calls;
-            let mut worked = self.env.mono().since(step.began).saturating_sub(round_trips);
-            if !seeded_bug(Mutant::WaitsCountAsWork) {
-                worked = step.work.share_of(worked);
-            }
+            let elapsed = self.env.mono().since(step.began).saturating_sub(round_trips);
+            let worked = step.work.share_of(elapsed);
             self.local.replica.pace_work(class, worked).await;
         }
         *step = self.step(step.purpose);

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use crate::mutants::{Mutant, seeded_bug};
+
 /// The messages and bookkeeping of a step.
 const STEP_TIME: Duration = Duration::from_micros(200);
 
@@ -44,6 +46,20 @@ impl Work {
             + times(KEY_TIME, self.keys)
             + times(WRITE_TIME, self.writes)
             + times(KIB_TIME, self.bytes / 1_024);
-        elapsed.min(estimate)
+        if seeded_bug(Mutant::WaitsCountAsWork) { elapsed } else { elapsed.min(estimate) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_is_charged_for_its_work_and_not_for_its_waits() {
+        let (idle, busy) = (Work::default(), Work { writes: 100, ..Work::default() });
+        let waited = Duration::from_secs(10);
+        assert_eq!(idle.share_of(waited), STEP_TIME);
+        assert_eq!(busy.share_of(waited), STEP_TIME + WRITE_TIME * 100);
+        assert_eq!(busy.share_of(STEP_TIME), STEP_TIME);
     }
 }
