@@ -12,7 +12,7 @@ replicas: 3
 # The values from here to `clusterDomain` cannot be changed after installation.
 cluster: atoll
 datacenter: dc1
-# Each zone is a rack. Without zones, all nodes are in the rack `default`.
+# Each zone is a rack, with the pods RELEASE-ZONE-ORDINAL. Without zones, the pods RELEASE-ORDINAL are all in the rack `default`.
 zones: []
 # A power of two: about 100 per node at the largest planned datacenter size.
 partitions: 1024
@@ -29,15 +29,22 @@ joinTopology: ""
 external:
   # Each node has the address POD.DOMAIN:7400.
   domain: ""
-  # HOST:PORT by pod name. Takes precedence over `domain`.
+  # HOST:PORT by pod name, for fixed addresses or node ports, such as {atoll-zone-a-0: "203.0.113.1:30400"}. Takes precedence over `domain`.
   addresses: {}
   # If set, each node gets a UDP Service named POD-external. It takes `annotations` and the fields of
   # a Service's spec, such as {type: LoadBalancer}. A NodePort uses the port of the node's address.
   service: {}
 
-# Problem codes of `atoll status` that do not hold up restarts, such as [dc-down].
+# Problem codes of `atoll status` that do not hold up restarts, such as [dc-down]. The check covers all datacenters, and
+# always ignores an expired gateway certificate. The rollout still waits for this release's pods to be ready.
+# With remote replicas down, a restart can interrupt QUORUM requests and serial keyspaces.
 rolloutIgnores: []
 
+# RELEASE-drain runs before an upgrade or rollback, and removes nodes. RELEASE-rollout runs afterwards, adds nodes and restarts pods.
+# It replaces outdated pods that are not ready first: together if they have not passed their startup probe, and otherwise one at a
+# time, once all pods have passed it. A restarted pod keeps its name and volume, and its peers look up its new address.
+# The hooks continue after Helm's timeout.
+# Argo CD syncs the ConfigMap and the hooks' account and role in wave -2, the drain in wave -1, and everything else in wave 0.
 hooks:
   # A drain or rollout fails after this long without a replaced pod or a moved partition.
   progressDeadlineSeconds: 1800
@@ -58,14 +65,14 @@ gateway:
   # Serve without TLS. Use this only behind a TLS proxy or service mesh.
   allowPlaintext: false
   # Each entry is a Service named RELEASE-KEY. It takes `port`, `annotations`, and other fields of a
-  # Service's spec, such as `type` and `loadBalancerSourceRanges`.
+  # Service's spec, such as `type` and `loadBalancerSourceRanges`. The web console accepts all DNS names of these Services.
   services:
     gateway:
       type: ClusterIP
 
 redis:
   enabled: false
-  # As `gateway.services`.
+  # As `gateway.services`. A load balancer for HTTP does not expose Redis or memcached.
   services:
     redis:
       type: ClusterIP
@@ -78,11 +85,14 @@ memcached:
   # Serve memcached without TLS. Requires `allowFrom`.
   plaintext: false
   # Who may connect: the `from` entries of a NetworkPolicy, such as {ipBlock: {cidr: 10.9.1.0/24}}.
+  # If the network plugin does not enforce policies, every pod can connect. So can any pod that another policy admits to all ports.
+  # Helm removes the policy before the pods restart: unset `client` and `plaintext` in one upgrade, and `allowFrom` or `enabled` in the next.
   allowFrom: []
-  # Required with `allowFrom`. `open` admits everyone to the nodes' other ports. `closed` leaves them
+  # Required with `allowFrom`. `open` admits everyone to the nodes' other ports, including the admin port. `closed` leaves them
   # to your own NetworkPolicies, which must allow 7400/UDP.
   otherPorts: ""
-  # As `gateway.services`.
+  # As `gateway.services`. With `allowFrom`, an external Service needs `externalTrafficPolicy: Local`, and a load balancer also
+  # `loadBalancerSourceRanges`.
   services:
     memcached:
       type: ClusterIP
@@ -96,6 +106,7 @@ envFrom: []
 # Cannot be changed after installation. To grow a volume, edit its claim.
 storage:
   size: 20Gi
+  # A class from `kubectl get storageclass`. If empty, the cluster needs a default class, which new EKS clusters lack.
   className: ""
 
 # Nodes size their caches and threads from the limits.
@@ -119,14 +130,16 @@ admin:
 
 backup:
   # Run scheduled backups in the Deployment RELEASE-backup. Requires `s3.url` or `existingClaim`.
+  # Its pod has the repository, the key and the admin certificate.
   enabled: false
-  # Stop the schedule, but keep the pod for restores.
+  # Stop backing up and pruning, but keep the pod for restores. It serves no metrics, so AtollBackupJobDown fires meanwhile.
   suspend: false
   every: 1h
-  # Retention, as in `atoll backup prune`. If all rules are 0, all backups are kept.
+  # Retention, as in `atoll backup prune`. 0 turns a rule off; if all rules are 0, all backups are kept.
   keep: {last: 0, hourly: 24, daily: 7, weekly: 4, monthly: 0}
   # The datacenter in which the repository is stored. Keyspaces with a residency rule are backed up only if it permits this one.
-  # While this is empty, such a keyspace makes every backup partial.
+  # While this is empty, such a keyspace makes every backup partial. If no location suits all rules, enable backups in one
+  # release for each location.
   location: ""
   # Secret with backup.key, from `atoll backup keygen`. Default: RELEASE-backup.
   keySecret: ""
@@ -137,13 +150,14 @@ backup:
     region: ""
     # URL of an S3-compatible server.
     endpoint: ""
-    # Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    # Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. After changing it, run `kubectl rollout restart deploy/RELEASE-backup`.
     credentialsSecret: ""
     # Secret with ca.crt, if the server's certificate is from a private CA.
     caSecret: ""
-  # An existing ServiceAccount with an IAM role, instead of `s3.credentialsSecret`.
+  # An existing ServiceAccount with an IAM role (IRSA or EKS Pod Identity), instead of `s3.credentialsSecret`.
   serviceAccountName: ""
   # An existing PersistentVolumeClaim, instead of S3. Backups are stored in its folder `repository`.
+  # Create it on storage that survives the loss of the cluster.
   existingClaim: ""
   # More options for `atoll backup create`, such as [--level=EACH_QUORUM].
   extraArgs: []

@@ -65,7 +65,12 @@
 {{- $new := include "atoll.fixedValues" . | fromJson }}
 {{- range $key, $old := dig "data" "fixed-values.json" "{}" $installed | fromJson }}
 {{- if ne (toJson $old) (toJson (get $new $key)) }}
-{{- fail (printf "%s cannot be changed after installation: set it back to %s" $key (toJson $old)) }}
+{{- $advice := "" }}
+{{- if eq $key "storage" }}
+{{- /* The claims outlive the release, and a new installation would reuse them with their old class. */}}
+{{- $advice = ". If no volume was ever bound, run `helm uninstall`, delete the Pending claims of `kubectl get pvc`, and install again" }}
+{{- end }}
+{{- fail (printf "%s cannot be changed after installation: set it back to %s%s" $key (toJson $old) $advice) }}
 {{- end }}
 {{- end }}
 {{- end }}
