@@ -21,7 +21,7 @@ mod rules;
 mod signals;
 
 pub use agreed::{DcScaling, ElasticServer, ScaleChange, ScaleEdit, ScaleEvent, Scaling, Stage};
-pub use decide::{Cause, Decision, Moment, Why, decide, per_rack_for};
+pub use decide::{Cause, Decision, Moment, Why, decide, per_rack_for, racks_to_order};
 pub use group::{Group, Kind, Server};
 pub use history::History;
 pub use overload::Overloads;

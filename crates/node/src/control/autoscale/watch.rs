@@ -7,7 +7,8 @@ use atoll_protocol::bottleneck::Resource;
 use atoll_protocol::collections::tree_of;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::scale::{
-    DcScaling, Decision, Group, History, Moment, Overloads, ScaleChange, ScaleEdit, Signals, decide,
+    DcScaling, Decision, Group, History, Moment, Overloads, ScaleChange, ScaleEdit, Signals,
+    decide, racks_to_order,
 };
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Edit, Topology};
@@ -296,17 +297,15 @@ fn plan(
     match decision {
         Decision::Stay(why) => (Vec::new(), format!("no change: {why}")),
         Decision::Out { per_rack, why } => {
-            let (wanted, most) = (usize::from(per_rack), usize::from(agreed.rules.per_rack_max));
-            let racks = group
-                .racks
-                .iter()
-                .flat_map(|(rack, servers)| {
-                    vec![rack.clone(); wanted.min(most.saturating_sub(servers.len()))]
-                })
-                .collect();
+            let racks = racks_to_order(&agreed.rules, group, per_rack, &why);
+            let message = if racks.len() == group.racks.len() * usize::from(per_rack) {
+                format!("{per_rack} more in each rack: {why}")
+            } else {
+                format!("{} more: {why}", racks.len())
+            };
             let seen = agreed.ordered;
             let order = ScaleEdit::Order { seen, racks, at, why: why.to_string() };
-            (vec![scale(order)], format!("{per_rack} more in each rack: {why}"))
+            (vec![scale(order)], message)
         }
         Decision::In { servers, why } => {
             let request_of = |name: &Name| {

@@ -245,15 +245,17 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let hot = group.serving().find(is_hot).filter(|_| mean <= SCALE_OUT_LOAD);
     let with_spare =
         if hot.is_some() { 0 } else { group.with_spare(needed.div_ceil(SCALE_OUT_LOAD)) };
-    let floor = group.floor(rules).max(fewest).max(with_spare);
-    if share > SCALE_OUT_LOAD || is_small || group.servers().count() < floor {
+    let floor = group.floor(rules).max(with_spare);
+    let is_short = group.servers().count() < floor;
+    if share > SCALE_OUT_LOAD || is_small || is_short {
         let why = match share {
             _ if share > SCALE_OUT_LOAD => Why::Needed(share, cause),
-            _ if is_small => Why::Fewest(rules.per_rack_min),
+            _ if !is_short => Why::Fewest(rules.per_rack_min),
             _ if floor == with_spare => Why::Spare,
             _ => Why::Floor(floor),
         };
-        return match servers_to_add(rules, group, needed.max(floor as u64 * TARGET_LOAD)) {
+        let needed = needed.max(floor.max(fewest) as u64 * TARGET_LOAD);
+        return match servers_to_add(rules, group, needed) {
             0 => Decision::Stay(Why::AtMost),
             _ if moment.within(rules, moment.outs, Duration::from_hours(1)) >= OUTS_MAX => {
                 Decision::Stay(Why::TooOften)
@@ -265,6 +267,17 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
         Some(hot) => Decision::Stay(Why::Hot(hot.name.clone())),
         None => decide_scale_in(rules, group, moment),
     }
+}
+
+/// The rack of each server that [`Decision::Out`] orders. For the minimum per rack, only the racks below it get any: otherwise
+/// each retry for a zone without machines would grow the others.
+pub fn racks_to_order(rules: &Rules, group: &Group, per_rack: u16, why: &Why) -> Vec<Name> {
+    let limit = if let Why::Fewest(fewest) = why { *fewest } else { rules.per_rack_max };
+    let orders = group.racks.iter().flat_map(|(rack, servers)| {
+        let room = usize::from(limit).saturating_sub(servers.len());
+        vec![rack.clone(); room.min(per_rack.into())]
+    });
+    orders.collect()
 }
 
 /// The servers per rack for a sustained `demand`, within the limits of the rules.

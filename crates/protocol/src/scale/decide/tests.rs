@@ -283,3 +283,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_rack_below_the_minimum_does_not_grow_the_others() {
+    let mut scene = Scene::steady(Duration::from_mins(5), 100);
+    scene.rules.per_rack_min = 2;
+    let mut uneven = group(1, 20);
+    uneven.racks.get_mut(&name("c")).unwrap().pop();
+    let Decision::Out { per_rack, why } = scene.decide(&uneven) else { panic!("no order") };
+    assert_eq!(racks_to_order(&scene.rules, &uneven, per_rack, &why), [name("c")]);
+    assert_eq!(racks_to_order(&scene.rules, &uneven, 1, &Why::Spare), RACKS.map(name));
+}
