@@ -271,7 +271,8 @@ addEventListener("DOMContentLoaded", () => {
     const body = steps.map((s) => html("tr", {}, html("td", { class: "mark" }, count(s.rate)), html("td", {}, count(s.throughput)), ...s.ranked_ms.map((v) => html("td", {}, ms(v))),
       html("td", {}, count(s.errors)), html("td", {}, (s.late * 100).toFixed(2) + "%"), html("td", { class: s.judgement === "met" ? "fill" : "fill bad" }, s.missed.join("; ") || "met")));
     const found = data.knee ? `${count(data.knee)}/s is the highest rate measured that meets ${data.objectives.join(" ")}` : `no rate meets ${data.objectives.join(" ")}`;
-    root.append(html("h1", {}, data.title), html("p", {}, found), facts(data.config), html("div", { class: "grid" },
+    const warnings = steps.flatMap((s) => s.warnings.map((t) => html("div", { class: "banner warn" }, `${count(s.rate)}/s: ${t}`)));
+    root.append(html("h1", {}, data.title), html("p", {}, found), ...warnings, facts(data.config), html("div", { class: "grid" },
       figure("sweep", "Latency by rate", "milliseconds since due, logarithmic; dots: p99, green where the objectives were met", true, legend(names.map((n, i) => [n, colours[i]])), chart),
       figure("steps", "Steps", "each in a folder of its own", true, html("div", { class: "scroll" }, html("table", {}, head, ...body)))));
   }

@@ -2,6 +2,7 @@
 //!
 //! The `search` module picks the rates. This module runs each step, and prints and saves its result.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::args::{Format, SweepArgs};
@@ -58,6 +59,7 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
         let step = summarize(&report, rate, name);
         let met = if step.missed.is_empty() { "met".to_owned() } else { step.missed.join("; ") };
         print_message(&format!("{}/s: {met}", grouped(rate)));
+        step.warnings.iter().for_each(|warning| print_message(&format!("  warning: {warning}")));
         sweep.steps.push(step);
         sweep.knee = knee(&judgements(&sweep.steps, args.retries));
         report::write_sweep(&sweep, &folder)?;
@@ -116,6 +118,7 @@ fn summarize(report: &Report, rate: u64, folder: String) -> SweepStep {
         rate,
         judgement: if missed.is_empty() { Judgement::Met } else { Judgement::Missed },
         missed,
+        warnings: report.verdict.warnings.clone(),
         throughput: report.throughput(),
         milliseconds: quantiles.map(|quantile| sum.latency.at(quantile) as f64 / 1e6),
         ranked_ms: quantiles.map(|quantile| total.ranked_ms(&sum, quantile)),
@@ -157,5 +160,21 @@ fn text(sweep: &Sweep) -> String {
         Some(rate) => format!("{}/s is the highest rate measured that meets", grouped(rate)),
         None => "no rate meets".to_owned(),
     };
-    format!("{}\n\n{found} {}", table(0, &header, &rows), objectives.join(" "))
+    let summary = format!("{}\n\n{found} {}", table(0, &header, &rows), objectives.join(" "));
+    [vec![summary], warnings(&steps)].concat().join("\n")
+}
+
+/// Each warning once, with the rates of the steps that have it.
+fn warnings(steps: &[&SweepStep]) -> Vec<String> {
+    let mut rates = BTreeMap::<&str, Vec<String>>::new();
+    for step in steps {
+        for warning in &step.warnings {
+            rates.entry(warning).or_default().push(format!("{}/s", grouped(step.rate)));
+        }
+    }
+    let line = |(warning, mut rates): (&str, Vec<String>)| {
+        rates.dedup();
+        format!("warning at {}: {warning}", rates.join(", "))
+    };
+    rates.into_iter().map(line).collect()
 }

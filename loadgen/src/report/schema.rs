@@ -170,6 +170,9 @@ pub(crate) struct SweepStep {
     pub(crate) judgement: Judgement,
     /// The missed SLOs, and any reasons why the run was invalid.
     pub(crate) missed: Vec<String>,
+    /// What may distort the result without making it invalid.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
     /// Requests per second that succeeded.
     pub(crate) throughput: f64,
     /// p50, p90, p99, p99.9 and the maximum of the successful requests, in milliseconds.

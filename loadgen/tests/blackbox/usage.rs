@@ -59,6 +59,8 @@ fn the_generator_alone_needs_no_cluster() {
         ["sweep", "--rates", "1k..1k:x2", "--mix", "get=1", "--slo", "scheduling.max<0.001us"];
     let sweep = loadgen(folder.path(), &[&sweep[..], &quick].concat()).expect(8);
     assert!(sweep.stderr.contains("scheduling.max"), "no machine is as precise: {sweep:?}");
+    assert!(sweep.json()["steps"][0]["warnings"].to_string().contains("NO CLUSTER"), "{sweep:?}");
+    assert!(sweep.stderr.contains("warning: NO CLUSTER"), "{sweep:?}");
     let checked = ["run", "--mix", "put=1", "--rate", "1k", "--validate"];
     let checked = loadgen(folder.path(), &[&checked[..], &quick].concat()).expect(2);
     assert!(checked.stderr.contains("--validate"), "{checked:?}");
@@ -117,6 +119,7 @@ fn a_released_report_opens_with_a_note_on_its_puts() {
     {
         assert!(notes.contains(note) && !notes.contains("second run"), "{notes}");
     }
+    assert!(notes.contains("warning: new: NO CLUSTER"), "{notes}");
 }
 
 #[test]

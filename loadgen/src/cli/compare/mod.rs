@@ -45,6 +45,11 @@ pub(super) fn compare(args: &CompareArgs) -> Result<(), Error> {
     for difference in differing(&before, &after) {
         print_message(&format!("note: {difference}"));
     }
+    for (path, report) in [(&args.before, &before), (&args.after, &after)] {
+        for warning in &report.verdict.warnings {
+            print_message(&format!("warning: {}: {warning}", path.display()));
+        }
+    }
     let rows = rows(&before, &after, args.fail_over);
     match args.output {
         Format::Table => {
