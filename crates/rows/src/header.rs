@@ -196,10 +196,13 @@ fn no_header(first: &Record, options: &LoadOptions) -> Stop {
         ),
         _ => "add a header such as `key,value`, or pass --format".to_owned(),
     };
-    let headless =
-        "if the file has no header, list its columns in order, such as --columns key,value";
+    let columns: Vec<&str> = options.key_names().chain(options.value_name()).collect();
+    let headless = format!(
+        "if the file has no header, list its columns in order, such as --columns {}",
+        columns.join(",")
+    );
     Stop::Refused {
         what: format!("has no header with {wanted}: {}", show(first)),
-        fixes: vec![fix, headless.to_owned()],
+        fixes: vec![fix, headless],
     }
 }

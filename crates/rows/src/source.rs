@@ -130,6 +130,11 @@ impl Source {
         self.survey.with_siblings
     }
 
+    /// Whether the rows have named fields, from which the key can be chosen.
+    pub fn has_fields(&self) -> bool {
+        !matches!(self.layout, Layout::Redis | Layout::Json(Shape::Map | Shape::DetectedMap))
+    }
+
     /// The underlying input.
     pub fn input(&self) -> &Input {
         self.reader.text.input()

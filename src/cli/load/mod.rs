@@ -141,7 +141,8 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     progress.map_or(Ok(()), ProgressFile::finish)?;
     report(&definition.name, &source, resumed, totals, bar.elapsed(), console);
     if let Some(warning) = reader.join().ok().and_then(|repeats| repeats.warning()) {
-        console.talk(warning);
+        let advice = "; if several fields identify a row, pass --key-field for each";
+        console.talk(warning + if source.has_fields() { advice } else { "" });
     }
     Ok(())
 }

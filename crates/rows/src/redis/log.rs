@@ -10,7 +10,7 @@ use crate::error::Stop;
 
 /// Commands that are not replayed, and that can create or change only the key in their first argument.
 const WRITE_FIRST: &str = "BITFIELD GEOADD GEOSEARCHSTORE HDEL HEXPIRE HGETDEL HINCRBY HINCRBYFLOAT HMSET HPERSIST HPEXPIREAT \
-    HSET HSETEX HSETNX INCRBYFLOAT LINSERT LPOP LPUSH LPUSHX LREM LSET LTRIM PFADD PFCOUNT PFMERGE RESTORE RPOP RPUSH RPUSHX \
+    HSET HSETEX HSETNX INCRBYFLOAT LINSERT LPOP LPUSH LPUSHX LREM LSET LTRIM PFADD PFMERGE RESTORE RPOP RPUSH RPUSHX \
     SADD SDIFFSTORE SETBIT SETRANGE SINTERSTORE SPOP SREM SUNIONSTORE XACK XADD XCLAIM XDEL XSETID XTRIM ZADD ZDIFFSTORE \
     ZINCRBY ZINTERSTORE ZPOPMAX ZPOPMIN ZRANGESTORE ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZUNIONSTORE \
     ARDEL ARDELRANGE ARINSERT ARMSET ARRING ARSEEK ARSET DELEX HEXPIREAT HGETEX HPEXPIRE INCREX RESTORE-ASKING VADD VREM VSETATTR \
@@ -54,7 +54,8 @@ pub(super) fn read(
             ("EXEC", []) => transaction = None,
             ("FLUSHDB", _) => visit(Event::Flush(Some(database)))?,
             ("FLUSHALL", _) => visit(Event::Flush(None))?,
-            ("PING" | "FUNCTION" | "SCRIPT", _) => {}
+            // `PFCOUNT` is logged because it caches its result in the sketch, which stays valid without that.
+            ("PING" | "FUNCTION" | "SCRIPT" | "PFCOUNT", _) => {}
             (_, []) if name.len() == END_MARKER_BYTES && name.iter().all(u8::is_ascii_hexdigit) => {
             }
             ("MOVE", [key, to]) => {

@@ -85,3 +85,19 @@ fn a_strict_load_accepts_an_object_whose_members_are_all_selected() {
     check(r#"{"p":{"k":"a","v":"b"}}"#, &words, "a=b", "");
     fails(r#"{"p":{"k":"a","v":"b","w":1}}"#, &words, "more than key and value: p");
 }
+
+#[test]
+fn the_hint_for_a_file_without_a_header_names_all_key_fields() {
+    let (content, keys) = ("1,2,x\n", ["--key-field", "user", "--key-field", "order"]);
+    fails(content, &keys, "--columns user,order,value");
+    check(content, &[&keys[..], &["--columns", "user,order,value"]].concat(), "1/2=x", "");
+}
+
+#[test]
+fn only_rows_with_fields_take_key_fields() {
+    for (content, expected) in
+        [("key,value\na,1\n", true), ("SET a 1\n", false), (r#"{"a":1}"#, false)]
+    {
+        assert_eq!(source(content, &[]).unwrap().has_fields(), expected, "{content}");
+    }
+}

@@ -56,6 +56,7 @@ fn a_directory_is_replayed_and_its_parts_alone_are_refused() {
 fn a_key_has_its_final_value() {
     for (commands, expected) in [
         ("DEL a", ""),
+        ("PFCOUNT a;PFCOUNT a b", "a=1"),
         ("SET b 2;UNLINK a b;SET a 3", "a=3"),
         ("FLUSHALL;SET b 2", "b=2"),
         ("SELECT 1;SET a 2;FLUSHDB", "a=1"),

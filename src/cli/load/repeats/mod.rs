@@ -74,7 +74,7 @@ impl Repeats {
             _ => ("at least ", String::new()),
         };
         Some(format!(
-            "warning: {bound}{rows} replaced an earlier row with the same key, such as {example}{keys}; if several fields identify a row, pass --key-field for each"
+            "warning: {bound}{rows} replaced an earlier row with the same key, such as {example}{keys}"
         ))
     }
 }
