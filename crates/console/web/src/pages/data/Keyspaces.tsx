@@ -9,11 +9,11 @@ import { Badge } from "../../ui/status";
 import { Table } from "../../ui/Table";
 import { AccessBadge } from "../access/grants";
 
-const POLICIES: Record<string, string> = {
-  siblings: "kept as siblings",
+const KINDS: Record<string, string> = {
+  siblings: "siblings (keeps all)",
   merged: "merged (data types)",
-  lww: "last write wins",
-  serial: "serialized",
+  lww: "lww (last write wins)",
+  serial: "serial (consensus)",
 };
 
 /** Further nodes that an adoption waits for are only counted. */
@@ -69,7 +69,7 @@ export function Keyspaces({ all, chosen, admin, rules }: Props) {
                 .join(", "),
           },
           ...(rules.length > 0 ? [residency] : []),
-          { title: "Conflicts", cell: (row) => POLICIES[conflictMode(row)] ?? row.conflict },
+          { title: "Kind", cell: (row) => KINDS[conflictMode(row)] ?? row.conflict },
           { title: "Default TTL", cell: (row) => (row.ttl_seconds ? seconds(row.ttl_seconds) : "none") },
           { title: "Record limit", cell: (row) => bytes(row.record_bytes_max) },
         ]}
