@@ -2,7 +2,18 @@
 //!
 //! Promise P9: every queue, frame, buffer and sibling set has a cap, and reaching it has a name ([`Limit`]).
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
+
+/// The default timeout of a request for one key: about ten intercontinental round trips.
+pub const KEY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
+
+/// The default timeout of a transaction. It leaves time to resolve the locks of a dead node.
+pub const TRANSACTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+
+/// The default timeout of a scan's page, which may examine many keys.
+pub const SCAN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 /// Longest user key, in bytes.
 pub const KEY_BYTES_MAX: usize = 1_024;

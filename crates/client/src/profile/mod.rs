@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use atoll_protocol::dispatch::Reach;
+use atoll_protocol::limits::KEY_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 
 mod file;
@@ -16,9 +17,6 @@ pub use file::{AdminFiles, ProfileError, ProfileFile, ProfileProblem, Role};
 pub use find::find_profile;
 #[cfg(test)]
 pub(crate) use find::search_paths;
-
-/// Default request deadline: about ten intercontinental round trips.
-const DEADLINE_DEFAULT: Duration = Duration::from_secs(1);
 
 /// Default delay of a hedge. Two attempts fit in the default deadline, and each allows for
 /// an intercontinental quorum (300 ms).
@@ -79,7 +77,7 @@ impl Profile {
         Self {
             read_level: Level::LocalQuorum,
             write_level: Level::LocalQuorum,
-            deadline: DEADLINE_DEFAULT,
+            deadline: KEY_TIMEOUT_DEFAULT,
             attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
             attempts_max: ATTEMPTS_MAX_DEFAULT,
             dc_failover: DcFailover::Never,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec::decode_payload;
 use atoll_protocol::ids::{Incarnation, KeyspaceId};
+use atoll_protocol::limits::TRANSACTION_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Cell;
 use atoll_protocol::serial::{Change, Outcome};
@@ -30,9 +31,6 @@ use crate::dispatch::{Answer, Limits};
 use crate::error::{Error, Operation};
 use crate::request_id::RequestId;
 use crate::versions::{Deleted, Versions, Written};
-
-/// The default deadline, unless the profile's is longer. It leaves time to resolve the locks of a dead node.
-pub(super) const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The pauses between sendings.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
@@ -66,8 +64,10 @@ pub struct AtomicBatch {
 
 impl AtomicBatch {
     pub(super) fn new(keyspace: Keyspace, requests: Vec<BatchRequest>) -> Self {
-        let (deadline, trace) =
-            (keyspace.profile.deadline.max(DEADLINE), keyspace.dispatcher.sample());
+        let (deadline, trace) = (
+            keyspace.profile.deadline.max(TRANSACTION_TIMEOUT_DEFAULT),
+            keyspace.dispatcher.sample(),
+        );
         Self { keyspace, requests, once: None, deadline, trace }
     }
 

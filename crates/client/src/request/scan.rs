@@ -8,6 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use atoll_protocol::limits::SCAN_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Order, Segment};
 use atoll_protocol::token::Token;
@@ -23,9 +24,6 @@ use super::Keyspace;
 use crate::dispatch::{Aim, Job, Limits};
 use crate::error::{Error, Operation};
 use crate::versions::Versions;
-
-/// Lower bound of the default page deadline, because a page may examine many keys.
-const DEADLINE_MIN: Duration = Duration::from_secs(10);
 
 /// A scan of a keyspace, a key prefix or a key range, created by [`Keyspace::scan`]. Run it with
 /// [`items`](Self::items), [`stream`](Self::stream) or [`page`](Self::page).
@@ -106,7 +104,7 @@ pub struct Items {
 
 impl Scan {
     pub(super) fn new(keyspace: Keyspace, level: Level) -> Self {
-        let deadline = keyspace.profile.deadline.max(DEADLINE_MIN);
+        let deadline = keyspace.profile.deadline.max(SCAN_TIMEOUT_DEFAULT);
         Self {
             keyspace,
             keys: KeyFilter::default(),

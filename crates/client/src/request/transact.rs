@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
+use atoll_protocol::limits::TRANSACTION_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Precondition, Version};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::atomic::{AtomicBatch, DEADLINE};
+use super::atomic::AtomicBatch;
 use super::{BatchRequest, BatchResult, Keyspace};
 use crate::dispatch::Limits;
 use crate::error::Error;
@@ -71,7 +72,7 @@ impl Keyspace {
         &self,
         function: impl FnMut(Transaction) -> F,
     ) -> Result<T, E> {
-        self.transact_within(self.profile.deadline.max(DEADLINE), function).await
+        self.transact_within(self.profile.deadline.max(TRANSACTION_TIMEOUT_DEFAULT), function).await
     }
 
     /// Like [`transact`](Self::transact), with this total time for all calls of `function`.

@@ -7,6 +7,9 @@ use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use atoll_protocol::limits::{
+    KEY_TIMEOUT_DEFAULT, SCAN_TIMEOUT_DEFAULT, TRANSACTION_TIMEOUT_DEFAULT,
+};
 use atoll_protocol::topology::Right;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
@@ -25,13 +28,6 @@ use super::queue::{Budget, flood_patience};
 use super::reply::Reply;
 use super::screen::{Head, Judge};
 
-/// The SDK's default timeout for one key.
-const KEY_TIMEOUT: Duration = Duration::from_secs(1);
-/// The SDK's default timeout for an atomic batch.
-const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// The SDK's default timeout for a page of a scan.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
-
 static REFUSAL: LazyLock<Reply> = LazyLock::new(|| refusal().into());
 static ENCODED_REFUSAL: LazyLock<Bytes> = LazyLock::new(|| REFUSAL.encode());
 
@@ -48,9 +44,9 @@ fn refusal() -> Problem {
 fn default_timeout(operation: Operation) -> Option<Duration> {
     match operation {
         Operation::Changes | Operation::Keyspaces | Operation::Keyspace | Operation::Status => None,
-        Operation::Scan => Some(SCAN_TIMEOUT),
-        Operation::Batch => Some(BATCH_TIMEOUT),
-        _ => Some(KEY_TIMEOUT),
+        Operation::Scan => Some(SCAN_TIMEOUT_DEFAULT),
+        Operation::Batch => Some(TRANSACTION_TIMEOUT_DEFAULT),
+        _ => Some(KEY_TIMEOUT_DEFAULT),
     }
 }
 

@@ -231,7 +231,8 @@ async fn run_atomically(
     let (mut batch, mut kinds) = (keyspace.batch(), Vec::new());
     for (index, operation) in operations.into_iter().enumerate() {
         let prepared = operation.validate(index, options.clone()).and_then(|step| {
-            kinds.push((step.operation, step.options.key.clone().unwrap_or_default()));
+            let read = step.options.key.as_ref().filter(|_| step.operation == Operation::Get);
+            kinds.push((step.operation, read.cloned()));
             prepare(keyspace, step.operation, &step.options, step.value)
         });
         batch = batch.with(prepared.map_err(|problem| problem.at(index))?.0);
@@ -249,7 +250,7 @@ async fn run_atomically(
     for (index, ((operation, key), result)) in kinds.into_iter().zip(batch.await?).enumerate() {
         Outcome::of(operation, None, Ok(result))
             .and_then(|outcome| {
-                if let Outcome::Found(found) = &outcome {
+                if let (Outcome::Found(found), Some(key)) = (&outcome, key) {
                     options.types.check(&key, found)?;
                 }
                 collected.lock().add(index, outcome)

@@ -1,7 +1,7 @@
 //! Refuses excess HTTP/1.1 requests below hyper, for about half of the CPU time. An overloaded node spends most of it on refusals.
 //!
 //! The stream follows the requests that pass it. It refuses one only if that arrives whole in one read, after the previous response was
-//! sent. After anything unusual, such as pipelining or a chunked body, it leaves the connection to hyper for good.
+//! sent. After anything unusual, such as pipelining or a chunked body, it leaves the connection to hyper permanently.
 //!
 //! Invariant: hyper gets all of a request or none of it.
 

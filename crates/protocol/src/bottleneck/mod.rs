@@ -65,7 +65,7 @@ pub struct Usage {
     pub shed_remote: u64,
     /// Requests shed at the queue for the disk.
     pub shed_at_disk: u64,
-    /// Requests for this node that SDKs shed.
+    /// Requests for this node that SDKs shed, and connections that callers closed before a gateway had CPU time for them.
     pub shed_by_clients: u64,
     /// The CPU time of the process.
     pub cpu_time: Duration,

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
 use atoll_protocol::identity::Role;
+use atoll_protocol::limits::KEY_TIMEOUT_DEFAULT;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -22,11 +23,9 @@ use tokio::sync::{Notify, oneshot};
 /// The share of its timeout for which a request may wait. With less than the rest, a write would often end with an unknown outcome.
 const PATIENCE: f64 = 0.75;
 
-/// During a flood, a request may be queued for this share of its timeout, and for half of what that has beyond [`SHORT_TIMEOUT`].
+/// During a flood, a request may be queued for this share of its timeout, and for half of what that has beyond the default.
+/// With a longer timeout, there is time to see whether a growing queue is only a pool that starts.
 const FLOOD_PATIENCE: f64 = 0.05;
-
-/// The default timeout. With a longer one, there is time to see whether a growing queue is only a pool that starts.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A flood ends after this time without a refusal.
 const CALM_AFTER: Duration = Duration::from_secs(1);
@@ -114,7 +113,7 @@ impl Growth {
 
 /// How long a request with `timeout` may be queued during a flood.
 pub(super) fn flood_patience(timeout: Duration) -> Duration {
-    timeout.mul_f64(FLOOD_PATIENCE) + timeout.saturating_sub(SHORT_TIMEOUT) / 2
+    timeout.mul_f64(FLOOD_PATIENCE) + timeout.saturating_sub(KEY_TIMEOUT_DEFAULT) / 2
 }
 
 impl RequestQueue {

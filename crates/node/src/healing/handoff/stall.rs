@@ -18,7 +18,8 @@ impl StallWatch {
     /// Raises `hints-stalled` if the hints for `target` have waited too long.
     pub(super) fn check(&self, handoff: &Handoff, target: NodeIndex) {
         let (inner, now) = (&handoff.inner, handoff.inner.env.mono());
-        if now.since(*self.0.lock().get_or_insert(now)) < STALLED_AFTER {
+        self.0.lock().get_or_insert(now);
+        if !self.is_stalled(now) {
             return;
         }
         let cause = if inner.backlogs.of(target).is_refusing.load(Ordering::Relaxed) {
