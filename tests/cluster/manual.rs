@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 15] = [
+const PAGES: [&str; 17] = [
     "README.md",
     "docs/start/quick-start.md",
     "docs/develop/keyspaces.md",
@@ -22,6 +22,8 @@ const PAGES: [&str; 15] = [
     "docs/develop/transactions.md",
     "docs/develop/data-types.md",
     "docs/develop/feeds.md",
+    "docs/develop/consistency.md",
+    "docs/develop/loading.md",
     "docs/operate/backups.md",
     "docs/operate/residency.md",
 ];

@@ -306,8 +306,8 @@ class Keyspace(FeedSource[Feed]):
         With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
         applies only to a new key.
 
-        In a merged keyspace, the newer string wins between replicas that have not heard of each
-        other's write, and the other update is lost.
+        In a merged keyspace, concurrent string writes are last-write-wins, so an update in
+        another datacenter can be lost.
         """
         return self._run(Update(self._at(level), key, ttl, keep_ttl).attempt(RAW, change))
 
