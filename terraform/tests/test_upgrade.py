@@ -92,6 +92,7 @@ def test_inline_rules_are_kept(tmp_path):
         "aws_cloudwatch_metric_alarm",
         "aws_iam_role_policy",
         "aws_launch_template",
+        "aws_security_group",
     }
     upgraded = cluster.nodes()
     assert len(nodes) == 3

@@ -74,7 +74,8 @@ resource "aws_vpc_endpoint" "secrets" {
   private_dns_enabled = true
 }
 
-# The operator's way in: a tunnel to port 22 of a node, for whoever the cloud lets open one.
+# The operator's way in: a tunnel to port 22 of a node, for whoever the cloud lets open one. AWS allows one such endpoint
+# in a VPC, so it depends on the first zone.
 resource "aws_ec2_instance_connect_endpoint" "operator" {
   region             = local.region
   subnet_id          = values(aws_subnet.services)[0].id
@@ -93,6 +94,14 @@ resource "aws_security_group" "services" {
     from_port   = 443
     to_port     = 443
     cidr_blocks = values(local.dc.racks)[*].nodes_cidr
+  }
+  # This includes the rule above, which stays so that an upgrade revokes nothing that nodes are using.
+  ingress {
+    description = "Private DNS sends the whole VPC to the endpoints"
+    protocol    = "tcp"
+    from_port   = 443
+    to_port     = 443
+    cidr_blocks = [local.dc.cidr]
   }
   egress {
     description = "The operator reaches nodes"
