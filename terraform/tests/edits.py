@@ -104,7 +104,7 @@ ROWS = {
     "region.disk.iops": Row(7000, 4000),
     "region.disk.throughput": Row(300, 200),
     "region.elastic_max": Row(3, 1, Refused(None, SCALE_IN)),
-    "region.operator_key": Row("ssh-ed25519 CCCC carol", ""),
+    "region.operator_key": Row("ssh-ed25519 BBBB bob\nssh-ed25519 CCCC carol", ""),
     "region.alarm_email": Row("pager@example.com", ""),
     "region.allow_destroy": Row(True, False),
     "region.client_cidrs": Row(THREE, ONE),

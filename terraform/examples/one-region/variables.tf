@@ -9,7 +9,7 @@ variable "package" {
 }
 
 variable "operator_key" {
-  description = "Your public SSH key, for `atoll status` on the nodes."
+  description = "The public SSH keys of everyone who runs the scripts, one per line."
   type        = string
   nullable    = false
   validation {

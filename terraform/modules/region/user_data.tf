@@ -19,6 +19,8 @@ locals {
   # EC2 accepts 16 KiB. The user data is compressed, which leaves room for hundreds of nodes.
   user_data_base64_max = 16384 * 4 / 3
 
+  operator_keys = compact([for line in split("\n", var.operator_key) : trimspace(line)])
+
   # What all machines have.
   common_files = concat([
     { path = "/etc/atoll/topology.toml", content = var.plan.topology },
@@ -36,7 +38,7 @@ locals {
   ])
 
   user_data = { for id, node in local.nodes : id => join("", ["#cloud-config\n", yamlencode({
-    ssh_authorized_keys = var.operator_key == "" ? [] : [trimspace(var.operator_key)]
+    ssh_authorized_keys = local.operator_keys
     write_files = concat(local.common_files, [
       {
         path = "/etc/atoll/machine.env"
@@ -78,7 +80,7 @@ locals {
   })]) }
 
   elastic_user_data = { for rack in keys(local.elastic_racks) : rack => join("", ["#cloud-config\n", yamlencode({
-    ssh_authorized_keys = var.operator_key == "" ? [] : [trimspace(var.operator_key)]
+    ssh_authorized_keys = local.operator_keys
     write_files = concat(local.common_files, [
       {
         path = "/etc/atoll/machine.env"

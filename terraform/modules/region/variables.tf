@@ -105,13 +105,15 @@ variable "elastic_max" {
 }
 
 variable "operator_key" {
-  description = "Public SSH key of the operator, for the user `admin` of each node; empty for none."
+  description = "Public SSH keys of the operators, one per line, for the user `admin` of each node; empty for none."
   type        = string
   default     = ""
   nullable    = false
   validation {
-    condition     = var.operator_key == "" || can(regex("^(ssh|ecdsa|sk)-[^ ]+ [A-Za-z0-9+/=]+( .*)?$", trimspace(var.operator_key)))
-    error_message = "`operator_key` is a public key such as `ssh-ed25519 AAAA… alice`, never a private one."
+    condition = var.operator_key == "" || (trimspace(var.operator_key) != "" && alltrue([
+      for line in split("\n", var.operator_key) : can(regex("^((ssh|ecdsa|sk)-[^ ]+ [A-Za-z0-9+/=]+( .*)?)?$", trimspace(line)))
+    ]))
+    error_message = "`operator_key` has one public key per line, such as `ssh-ed25519 AAAA… alice`, and never a private one."
   }
 }
 

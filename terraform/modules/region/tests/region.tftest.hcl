@@ -207,6 +207,52 @@ run "no_snapshot_if_destroy_is_allowed" {
   }
 }
 
+run "the_whole_vpc_reaches_the_endpoints" {
+  command = plan
+  assert {
+    condition     = contains(flatten([for rule in aws_security_group.services.ingress : rule.cidr_blocks if rule.to_port == 443]), "10.1.0.0/16")
+    error_message = "private DNS sends other machines of the VPC to endpoints that refuse them"
+  }
+}
+
+run "no_operator_key" {
+  assert {
+    condition     = length(yamldecode(local.user_data["eu-a-1"]).ssh_authorized_keys) == 0
+    error_message = "the node has a key"
+  }
+}
+
+run "one_operator_key" {
+  variables {
+    operator_key = "ssh-ed25519 AAAA alice\n"
+  }
+  assert {
+    condition     = yamldecode(local.user_data["eu-a-1"]).ssh_authorized_keys == ["ssh-ed25519 AAAA alice"]
+    error_message = "the node has other keys"
+  }
+}
+
+run "several_operator_keys" {
+  variables {
+    operator_key = "ssh-ed25519 AAAA alice\r\n\n  ecdsa-sha2-nistp256 BBBB\n"
+    elastic_max  = 1
+  }
+  assert {
+    condition = alltrue([for text in [local.user_data["eu-a-1"], local.elastic_user_data["a"]] :
+      yamldecode(text).ssh_authorized_keys == ["ssh-ed25519 AAAA alice", "ecdsa-sha2-nistp256 BBBB"]
+    ])
+    error_message = "a machine lacks a key"
+  }
+}
+
+run "a_private_key_after_a_public_one" {
+  command = plan
+  variables {
+    operator_key = "ssh-ed25519 AAAA alice\n-----BEGIN OPENSSH PRIVATE KEY-----"
+  }
+  expect_failures = [var.operator_key]
+}
+
 run "refused" {
   command = plan
   variables {
