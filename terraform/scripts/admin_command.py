@@ -1,7 +1,8 @@
 """Runs `atoll` on a node as an administrator. Run it where you ran `terraform apply`.
 
 Standard input, output and the exit code are passed through. File names refer to the node.
-Exit code 255 means that the connection was lost: the command may or may not have run.
+If this script is interrupted or loses its connection, the command stops on the node too.
+Exit code 255 means that the connection was lost: the command may have run, fully or in part.
 """
 
 import argparse
@@ -9,11 +10,11 @@ import shutil
 import sys
 from pathlib import Path
 
+import processes
 from admin import Admin
 from cluster import NoAnswer, add_skip_option, ask, fail, machines
 
 WRAPPER = Path(__file__).with_name("atoll")
-INTERRUPTED = 130
 
 
 def main() -> int:
@@ -33,9 +34,10 @@ def main() -> int:
 
 if __name__ == "__main__":
     sys.argv[0] = str(WRAPPER)
+    processes.prepare()
     try:
         sys.exit(main())
-    except NoAnswer as error:
+    except (NoAnswer, OSError) as error:
         fail(str(error))
-    except KeyboardInterrupt:
-        sys.exit(INTERRUPTED)
+    except processes.Interrupted as interruption:
+        sys.exit(interruption.exit_code)

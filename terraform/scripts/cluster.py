@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any, NoReturn
 
+import processes
 from health import Json, Status
 from rollout import Rules
 from tool_versions import AWS_CLI
@@ -19,6 +20,7 @@ CONNECT_SECONDS_MAX = 30  # the tunnel to a dead machine or region hangs
 REPORT_SECONDS_MAX = 300  # so does a command on a machine with a stalled disk
 DEADLINE = "--deadline=5s"  # an overloaded node may miss the default of 1 s
 NOT_APPLIED = "Has `terraform apply` succeeded in this folder? If the first one failed, see Failures in terraform/README.md"
+NOT_PLANNED = "If a variable is missing, set it in cluster.auto.tfvars. If a region is down, pass --skip DATACENTER"
 
 
 class NoAnswer(Exception):
@@ -48,11 +50,11 @@ def confirm(question: str) -> bool:
 
 def terraform(*words: str) -> str:
     try:
-        done = subprocess.run(["terraform", *words], stdout=subprocess.PIPE, text=True)
+        done = processes.run(["terraform", *words], stdout=subprocess.PIPE)
     except FileNotFoundError:
         fail("`terraform` is not in the PATH: install it")
     if done.returncode != 0:
-        hint = "If a region is down, pass --skip DATACENTER" if words[0] == "plan" else NOT_APPLIED
+        hint = NOT_PLANNED if words[0] == "plan" else NOT_APPLIED
         fail(f"`terraform {words[0]}` failed, as it says above. {hint}")
     return done.stdout
 
@@ -121,7 +123,8 @@ def ask(nodes: dict[str, Json], near: str = "") -> Status:
         if name in status.nodes and not any(each.code == "removed" for each in status.faults(name, ())):
             return status
         errors.append(f"{name} is not a member of the cluster")
-    raise NoAnswer("\n".join(["no node answers. Check your AWS credentials and SSH key, or see Failures in terraform/README.md", *errors[:3]]))
+    advice = "Check your AWS credentials and SSH key, and whether the zone of the SSH tunnel is down: see Failures in terraform/README.md"
+    raise NoAnswer("\n".join([f"no node answers. {advice}", *errors[:3]]))
 
 
 def wait(check: Callable[[], list[str]], seconds: float) -> str:

@@ -1,9 +1,18 @@
-"""Runs the mock cloud in the test process, where tests can inject faults. Requires `isolated`."""
+"""Fixtures. The mock cloud runs in the test process, where tests can inject faults, and requires `isolated`."""
 
 import os
+from collections.abc import Iterator
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from desk import Desk, open_desk
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Desk]:
+    with open_desk(tmp_path, monkeypatch) as opened:
+        yield opened
 
 
 @pytest.fixture(scope="session")

@@ -9,6 +9,7 @@ sys.path.insert(0, str(SCRIPTS))
 
 import admin
 import cluster
+import processes
 
 
 def place(name):
@@ -85,10 +86,11 @@ class FakeCluster:
         self.now += seconds
 
     def install(self, monkeypatch):
-        """Replaces the scripts' connections to the nodes, and their clock."""
+        """Replaces the scripts' connections to the nodes, their clock and their signal handlers."""
         monkeypatch.setattr(cluster, "report", self.report)
         monkeypatch.setattr(cluster, "time", self)
         monkeypatch.setattr(admin, "Admin", lambda *_: self)
+        monkeypatch.setattr(processes, "prepare", lambda: None)
         monkeypatch.setattr(sys, "argv", [])
         return self
 

@@ -7,7 +7,7 @@ import runpy
 import subprocess
 
 import pytest
-from fake_cluster import SCRIPTS, FakeCluster, cluster, place
+from fake_cluster import SCRIPTS, FakeCluster, cluster, place, processes
 
 EU, US = "eu-a-1 eu-b-1 eu-c-1 ", "us-a-1 us-b-1 us-c-1 "
 TOPOLOGY = "module.plan.terraform_data.topology"
@@ -30,6 +30,7 @@ class Deployment(FakeCluster):
 
     def terraform(self, words, **_):
         output = ""
+        assert words[1] not in ("plan", "apply") or words[2] == "-input=false"
         if words[1] == "output":
             commands = {"status": "", "shell": ""}
             output = json.dumps({name: place(name) | commands for name in self.machines})
@@ -54,8 +55,7 @@ class Deployment(FakeCluster):
 def deploy(monkeypatch):
     def start(names):
         fake = Deployment(names).install(monkeypatch)
-        monkeypatch.setattr(subprocess, "run", fake.terraform)
-        monkeypatch.setattr(subprocess, "call", lambda words: fake.terraform(words).returncode)
+        monkeypatch.setattr(processes, "run", fake.terraform)
         return fake
 
     return start
