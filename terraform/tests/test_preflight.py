@@ -5,8 +5,11 @@ import os
 import subprocess
 from pathlib import Path
 
+import boto3
 import debs
 import pytest
+from deployment import Deployment, resident_provider
+from moto.servicequotas.models import ServiceQuotasBackend
 
 SCRIPTS = Path(__file__).parents[1] / "scripts"
 
@@ -88,6 +91,21 @@ def test_a_missing_zone_is_named(cloud, tmp_path):
     done = preflight(debs.build(tmp_path), region="ap-northeast-1", zones=zones)
     assert_refused(done, "zone ap-northeast-1b does not exist", "ap-northeast-1c")
     assert "zone ap-northeast-1a" not in done.stderr
+
+
+def test_the_example_is_compared_with_the_quota(
+    cloud: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    package = debs.build(tmp_path, "amd64")
+    monkeypatch.chdir(Deployment(tmp_path, "one-region").root)
+    monkeypatch.setattr(ServiceQuotasBackend, "get_service_quota", lambda *_, **__: {"Value": 5.0})
+    boto3.client("ec2").run_instances(
+        ImageId="ami-0000000000000a064", InstanceType="m6i.xlarge", MinCount=1, MaxCount=1
+    )
+    with resident_provider():
+        done = script("preflight", f"-var=package={package}")
+    assert done.returncode == 0, done.stderr
+    assert "need 6 vCPUs, but the quota is 5, of which 4 are in use" in done.stderr
 
 
 @pytest.mark.parametrize(
