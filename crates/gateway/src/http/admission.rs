@@ -11,7 +11,7 @@ use atoll_protocol::limits::{
     KEY_TIMEOUT_DEFAULT, SCAN_TIMEOUT_DEFAULT, TRANSACTION_TIMEOUT_DEFAULT,
 };
 use atoll_protocol::topology::Right;
-use axum::body::{Body, HttpBody};
+use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use hyper::http::request::Parts;
 use super::api::{Api, Peer};
 use super::body;
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
-use super::params::{Options, Param};
+use super::params::{Options, Param, percent_decode};
 use super::problem::{Code, Problem};
 use super::queue::{Budget, flood_patience};
 use super::reply::Reply;
@@ -55,14 +55,16 @@ fn classify(Head { method, target, timeout }: &Head<'_>) -> Option<(Operation, D
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let (_, rest) = path.strip_prefix("/v1/keyspaces/")?.split_once('/')?;
     let route = rest.split_once('/').map_or(rest, |(route, _)| route);
+    let method = if *method == "HEAD" { "GET" } else { method };
     let is_meant = |endpoint: &&Endpoint| {
         let own = endpoint.path.strip_prefix("/v1/keyspaces/{keyspace}/");
-        own == Some(route) && endpoint.operation.method() == *method
+        own == Some(route) && endpoint.operation.method() == method
     };
     let operation = ENDPOINTS.iter().find(is_meant)?.operation;
     let default = default_timeout(operation)?;
     let in_query = query.split('&').find_map(|pair| pair.strip_prefix("timeout="));
-    let Some(text) = in_query.map(str::as_bytes).or(*timeout) else {
+    let in_query = in_query.map(percent_decode).transpose().ok()?;
+    let Some(text) = in_query.as_deref().or(*timeout) else {
         return Some((operation, default));
     };
     let mut options = Options::default();
@@ -132,7 +134,6 @@ impl Api {
         let is_read = request.body().is_end_stream()
             || !request.headers().contains_key(EXPECT) && body::discard(request.body_mut()).await;
         if !is_read && request.version() < Version::HTTP_2 {
-            *request.body_mut() = Body::empty();
             reply = reply.with(CONNECTION, "close".to_owned());
         }
         let now = env.mono();
@@ -169,5 +170,19 @@ impl Api {
     fn count_refusal(&self, operation: Operation) {
         let is_read = operation.method().is_safe();
         self.host.count_expired(if is_read { Right::Read } else { Right::Write });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_a_read_is_queued() {
+        for (method, query) in [("GET", "2s"), ("HEAD", "2s"), ("GET", "%32s")] {
+            let target = &format!("/v1/keyspaces/carts/keys/ada?timeout={query}");
+            let found = classify(&Head { method, target, timeout: None });
+            assert_eq!(found, Some((Operation::Get, Duration::from_secs(2))), "{method} {query}");
+        }
     }
 }

@@ -4,8 +4,9 @@
 //! Otherwise the client names take turns. Callers that wait for their replies are only slowed down, up to [`PATIENCE`] of their timeout.
 //!
 //! In a *flood*, callers do not wait: the queue keeps growing, or they abandon connections. The excess is then refused at once, which frees
-//! the open connections for their next requests.
+//! the open connections for their next requests, and the rounds are [paced](pace).
 
+mod pace;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,8 @@ use atoll_protocol::limits::KEY_TIMEOUT_DEFAULT;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+
+use pace::Pace;
 
 /// The share of its timeout for which a request may wait. With less than the rest, a write would often end with an unknown outcome.
 const PATIENCE: f64 = 0.75;
@@ -84,6 +87,7 @@ struct State {
     /// The connections that wait to start.
     connections: usize,
     growth: Growth,
+    pace: Pace,
     /// The length of the recent rounds. Short ones lower it slowly, because a CPU quota makes them alternate with long ones.
     round: Duration,
     refused_at: Option<MonoTime>,
@@ -170,8 +174,13 @@ impl RequestQueue {
             loop {
                 let began = self.env.mono();
                 tokio::task::yield_now().await;
+                let (period, mut pause) = (self.state.lock().period(), Duration::ZERO);
+                if let Some(period) = period {
+                    pause = period.saturating_sub(self.env.mono().since(began));
+                    self.env.sleep(pause).await;
+                }
                 let (mut state, now) = (self.state.lock(), self.env.mono());
-                state.next_round(now.since(began), now);
+                state.next_round(now.since(began), pause, now);
                 self.is_flooded.store(state.flooded_at.is_some(), Relaxed);
                 if state.starts_left > state.starts_per_round / 2 {
                     break;
@@ -220,9 +229,14 @@ impl State {
         turn
     }
 
-    /// Starts the requests of a round that follows one of `length`, and refuses those that have waited too long.
-    fn next_round(&mut self, length: Duration, now: MonoTime) {
-        self.adjust(length);
+    /// The shortest length of the current round.
+    fn period(&self) -> Option<Duration> {
+        self.flooded_at.and(self.pace.period(self.starts_per_round))
+    }
+
+    /// Starts the requests of a round that follows one of `length`, including a `pause`, and refuses those that have waited too long.
+    fn next_round(&mut self, length: Duration, pause: Duration, now: MonoTime) {
+        self.adjust(length, length.saturating_sub(pause));
         self.refuse(now, |Waiter { budget, .. }| {
             now.since(budget.arrived) > budget.timeout.mul_f64(PATIENCE)
         });
@@ -244,12 +258,15 @@ impl State {
         }
     }
 
-    fn adjust(&mut self, length: Duration) {
+    fn adjust(&mut self, length: Duration, lag: Duration) {
         self.round = length.max(self.round * 7 / 8);
         let (starts, is_limit) = (self.starts_per_round, !self.waiting.is_empty());
         // A request's work is spread over several rounds, so larger steps would oscillate.
         let step = starts.div_ceil(32);
-        let next = if length > ROUND * 3 {
+        let next = if let Some(period) = self.period() {
+            let most = if is_limit && self.connections == 0 { STARTS_MAX } else { starts };
+            pace::next_starts(starts, period, length).min(most)
+        } else if length > ROUND * 3 {
             starts / 2
         } else if length > ROUND {
             starts - step
@@ -261,6 +278,7 @@ impl State {
             starts
         };
         self.starts_per_round = next.clamp(STARTS_MIN, STARTS_MAX);
+        self.pace.observe(lag);
     }
 
     fn detect_flood(&mut self, now: MonoTime) {
@@ -268,8 +286,10 @@ impl State {
         let rounds = u32::try_from(length / self.starts_per_round).unwrap_or(u32::MAX);
         // A short wait is harmless, whatever its trend.
         if self.growth.observe(length, now) && self.round.saturating_mul(rounds) > ROUND * 2 {
-            // Refusals free connections sooner than replies do.
-            self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
+            // Refusals free connections sooner than replies do. Paced rounds correct themselves.
+            if self.period().is_none() {
+                self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
+            }
             self.flooded_at = Some(now);
         }
         let refused_at = self.refused_at;

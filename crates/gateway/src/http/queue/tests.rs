@@ -16,7 +16,12 @@ fn client(name: &str) -> Option<Role> {
 
 impl Model {
     fn new() -> Self {
-        Self { state: State::new(), now: MonoTime::ZERO, timeout: SHORT_TIMEOUT, turns: Vec::new() }
+        Self {
+            state: State::new(),
+            now: MonoTime::ZERO,
+            timeout: KEY_TIMEOUT_DEFAULT,
+            turns: Vec::new(),
+        }
     }
 
     fn push(&mut self, name: &'static str, count: usize) {
@@ -27,11 +32,12 @@ impl Model {
         }
     }
 
-    /// Ends a round of `millis`. Returns the names of the requests that have started, and the number of refusals.
+    /// Ends a round that is busy for `millis`. Returns the names of the requests that have started, and the number of refusals.
     fn round(&mut self, millis: u64) -> (Vec<&'static str>, usize) {
-        let length = Duration::from_millis(millis);
+        let busy = Duration::from_millis(millis);
+        let length = busy.max(self.state.period().unwrap_or_default());
         self.now = self.now.after(length);
-        self.state.next_round(length, self.now);
+        self.state.next_round(length, length - busy, self.now);
         let (mut started, mut refused) = (Vec::new(), 0);
         self.turns.retain_mut(|(name, turn)| {
             let result = turn.try_recv();
@@ -128,4 +134,32 @@ fn a_pool_that_starts_slowly_is_not_refused_within_its_timeout() {
         assert_eq!(refused, 0, "round {round}");
         model.push("shop", started + if round < 40 { 20 } else { 0 });
     }
+}
+
+#[test]
+fn a_flood_is_served_in_large_groups_although_its_rounds_vary() {
+    let mut model = Model::new();
+    model.flood();
+    let mut groups = Vec::new();
+    for percent in [50, 100, 50, 200].into_iter().cycle().take(120) {
+        let starts = model.state.starts_per_round;
+        model.push("shop", 2 * starts);
+        groups.push(model.round(starts as u64 * 2 * percent / 100).0.len());
+    }
+    assert!(groups[60..].iter().all(|group| (40..80).contains(group)), "{groups:?}");
+}
+
+#[test]
+fn a_stall_does_not_pace_a_node_with_enough_cpu_time() {
+    let mut model = Model::new();
+    model.round(2_000);
+    model.state.flooded_at = Some(model.now);
+    assert_eq!(model.state.period(), None);
+    (0..5).for_each(|_| drop(model.round(60)));
+    assert!(model.state.period().is_some());
+    for _ in 0..30 {
+        model.state.flooded_at = Some(model.now);
+        model.round(1);
+    }
+    assert_eq!(model.state.period(), None);
 }
