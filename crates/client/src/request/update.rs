@@ -63,8 +63,8 @@ pub enum Decision<T = Bytes> {
 /// or a maximum. Incrementing a counter is not: if two clients read 4 and write 5, one increment is
 /// lost.
 ///
-/// In a merged keyspace, the update starts again if the key was written after its read. But between
-/// replicas that have not heard of each other's string, the newer wins, and the other update is
+/// In a merged keyspace, the update starts again if the key was written after its read. But
+/// concurrent string writes are last-write-wins, so an update in another datacenter can be
 /// lost. Prefer [`Add`](crate::Add) or [`Edit`](crate::Edit) there.
 ///
 /// In a serial keyspace the update is atomic. It uses compare-and-set on the version that it read,
