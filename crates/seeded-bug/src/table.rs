@@ -18,7 +18,7 @@ pub struct Row {
     pub name: &'static str,
     /// The bug that it repeats, or the nearest relative: its id in the catalogue of failures, and where it was reported.
     pub source: &'static str,
-    /// The promise of `docs/develop/consistency.md` that it breaks first.
+    /// The promise of `docs/internals/simulation.md` that it breaks first.
     pub breaks: &'static str,
     /// What finds it.
     pub finder: Finder,
