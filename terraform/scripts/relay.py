@@ -42,6 +42,9 @@ NOT_FOUND = 127
 SILENCE_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 5  # between SIGTERM and SIGKILL
 MEMORY = "/dev/shm"  # the key must reach no disk
+# Holds the command's input open until it reads a line. If the relay is killed, it kills the command
+# before that input ends, and removes the key.
+GUARD = 'if read -r _; then exec >&-; read -r _; fi; kill -s KILL -- "-$1"; rm -rf "$2"'
 
 
 def write_all(target: int, data: bytes) -> None:
@@ -92,7 +95,7 @@ class Connection:
 
 
 class Command:
-    """A process group, and the two threads that may block on its input and output."""
+    """A process group, its guard, and the two threads that may block on its input and output."""
 
     def __init__(self, words: list[bytes], profile: Path, connection: Connection) -> None:
         self.connection = connection
@@ -104,6 +107,14 @@ class Command:
             stdout=subprocess.PIPE,
             bufsize=0,
             env={**os.environ, "ATOLL_PROFILE": str(profile)},
+            start_new_session=True,
+        )
+        self.guard = subprocess.Popen(
+            ["sh", "-c", GUARD, "guard", str(self.process.pid), profile.parent],
+            stdin=subprocess.PIPE,
+            stdout=self.process.stdin,
+            stderr=subprocess.DEVNULL,
+            bufsize=0,
             start_new_session=True,
         )
         self.reporter = threading.Thread(target=self._report, daemon=True)
@@ -126,12 +137,13 @@ class Command:
                 self.process.wait(STOP_SECONDS_MAX)
 
     def _feed(self) -> None:
-        assert self.process.stdin
+        assert self.process.stdin and self.guard.stdin
         with contextlib.suppress(BrokenPipeError):
             while chunk := self.chunks.get():
                 write_all(self.process.stdin.fileno(), chunk)
                 self.connection.send(TAKEN)
             self.process.stdin.close()
+            self.guard.stdin.write(b"\n")
 
     def _report(self) -> None:
         assert self.process.stdout
@@ -174,6 +186,7 @@ def main() -> None:
                 command.handle(kind, payload)
         finally:
             command.stop()
+            command.guard.kill()
     command.reporter.join(STOP_SECONDS_MAX)
 
 

@@ -108,6 +108,14 @@ def test_a_lost_connection_is_not_the_end_of_the_input(desk: Desk) -> None:
     assert job.wait(WAIT_SECONDS_MAX) == 255
 
 
+def test_a_killed_relay_is_not_the_end_of_the_input(desk: Desk) -> None:
+    desk.on_node('Path("relay.pid").write_text(str(os.getppid())); ' + STORE)
+    job = start_storing(desk, "atoll", "set")
+    os.kill(int(Path("relay.pid").read_text()), signal.SIGKILL)
+    assert desk.event() == ""
+    assert job.wait(WAIT_SECONDS_MAX) != 0
+
+
 def test_a_silent_connection_stops_the_command(desk: Desk) -> None:
     desk.on_node("signal.signal(signal.SIGTERM, lambda *_: sys.exit(0)); " + STORE)
     job = start_storing(desk, sys.executable, "-c", IMPATIENT, "set")
