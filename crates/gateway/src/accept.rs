@@ -6,8 +6,9 @@
 //! 2. A few connections start in each round, so that established ones keep most of the CPU. The oldest start first.
 //! 3. Once callers have begun to give up, most turns go to the newest connections, whose callers still wait.
 //! 4. While the queue is full of old connections, the kernel's queue is short. What it drops was never received.
+//! 5. If HTTPS connections keep arriving faster than their handshakes end, the late ones are closed.
 //!
-//! Invariant: every accepted connection starts, even if its caller has closed it. Closed ones start in the order of their arrival.
+//! Invariant: every connection that can have a request starts, even if its caller has closed it. Closed ones start in the order of their arrival.
 //!
 //! Source: `docs/internals/decisions/0100-gateways-under-overload.md`.
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 use atoll_node::runtime::env::Env;
 use atoll_node::runtime::tasks::Tasks;
 use atoll_platform::TcpInput;
+use atoll_protocol::limits::KEY_TIMEOUT_DEFAULT;
 use atoll_protocol::time::MonoTime;
 use futures_util::FutureExt;
 use socket2::SockRef;
@@ -44,6 +46,9 @@ const LONG_ROUND: Duration = Duration::from_millis(70);
 /// A connection that is closed after waiting this long counts as abandoned.
 const LATE: Duration = Duration::from_millis(250);
 
+/// So many arrivals within [`LATE`], behind a connection that has waited for a whole default timeout, are no pool that starts.
+const FLOOD_ARRIVALS: usize = 32;
+
 /// Pause after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
@@ -57,10 +62,13 @@ pub(crate) trait Server: Send + 'static {
     /// Whether excess requests are refused at little cost. Otherwise, more connections only take CPU time from the others.
     fn refuses_cheaply(&self) -> bool;
 
+    /// Whether a late connection may be closed, because no request can precede its TLS handshake.
+    fn sheds_handshakes(&self) -> bool;
+
     /// Reports how many connections wait after a round.
     fn on_round(&self, waiting: usize);
 
-    /// Reports that a caller has closed its connection before that could start.
+    /// Reports that a connection was closed before it could start.
     fn on_abandoned(&self);
 }
 
@@ -79,7 +87,8 @@ struct Acceptor<S> {
     is_abandoned: bool,
     starts: usize,
     round_began: MonoTime,
-
+    /// When late handshakes were last closed.
+    shed_at: Option<MonoTime>,
     backlog: u16,
 }
 
@@ -113,12 +122,15 @@ impl<S: Server> Acceptor<S> {
             queue: VecDeque::new(),
             is_abandoned: false,
             starts: 0,
+            shed_at: None,
             backlog: BACKLOG,
         }
     }
 
     async fn round(&mut self) -> io::Result<()> {
         if self.queue.is_empty() {
+            // No round may follow for a long time, and the next burst needs the whole backlog.
+            self.set_backlog(BACKLOG);
             let (stream, remote) = self.listener.accept().await?;
             (self.round_began, self.is_abandoned) = (self.env.mono(), false);
             self.queue.push_back(Accepted { stream, remote, at: self.round_began });
@@ -126,6 +138,7 @@ impl<S: Server> Acceptor<S> {
         // At the connection limit, each new connection replaces an old one, so they come one at a time.
         let capacity = self.server.room().clamp(1, QUEUED_MAX);
         let filled = self.fill(capacity);
+        self.shed_handshakes(self.env.mono());
         self.fit_backlog(capacity);
         self.start_some();
         filled
@@ -142,13 +155,37 @@ impl<S: Server> Acceptor<S> {
         Ok(())
     }
 
+    /// A pool gives each new connection to the request that has waited longest. That times out and closes it, unless failed attempts end the waits.
+    fn shed_handshakes(&mut self, now: MonoTime) {
+        let Some(oldest) = self.queue.front().filter(|_| self.server.sheds_handshakes()) else {
+            return;
+        };
+        let late = self.queue.partition_point(|accepted| now.since(accepted.at) > LATE);
+        let begins =
+            now.since(oldest.at) > KEY_TIMEOUT_DEFAULT && self.queue.len() - late >= FLOOD_ARRIVALS;
+
+        if late > 0 && (begins || self.is_shedding(now)) {
+            self.queue.drain(..late).for_each(|_| self.server.on_abandoned());
+            self.shed_at = Some(now);
+        }
+    }
+
+    fn is_shedding(&self, now: MonoTime) -> bool {
+        self.shed_at.is_some_and(|at| now.since(at) < KEY_TIMEOUT_DEFAULT)
+    }
+
     /// A long queue in the kernel would hide the new connections behind thousands of abandoned ones.
     fn fit_backlog(&mut self, capacity: usize) {
         let backlog = match self.queue.len() {
+            _ if self.is_shedding(self.env.mono()) => SHORT_BACKLOG,
             length if length >= capacity && self.is_late() => SHORT_BACKLOG,
             length if length <= capacity.div_ceil(2) => BACKLOG,
             _ => return,
         };
+        self.set_backlog(backlog);
+    }
+
+    fn set_backlog(&mut self, backlog: u16) {
         if backlog != self.backlog && SockRef::from(&self.listener).listen(backlog.into()).is_ok() {
             self.backlog = backlog;
         }
@@ -228,6 +265,10 @@ mod tests {
             false
         }
 
+        fn sheds_handshakes(&self) -> bool {
+            true
+        }
+
         fn on_round(&self, _: usize) {}
 
         fn on_abandoned(&self) {}
@@ -259,5 +300,24 @@ mod tests {
         }
         ports.rotate_right(1);
         assert_eq!((acceptor.server.0.into_inner(), open.is_some()), (ports, true));
+    }
+
+    #[tokio::test]
+    async fn late_handshakes_are_closed_only_while_more_keep_arriving() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut acceptor = Acceptor::new(listener, Started::default(), RealEnv::create());
+        let now = MonoTime::ZERO.after(KEY_TIMEOUT_DEFAULT * 2);
+        for (count, at, left) in [(40, MonoTime::ZERO, 40), (1, now, 41), (31, now, 32)] {
+            for _ in 0..count {
+                let _client = TcpStream::connect(address).await.unwrap();
+                let (stream, remote) = acceptor.listener.accept().await.unwrap();
+                acceptor.queue.push_back(Accepted { stream, remote, at });
+            }
+            acceptor.shed_handshakes(now);
+            assert_eq!(acceptor.queue.len(), left);
+        }
+        acceptor.shed_handshakes(now.after(LATE * 2));
+        assert!(acceptor.queue.is_empty());
     }
 }

@@ -36,6 +36,7 @@ struct Listening {
     serve: Serve,
     /// Set for HTTP, which refuses sooner once callers give up.
     http: Option<Arc<HttpServer>>,
+    tls: Option<Arc<Tls>>,
     connections: Arc<Connections>,
     host: GatewayHost,
     tasks: Tasks,
@@ -59,6 +60,10 @@ impl accept::Server for Listening {
 
     fn refuses_cheaply(&self) -> bool {
         self.http.is_some()
+    }
+
+    fn sheds_handshakes(&self) -> bool {
+        self.http.is_some() && self.tls.is_some()
     }
 
     fn on_round(&self, waiting: usize) {
@@ -195,10 +200,23 @@ impl BoundGateway {
                 if protocol == GatewayProtocol::Http { config.idle_timeout } else { Duration::MAX };
             let connections =
                 Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
-            let (serve, http) =
-                server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
-            let server =
-                Listening { serve, http, connections, host: host.clone(), tasks: tasks.clone() };
+            let (serve, http) = server_for(
+                protocol,
+                &config,
+                &console,
+                host.clone(),
+                meter,
+                tls.clone(),
+                tasks.clone(),
+            );
+            let server = Listening {
+                serve,
+                http,
+                tls,
+                connections,
+                host: host.clone(),
+                tasks: tasks.clone(),
+            };
             let accepting = accept(listener, server, host.env().clone(), listeners.clone());
             listeners.spawn("gateway-accept", accepting);
             tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");

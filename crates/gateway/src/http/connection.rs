@@ -248,10 +248,10 @@ impl HttpServer {
     ) -> io::Result<T> {
         tokio::select! {
                     biased;
-                    () = slot.timed_out() => Err(io::ErrorKind::TimedOut.into()),
-        () = self.stopped() => Err(io::ErrorKind::TimedOut.into()),
-                    result = work => result,
-                }
+            () = slot.timed_out() => Err(io::ErrorKind::TimedOut.into()),
+            () = self.stopped() => Err(io::ErrorKind::TimedOut.into()),
+            result = work => result,
+        }
     }
 
     /// Resolves when an established connection is to close. A stop ends its long polls at once.

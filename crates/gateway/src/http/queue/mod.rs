@@ -229,9 +229,10 @@ impl State {
         turn
     }
 
-    /// The shortest length of the current round.
+    /// The shortest length of the current round. A backlog of connections would use up the pauses, and leave the requests too little.
     fn period(&self) -> Option<Duration> {
-        self.flooded_at.and(self.pace.period(self.starts_per_round))
+        let starts = self.starts_per_round;
+        self.flooded_at.filter(|_| self.connections <= starts).and(self.pace.period(starts))
     }
 
     /// Starts the requests of a round that follows one of `length`, including a `pause`, and refuses those that have waited too long.
@@ -263,9 +264,11 @@ impl State {
         let (starts, is_limit) = (self.starts_per_round, !self.waiting.is_empty());
         // A request's work is spread over several rounds, so larger steps would oscillate.
         let step = starts.div_ceil(32);
-        let next = if let Some(period) = self.period() {
+        let period = self.period();
+        self.pace.observe(lag);
+        let next = if let Some(period) = period {
             let most = if is_limit && self.connections == 0 { STARTS_MAX } else { starts };
-            pace::next_starts(starts, period, length).min(most)
+            self.pace.next_starts(starts, period, length).min(most)
         } else if length > ROUND * 3 {
             starts / 2
         } else if length > ROUND {
@@ -278,7 +281,6 @@ impl State {
             starts
         };
         self.starts_per_round = next.clamp(STARTS_MIN, STARTS_MAX);
-        self.pace.observe(lag);
     }
 
     fn detect_flood(&mut self, now: MonoTime) {

@@ -23,18 +23,23 @@ const LAG_END: Duration = Duration::from_millis(3);
 /// The most that one round counts towards the mean lag, of which it is an eighth.
 const LAG_MAX: Duration = Duration::from_millis(60);
 
+/// After so many rounds in a row with less than [`LAG_BEGIN`], the CPU has time to spare, and each further round grows by a quarter.
+const CALM_ROUNDS: u32 = 4;
+
 /// Whether the CPU has been saturated lately.
 #[derive(Default)]
 pub(super) struct Pace {
     /// The moving average of the time that a round has waited for the CPU.
     lag: Duration,
     is_on: bool,
+    calm_rounds: u32,
 }
 
 impl Pace {
     /// Notes how long a round has waited for the CPU.
     pub(super) fn observe(&mut self, lag: Duration) {
         self.lag = (self.lag * 7 + lag.min(LAG_MAX)) / 8;
+        self.calm_rounds = if lag < LAG_BEGIN { self.calm_rounds.saturating_add(1) } else { 0 };
         self.is_on = self.lag > if self.is_on { LAG_END } else { LAG_BEGIN };
     }
 
@@ -42,11 +47,14 @@ impl Pace {
     pub(super) fn period(&self, starts: usize) -> Option<Duration> {
         self.is_on.then(|| PERIOD * GROUP / u32::try_from(starts).unwrap_or(u32::MAX).max(GROUP))
     }
-}
 
-/// The requests of the round after one with `starts`, `period` and `length`. It corrects an eighth of the error, and at most halves them.
-pub(super) fn next_starts(starts: usize, period: Duration, length: Duration) -> usize {
-    let micros = |time: Duration| usize::try_from(time.as_micros()).unwrap_or(usize::MAX);
-    let target = period + OVERRUN;
-    (starts * micros(target * 9 - length.min(target * 5))).div_ceil(micros(target * 8))
+    /// The requests of the round after one with `starts`, `period` and `length`. It corrects an eighth of the error, and at most halves them.
+    pub(super) fn next_starts(&self, starts: usize, period: Duration, length: Duration) -> usize {
+        if self.calm_rounds > CALM_ROUNDS {
+            return starts + starts / 4;
+        }
+        let micros = |time: Duration| usize::try_from(time.as_micros()).unwrap_or(usize::MAX);
+        let target = period + OVERRUN;
+        (starts * micros(target * 9 - length.min(target * 5))).div_ceil(micros(target * 8))
+    }
 }

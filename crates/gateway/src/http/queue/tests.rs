@@ -157,9 +157,24 @@ fn a_stall_does_not_pace_a_node_with_enough_cpu_time() {
     assert_eq!(model.state.period(), None);
     (0..5).for_each(|_| drop(model.round(60)));
     assert!(model.state.period().is_some());
+    model.state.connections = 1_000;
+    assert_eq!(model.state.period(), None, "a backlog of connections suspends the pacing");
+    model.state.connections = 0;
     for _ in 0..30 {
         model.state.flooded_at = Some(model.now);
         model.round(1);
     }
     assert_eq!(model.state.period(), None);
+}
+
+#[test]
+fn refusals_end_soon_after_the_cpu_is_free_again() {
+    let mut model = Model::new();
+    model.flood();
+    for millis in [300; 20].into_iter().chain([5; 16]) {
+        model.push("shop", 150);
+        model.round(millis);
+    }
+    model.push("shop", 150);
+    assert_eq!(model.round(5), (vec!["shop"; 150], 0));
 }
