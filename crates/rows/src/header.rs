@@ -197,9 +197,12 @@ fn no_header(first: &Record, options: &LoadOptions) -> Stop {
         _ => "add a header such as `key,value`, or pass --format".to_owned(),
     };
     let columns: Vec<&str> = options.key_names().chain(options.value_name()).collect();
+    let columns = columns.join(",");
+    let is_plain =
+        columns.chars().all(|letter| letter.is_alphanumeric() || ",_-.".contains(letter));
+    let columns = if is_plain { columns } else { format!("{columns:?}") };
     let headless = format!(
-        "if the file has no header, list its columns in order, such as --columns {}",
-        columns.join(",")
+        "if the file has no header, list its columns in order, such as --columns {columns}"
     );
     Stop::Refused {
         what: format!("has no header with {wanted}: {}", show(first)),
