@@ -13,6 +13,7 @@ from functools import partial
 from math import isnan, nan
 from pathlib import Path
 
+import bulk_latency
 from harness import (
     IN_FLIGHT,
     KEYS_AT_ONE,
@@ -319,19 +320,27 @@ def compaction(bench: Bench) -> Iterator[Table]:
 
 def regions(bench: Bench) -> Iterator[Table]:
     """Latencies of a client in one of three emulated regions."""
-    table = Table("regions", "keyspace and level | get: p50, p99 | put: p50, p99")
+    table = Table("regions", "kind of keyspace | get: p50, p99 | put: p50, p99")
     with ExitStack() as stack:
         topology = (ROOT / "topology/three-dcs.toml").read_text()
         cluster = Atoll(stack, bench.builds[ATOLL], topology, "--wan")
-        cluster.command("keyspace", "create", "serial", "--conflict", "serial")
-        local = Workload("get", "LOCAL_QUORUM", 1000)
-        quorum = replace(local, level="QUORUM")
-        serial = replace(quorum, keyspace="serial")
-        for work in (quorum, serial):
+        siblings = Workload("get", "LOCAL_QUORUM", 1000)
+        rows = {"siblings": siblings}
+        for kind, level in (
+            ("lww", siblings.level),
+            ("merged", siblings.level),
+            ("serial", "QUORUM"),
+        ):
+            cluster.command("keyspace", "create", kind, "--kind", kind)
+            rows[kind] = replace(siblings, keyspace=kind, level=level)
+        for work in rows.values():
             cluster.loadgen(f"load {work.data()} --level QUORUM --closed 256 --client-dc eu")
-        for label, work in (("`LOCAL_QUORUM`", local), ("`QUORUM`", quorum), ("serial", serial)):
+        rows["siblings at `QUORUM`"] = replace(siblings, level="QUORUM")
+        for label, work in rows.items():
             both = (replace(work, operation=operation) for operation in ("get", "put"))
-            send = partial(cluster.send, load="--rate 150 --client-dc eu", seconds=bench.seconds)
+            send = partial(
+                cluster.send, load="--rate 150 --client-dc eu", seconds=3 * bench.seconds
+            )
             table.add(label, *(latency(send(one)) for one in both))
     yield table
 
@@ -372,9 +381,14 @@ def large(bench: Bench) -> Iterator[Table]:
     yield table
 
 
+def bulk(bench: Bench) -> Iterator[Table]:
+    """The latency of a light application beside bulk commands."""
+    return bulk_latency.measure(bench.builds[ATOLL], bench.records, 10 * bench.seconds)
+
+
 SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
     section.__name__: section
-    for section in (requests, redis, builds, load, compaction, regions, large, cassandra)
+    for section in (requests, redis, builds, load, compaction, regions, large, bulk, cassandra)
 }
 
 

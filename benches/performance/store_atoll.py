@@ -145,7 +145,7 @@ class Atoll:
 
     def settled(self, sample: Sample, records: int) -> Sample:
         """Waits for the work that the last run has deferred, and adds it to that run's sample."""
-        self._wait_for_deferred_work()
+        self.wait_for_deferred_work()
         deferred = cpu_seconds(self.pids()) - self.cpu_after_run
         return replace(sample, cpu=sample.cpu + deferred / records)
 
@@ -157,7 +157,7 @@ class Atoll:
             return min(int(node["entries"]) for node in self.storage())
 
         def finish() -> float:
-            self._wait_for_deferred_work()
+            self.wait_for_deferred_work()
             spent = (background_seconds(self.pids()) - before) / (writes() - written)
             if not spent:
                 raise SystemExit("no background time was found: use a kernel with schedstat files")
@@ -212,7 +212,8 @@ class Atoll:
         latency = series["latency_ms"]
         return Sample(report["throughput"], cpu, latency["p50"], latency["p99"], cpu - aside)
 
-    def _wait_for_deferred_work(self) -> None:
+    def wait_for_deferred_work(self) -> None:
+        """Waits until the work that follows writes has begun, and then until it has ended."""
         for _ in range(DEFERRAL_SECONDS):
             background_seconds(self.pids())  # Threads must be read before they end.
             time.sleep(1)
