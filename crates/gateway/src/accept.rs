@@ -6,7 +6,7 @@
 //! 2. A few connections start in each round, so that established ones keep most of the CPU. The oldest start first.
 //! 3. Once callers have begun to give up, most turns go to the newest connections, whose callers still wait.
 //! 4. While the queue is full of old connections, the kernel's queue is short. What it drops was never received.
-//! 5. If HTTPS connections keep arriving faster than their handshakes end, the late ones are closed.
+//! 5. If HTTPS callers give up, and connections keep arriving faster than their handshakes end, the late ones are closed.
 //!
 //! Invariant: every connection that can have a request starts, even if its caller has closed it. Closed ones start in the order of their arrival.
 //!
@@ -62,8 +62,8 @@ pub(crate) trait Server: Send + 'static {
     /// Whether excess requests are refused at little cost. Otherwise, more connections only take CPU time from the others.
     fn refuses_cheaply(&self) -> bool;
 
-    /// Whether a late connection may be closed, because no request can precede its TLS handshake.
-    fn sheds_handshakes(&self) -> bool;
+    /// When a caller last gave up on a request; `None` without TLS, where a request can arrive before its connection has started.
+    fn left_tls_at(&self) -> Option<MonoTime>;
 
     /// Reports how many connections wait after a round.
     fn on_round(&self, waiting: usize);
@@ -157,12 +157,13 @@ impl<S: Server> Acceptor<S> {
 
     /// A pool gives each new connection to the request that has waited longest. That times out and closes it, unless failed attempts end the waits.
     fn shed_handshakes(&mut self, now: MonoTime) {
-        let Some(oldest) = self.queue.front().filter(|_| self.server.sheds_handshakes()) else {
+        let Some((oldest, left_at)) = self.queue.front().zip(self.server.left_tls_at()) else {
             return;
         };
         let late = self.queue.partition_point(|accepted| now.since(accepted.at) > LATE);
-        let begins =
-            now.since(oldest.at) > KEY_TIMEOUT_DEFAULT && self.queue.len() - late >= FLOOD_ARRIVALS;
+        let begins = now.since(left_at) < KEY_TIMEOUT_DEFAULT
+            && now.since(oldest.at) > KEY_TIMEOUT_DEFAULT
+            && self.queue.len() - late >= FLOOD_ARRIVALS;
 
         if late > 0 && (begins || self.is_shedding(now)) {
             self.queue.drain(..late).for_each(|_| self.server.on_abandoned());
@@ -248,9 +249,9 @@ mod tests {
 
     use super::*;
 
-    /// Records the ports of the connections that start.
+    /// Records the ports of the connections that start, and has the time at which a caller gave up.
     #[derive(Default)]
-    struct Started(Mutex<Vec<u16>>);
+    struct Started(Mutex<Vec<u16>>, Option<MonoTime>);
 
     impl Server for Started {
         fn start(&self, _: TcpStream, remote: SocketAddr) {
@@ -265,8 +266,8 @@ mod tests {
             false
         }
 
-        fn sheds_handshakes(&self) -> bool {
-            true
+        fn left_tls_at(&self) -> Option<MonoTime> {
+            self.1
         }
 
         fn on_round(&self, _: usize) {}
@@ -303,12 +304,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn late_handshakes_are_closed_only_while_more_keep_arriving() {
+    async fn late_handshakes_are_closed_only_while_callers_give_up_and_more_arrive() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut acceptor = Acceptor::new(listener, Started::default(), RealEnv::create());
         let now = MonoTime::ZERO.after(KEY_TIMEOUT_DEFAULT * 2);
-        for (count, at, left) in [(40, MonoTime::ZERO, 40), (1, now, 41), (31, now, 32)] {
+        let old = MonoTime::ZERO;
+        for (count, at, gave_up, left) in
+            [(40, old, now, 40), (1, now, now, 41), (31, now, old, 72), (0, now, now, 32)]
+        {
+            acceptor.server.1 = Some(gave_up);
             for _ in 0..count {
                 let _client = TcpStream::connect(address).await.unwrap();
                 let (stream, remote) = acceptor.listener.accept().await.unwrap();

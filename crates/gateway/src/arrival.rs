@@ -26,6 +26,8 @@ pub(crate) struct Arrival {
     nanos: AtomicU64,
     /// Set while the next request will be refused anyway, which saves a system call.
     pub(crate) skip_measuring: AtomicBool,
+    /// Set if the caller had already closed the connection when some of its input was read.
+    pub(crate) was_left: AtomicBool,
 }
 
 /// A socket that updates an [`Arrival`].
@@ -80,7 +82,11 @@ impl AsyncRead for Timed<'_> {
             let is_busy =
                 self.last_read.replace(now).is_some_and(|last| now.since(last) < RESOLUTION);
             let is_skipped = is_busy || self.arrival.skip_measuring.load(Relaxed);
-            let age = if is_skipped { Duration::ZERO } else { TcpInput::of(self.tcp).age };
+            let input = (!is_skipped).then(|| TcpInput::of(self.tcp));
+            if input.as_ref().is_some_and(|input| input.has_ended) {
+                self.arrival.was_left.store(true, Relaxed);
+            }
+            let age = input.map_or(Duration::ZERO, |input| input.age);
             self.arrival.note(MonoTime::ZERO.after(now.since(MonoTime::ZERO).saturating_sub(age)));
         }
         Poll::Ready(Ok(()))

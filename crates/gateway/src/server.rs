@@ -11,7 +11,7 @@ use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::{GatewayConfig, GatewayProtocol};
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{
     HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER,
     REDIS_LISTENER, REDIS_TLS_LISTENER,
@@ -36,7 +36,6 @@ struct Listening {
     serve: Serve,
     /// Set for HTTP, which refuses sooner once callers give up.
     http: Option<Arc<HttpServer>>,
-    tls: Option<Arc<Tls>>,
     connections: Arc<Connections>,
     host: GatewayHost,
     tasks: Tasks,
@@ -62,8 +61,8 @@ impl accept::Server for Listening {
         self.http.is_some()
     }
 
-    fn sheds_handshakes(&self) -> bool {
-        self.http.is_some() && self.tls.is_some()
+    fn left_tls_at(&self) -> Option<MonoTime> {
+        self.http.as_ref()?.left_at()
     }
 
     fn on_round(&self, waiting: usize) {
@@ -209,14 +208,8 @@ impl BoundGateway {
                 tls.clone(),
                 tasks.clone(),
             );
-            let server = Listening {
-                serve,
-                http,
-                tls,
-                connections,
-                host: host.clone(),
-                tasks: tasks.clone(),
-            };
+            let server =
+                Listening { serve, http, connections, host: host.clone(), tasks: tasks.clone() };
             let accepting = accept(listener, server, host.env().clone(), listeners.clone());
             listeners.spawn("gateway-accept", accepting);
             tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");

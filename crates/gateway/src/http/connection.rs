@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
@@ -23,6 +24,7 @@ use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -70,6 +72,8 @@ pub(crate) struct HttpServer {
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
     env: Env,
+    /// When a request was last read from a TLS connection that its caller had already closed.
+    left_at: Mutex<Option<MonoTime>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -97,11 +101,16 @@ impl HttpServer {
                 () = stopping.cancelled() => counted.queue.open(),
             }
         });
-        Self { router, api, tls, tasks, env }
+        Self { router, api, tls, tasks, env, left_at: Mutex::default() }
     }
 
     pub(crate) fn queue(&self) -> &RequestQueue {
         &self.api.queue
+    }
+
+    /// When a caller was last found to have given up on a TLS connection.
+    pub(crate) fn left_at(&self) -> Option<MonoTime> {
+        *self.left_at.lock()
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -223,6 +232,9 @@ impl HttpServer {
         version: Version,
         mut request: Request<Body>,
     ) -> Response {
+        if self.tls.is_some() && peer.arrival.was_left.load(Relaxed) {
+            *self.left_at.lock() = Some(self.env.mono());
+        }
         let admitted = if self.api.queue.try_start() {
             Ok(())
         } else {

@@ -294,10 +294,14 @@ impl State {
             }
             self.flooded_at = Some(now);
         }
-        let refused_at = self.refused_at;
-        self.flooded_at.take_if(|at| {
+        let (refused_at, is_paced) = (self.refused_at, self.period().is_some());
+        let ended = self.flooded_at.take_if(|at| {
             now.since(*at) > FLOOD_MAX || now.since(refused_at.unwrap_or(*at).max(*at)) > CALM_AFTER
         });
+        // Paced rounds are twice as long. Shrinking them step by step would make the queue grow, which is a sign of a flood.
+        if ended.is_some() && is_paced {
+            self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
+        }
     }
 
     fn refuse(&mut self, now: MonoTime, is_overdue: impl Fn(&Waiter) -> bool) {
