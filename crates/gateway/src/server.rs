@@ -199,15 +199,8 @@ impl BoundGateway {
                 if protocol == GatewayProtocol::Http { config.idle_timeout } else { Duration::MAX };
             let connections =
                 Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
-            let (serve, http) = server_for(
-                protocol,
-                &config,
-                &console,
-                host.clone(),
-                meter,
-                tls.clone(),
-                tasks.clone(),
-            );
+            let (serve, http) =
+                server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
             let server =
                 Listening { serve, http, connections, host: host.clone(), tasks: tasks.clone() };
             let accepting = accept(listener, server, host.env().clone(), listeners.clone());
