@@ -50,6 +50,9 @@ const STARTS_FIRST: usize = 32;
 /// The most that start in a round: one for each of the default number of connections.
 const STARTS_MAX: usize = 4_096;
 
+/// Rounds are paced while at most so many connections wait: those that a short stall brings.
+const PACED_CONNECTIONS_MAX: usize = 768;
+
 /// The length of a round under overload. A write takes about five.
 const ROUND: Duration = Duration::from_millis(60);
 
@@ -231,8 +234,8 @@ impl State {
 
     /// The shortest length of the current round. A backlog of connections would use up the pauses, and leave the requests too little.
     fn period(&self) -> Option<Duration> {
-        let starts = self.starts_per_round;
-        self.flooded_at.filter(|_| self.connections <= starts).and(self.pace.period(starts))
+        let period = self.pace.period(self.starts_per_round);
+        self.flooded_at.filter(|_| self.connections <= PACED_CONNECTIONS_MAX).and(period)
     }
 
     /// Starts the requests of a round that follows one of `length`, including a `pause`, and refuses those that have waited too long.

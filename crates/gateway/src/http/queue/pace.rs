@@ -23,7 +23,8 @@ const LAG_END: Duration = Duration::from_millis(3);
 /// The most that one round counts towards the mean lag, of which it is an eighth.
 const LAG_MAX: Duration = Duration::from_millis(60);
 
-/// After so many rounds in a row with less than [`LAG_BEGIN`], the CPU has time to spare, and each further round grows by a quarter.
+/// After so many rounds in a row with less than [`LAG_BEGIN`], the CPU has time to spare, and each further round grows by a twelfth.
+/// Larger steps overshoot a CPU quota, which shows only some rounds later.
 const CALM_ROUNDS: u32 = 4;
 
 /// Whether the CPU has been saturated lately.
@@ -51,7 +52,7 @@ impl Pace {
     /// The requests of the round after one with `starts`, `period` and `length`. It corrects an eighth of the error, and at most halves them.
     pub(super) fn next_starts(&self, starts: usize, period: Duration, length: Duration) -> usize {
         if self.calm_rounds > CALM_ROUNDS {
-            return starts + starts / 4;
+            return starts + starts.div_ceil(12);
         }
         let micros = |time: Duration| usize::try_from(time.as_micros()).unwrap_or(usize::MAX);
         let target = period + OVERRUN;

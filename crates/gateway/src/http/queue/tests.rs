@@ -171,10 +171,17 @@ fn a_stall_does_not_pace_a_node_with_enough_cpu_time() {
 fn refusals_end_soon_after_the_cpu_is_free_again() {
     let mut model = Model::new();
     model.flood();
-    for millis in [300; 20].into_iter().chain([5; 16]) {
+    for _ in 0..20 {
         model.push("shop", 150);
-        model.round(millis);
+        model.round(300);
     }
-    model.push("shop", 150);
-    assert_eq!(model.round(5), (vec!["shop"; 150], 0));
+    let end = model.now.after(Duration::from_secs(3));
+    while model.now < end {
+        let length = model.state.period().map_or(5, |period| period.as_millis() as usize);
+        model.push("shop", length * 3 / 2);
+        model.round(5);
+    }
+    let offered = model.state.period().map_or(5, |period| period.as_millis() as usize) * 3 / 2;
+    model.push("shop", offered);
+    assert_eq!(model.round(5), (vec!["shop"; offered], 0));
 }
