@@ -28,7 +28,7 @@ def measure(build: Path, records: int, seconds: float) -> Iterator[Table]:
         os.sched_setaffinity(0, cores[:1])
         cluster = Atoll(stack, build, one_datacenter(1))
         os.sched_setaffinity(0, cores[-1:])
-        # Backups go to memory, so that they do not share the node's disk.
+        # Exports and backups go to memory, so that they do not share the node's disk.
         memory = Path(stack.enter_context(TemporaryDirectory(dir="/dev/shm")))
         rows = cluster.folder / "rows.jsonl"
         cluster.fill(work)
@@ -70,7 +70,7 @@ def measure(build: Path, records: int, seconds: float) -> Iterator[Table]:
             note(f"  {table.rows[-1]}")
 
         once("nothing")
-        repeated("export", lambda: atoll("export", "--file", "/dev/null"))
+        repeated("export", lambda: atoll("export", "--file", memory / "rows.jsonl"))
         repeated("backup", backup)
         repeated("load", lambda: atoll("load", rows, "-k", "other"))
         once("a load's deferred work")
