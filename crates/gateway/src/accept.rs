@@ -78,6 +78,12 @@ struct Accepted {
     at: MonoTime,
 }
 
+impl Accepted {
+    fn is_late(&self, now: MonoTime) -> bool {
+        now.since(self.at) > LATE
+    }
+}
+
 struct Acceptor<S> {
     listener: TcpListener,
     server: S,
@@ -160,7 +166,7 @@ impl<S: Server> Acceptor<S> {
         let Some((oldest, left_at)) = self.queue.front().zip(self.server.left_tls_at()) else {
             return;
         };
-        let late = self.queue.partition_point(|accepted| now.since(accepted.at) > LATE);
+        let late = self.queue.partition_point(|accepted| accepted.is_late(now));
         let begins = now.since(left_at) < KEY_TIMEOUT_DEFAULT
             && now.since(oldest.at) > KEY_TIMEOUT_DEFAULT
             && self.queue.len() - late >= FLOOD_ARRIVALS;
@@ -193,7 +199,7 @@ impl<S: Server> Acceptor<S> {
     }
 
     fn is_late(&self) -> bool {
-        self.queue.front().is_some_and(|oldest| self.env.mono().since(oldest.at) > LATE)
+        self.queue.front().is_some_and(|oldest| oldest.is_late(self.env.mono()))
     }
 
     fn start_some(&mut self) {

@@ -259,7 +259,7 @@ impl HttpServer {
         work: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
         tokio::select! {
-                    biased;
+            biased;
             () = slot.timed_out() => Err(io::ErrorKind::TimedOut.into()),
             () = self.stopped() => Err(io::ErrorKind::TimedOut.into()),
             result = work => result,

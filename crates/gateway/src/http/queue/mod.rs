@@ -293,7 +293,7 @@ impl State {
         if self.growth.observe(length, now) && self.round.saturating_mul(rounds) > ROUND * 2 {
             // Refusals free connections sooner than replies do. Paced rounds correct themselves.
             if self.period().is_none() {
-                self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
+                self.halve_round();
             }
             self.flooded_at = Some(now);
         }
@@ -303,8 +303,12 @@ impl State {
         });
         // Paced rounds are twice as long. Shrinking them step by step would make the queue grow, which is a sign of a flood.
         if ended.is_some() && is_paced {
-            self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
+            self.halve_round();
         }
+    }
+
+    fn halve_round(&mut self) {
+        self.starts_per_round = STARTS_MIN.max(self.starts_per_round / 2);
     }
 
     fn refuse(&mut self, now: MonoTime, is_overdue: impl Fn(&Waiter) -> bool) {
