@@ -180,6 +180,18 @@ fn show(record: &Record) -> String {
     format!("line {} is `{}`", record.line.max(1), shown.escape_debug())
 }
 
+/// `text` as one argument of a shell command. Control characters are escaped, so that they do not reach the terminal.
+fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || ",_-.".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else if text.contains(char::is_control) {
+        format!("{text:?}")
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
 fn no_header(first: &Record, options: &LoadOptions) -> Stop {
     let value = options.value_name().map(|name| format!(" and `{name}`")).unwrap_or_default();
     let wanted = format!("`{}`{value}", options.key_names().collect::<Vec<_>>().join("`, `"));
@@ -192,15 +204,14 @@ fn no_header(first: &Record, options: &LoadOptions) -> Stop {
     }
     let fix = match first.texts().as_slice() {
         [one, two, ..] => format!(
-            "if that is the header, select columns, such as --key-field {one:?} with --value-field {two:?} or --whole-row"
+            "if that is the header, select columns, such as --key-field {} with --value-field {} or --whole-row",
+            shell_word(one),
+            shell_word(two)
         ),
         _ => "add a header such as `key,value`, or pass --format".to_owned(),
     };
     let columns: Vec<&str> = options.key_names().chain(options.value_name()).collect();
-    let columns = columns.join(",");
-    let is_plain =
-        columns.chars().all(|letter| letter.is_alphanumeric() || ",_-.".contains(letter));
-    let columns = if is_plain { columns } else { format!("{columns:?}") };
+    let columns = shell_word(&columns.join(","));
     let headless = format!(
         "if the file has no header, list its columns in order, such as --columns {columns}"
     );
