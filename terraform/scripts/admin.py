@@ -41,7 +41,8 @@ class Admin:
 
     def attach(self, words: Sequence[str]) -> int:
         """Runs `atoll WORDS…` once, with this process's standard input and output. Returns its exit code."""
-        return remote.run(self.shell, ["atoll", *words], self._files(), sys.stdin.fileno(), show)
+        source = sys.stdin.fileno() if sys.stdin else None  # a closed input is empty
+        return remote.run(self.shell, ["atoll", *words], self._files(), source, show)
 
     def atoll(self, *words: str) -> bool:
         """Whether `atoll WORDS…` succeeds. The operator sees what it says. It must be one that can be repeated: tunnels of

@@ -61,6 +61,12 @@ def test_the_input_that_nohup_leaves_is_empty(desk: Desk) -> None:
         assert desk.start("atoll", "get", stdin=unreadable).wait(WAIT_SECONDS_MAX) == 0
 
 
+def test_a_closed_input_is_empty(desk: Desk) -> None:
+    desk.on_node("sys.exit(len(sys.stdin.read()))")
+    job = desk.start("atoll", "get", preexec_fn=lambda: os.close(0))
+    assert job.wait(WAIT_SECONDS_MAX) == 0
+
+
 def test_a_closed_output_reaches_the_command(desk: Desk) -> None:
     desk.on_node("try:\n  while os.write(1, bytes(999)): pass\nexcept BrokenPipeError: sys.exit(4)")
     job = desk.start("atoll", "scan")
