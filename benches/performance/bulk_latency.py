@@ -15,7 +15,7 @@ from harness import VALUE_BYTES, note, run
 from store_atoll import EXIT_MISSED, Atoll, Workload, one_datacenter
 from tables import Table, number
 
-APPLICATION = "run --mix get=80,put=20 --dist uniform --rate 1000 --warmup 1s --force -o json"
+APPLICATION = "run --mix get=80,put=20 --dist uniform --rate 1000 --warmup 1s --force"
 
 
 def measure(build: Path, records: int, seconds: float) -> Iterator[Table]:
@@ -93,11 +93,8 @@ def _repeat(command: Callable[[], None], ended: Event) -> float:
 
 def _latencies(cluster: Atoll, work: Workload, seconds: float) -> list[str]:
     """The 99th and 99.9th percentiles of gets, and those of puts."""
-    cluster.runs += 1
-    options = f"{APPLICATION} {work.data()} --duration {seconds * 1000:.0f}ms --seed {cluster.runs}"
-    command = ["env", cluster.profile, str(cluster.build / "loadgen"), *options.split()]
-    out = cluster.folder / f"run-{cluster.runs}"
-    report = json.loads(run(*command, "--out", out, allowed=(0, EXIT_MISSED)))
+    options = f"{APPLICATION} {work.data()} --duration {seconds * 1000:.0f}ms"
+    report = json.loads(run(*cluster.loadgen_command(options, 1), allowed=(0, EXIT_MISSED)))
     if failed := [series for series in report["series"] if series["errors"]]:
         raise SystemExit(f"Atoll: failed requests: {failed}")
     for reason in report["invalid"]:

@@ -62,6 +62,9 @@ SUSTAINED_P99_MS = 50
 BISECTIONS = 4
 # So few that loadgen knows their contexts after a short warm-up.
 KEYS_LONE = 32
+KEYS_REGIONS = 1000
+# The warm-up in `regions` writes each of them nine times on average.
+KEYS_SIBLINGS = 200
 DOCUMENTS = f"json:{VALUE_BYTES}"
 # How often the storage counters are read during the long run of puts.
 COUNTER_SECONDS = 5
@@ -324,24 +327,24 @@ def regions(bench: Bench) -> Iterator[Table]:
     with ExitStack() as stack:
         topology = (ROOT / "topology/three-dcs.toml").read_text()
         cluster = Atoll(stack, bench.builds[ATOLL], topology, "--wan")
-        siblings = Workload("get", "LOCAL_QUORUM", 1000)
+        siblings = Workload("get", "LOCAL_QUORUM", KEYS_SIBLINGS)
         rows = {"siblings": siblings}
-        for kind, level in (
-            ("lww", siblings.level),
-            ("merged", siblings.level),
-            ("serial", "QUORUM"),
-        ):
+        for kind in ("lww", "merged", "serial"):
             cluster.command("keyspace", "create", kind, "--kind", kind)
-            rows[kind] = replace(siblings, keyspace=kind, level=level)
+            level = "QUORUM" if kind == "serial" else siblings.level
+            rows[kind] = Workload("get", level, KEYS_REGIONS, kind)
         for work in rows.values():
             cluster.loadgen(f"load {work.data()} --level QUORUM --closed 256 --client-dc eu")
         rows["siblings at `QUORUM`"] = replace(siblings, level="QUORUM")
+        load, seconds = "--rate 150 --client-dc eu", 4 * bench.seconds
         for label, work in rows.items():
-            both = (replace(work, operation=operation) for operation in ("get", "put"))
-            send = partial(
-                cluster.send, load="--rate 150 --client-dc eu", seconds=3 * bench.seconds
-            )
-            table.add(label, *(latency(send(one)) for one in both))
+            gets, put = cluster.send(work, load, seconds), replace(work, operation="put")
+            # Only siblings need a context, which loadgen reads before its first put to a key.
+            if work.keyspace == siblings.keyspace:
+                puts = cluster.send(put, load, seconds, warmup=2)
+            else:
+                puts = cluster.send(put, f"{load} --blind", seconds)
+            table.add(label, latency(gets), latency(puts))
     yield table
 
 

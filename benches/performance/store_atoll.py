@@ -185,13 +185,17 @@ class Atoll:
             for count in sorted({1, CORES})
         }
 
+    def loadgen_command(self, options: str, threads: int = CORES) -> list[str]:
+        """The command of the next run, which has its own seed and prints a JSON report."""
+        self.runs += 1
+        command = ["env", self.profile, f"TOKIO_WORKER_THREADS={threads}"]
+        command += [str(self.build / "loadgen"), *options.split()]
+        command += ["--out", str(self.folder / f"run-{self.runs}")]
+        return command + f"--seed {self.runs} --deadline 10s -o json".split()
+
     def loadgen(self, options: str, threads: int = CORES) -> Sample:
         """Runs loadgen. CPU time is that of the measured phase, without the warm-up."""
-        self.runs += 1
-        out = self.folder / f"run-{self.runs}"
-        command = ["env", self.profile, f"TOKIO_WORKER_THREADS={threads}"]
-        command += [str(self.build / "loadgen"), *options.split(), "--out", str(out)]
-        command += f"--seed {self.runs} --deadline 10s -o json".split()
+        command = self.loadgen_command(options, threads)
         pids = self.pids()
         readings = [(time.time(), cpu_seconds(pids))]
         background = [(time.time(), background_seconds(pids))]
