@@ -92,8 +92,8 @@ class Atoll:
         return json.loads((self.home / "nodes.json").read_text())
 
     def pids(self) -> list[int]:
-        """The processes of the nodes."""
-        return [node["pid"] for node in self.nodes()]
+        """The processes of the running nodes."""
+        return [node["pid"] for node in self.nodes() if node["pid"]]
 
     def command(self, *arguments: str | Path) -> str:
         """The output of `atoll`."""
