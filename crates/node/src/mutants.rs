@@ -971,4 +971,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a client abroad uses its default level.
     LocalLevelNotWidened = "local-level-not-widened", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
         "requests from abroad fail";
+
+    /// Failed reads are not rechecked while another file is being repaired (`healing/scrub/sectors`).
+    /// Circumstance: a bad sector beside a damaged file whose repair waits for a peer.
+    RechecksWaitForRepair = "rechecks-wait-for-repair", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::a_bad_sector_is_confirmed"),
+        "a node refuses writes for minutes, and reports it late";
 }

@@ -3,7 +3,9 @@
 use atoll_sim::plan::{Fault, FaultKind};
 
 use crate::builder::{SavedPlan, Scenario};
-use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss};
+use crate::trouble::{
+    bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss, wipe,
+};
 
 /// redb synced its file, but the node did not sync the directory: a power loss soon after the first start lost all metadata.
 /// Promise: P1 for definitions; an acknowledged keyspace survives whatever its node survives.
@@ -437,4 +439,12 @@ fn a_write_passes_a_relay_that_has_just_restarted() {
 fn a_factor_change_ends_beside_hints_for_a_sealed_replica() {
     SavedPlan::load(include_str!("hints_for_a_sealed_replica.json"))
         .reproduces(["replication factors changed", "hint delivered"]);
+}
+
+/// A bad sector was confirmed after two minutes instead of 46 s, because its rechecks waited for the repairs of other files (I37).
+#[test]
+#[ignore = "slow"]
+fn a_bad_sector_is_confirmed_while_another_repair_waits() {
+    SavedPlan::load(include_str!("bad_sector_beside_a_repair.json"))
+        .reproduces(["bad sector", "damaged table"]);
 }

@@ -359,7 +359,7 @@ impl Worker for Scrubber {
         scrub.note_known_damage();
         report.pending(scrub.state.lock().damaged.len() as u64);
         if let Some((file, evidence)) = scrub.next_due() {
-            scrub.repair(&file, evidence, report).await;
+            scrub.recheck_during(scrub.repair(&file, evidence, report), &mut self.recheck).await;
             scrub.update_condition();
             return Next::Step;
         }

@@ -5,8 +5,12 @@
 
 use atoll_protocol::time::MonoTime;
 use atoll_storage::RECHECK_INTERVAL;
+use futures_util::FutureExt;
+use futures_util::future::join;
+use tokio_util::sync::CancellationToken;
 
-use super::{Evidence, Inner, Scrub};
+use super::{Evidence, Inner, POLL_INTERVAL, Scrub};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::telemetry::conditions::ConditionKind;
 
 impl Scrub {
@@ -42,6 +46,25 @@ impl Scrub {
             failing.len()
         );
         deps.conditions.raise(ConditionKind::ReadsFail, "", detail);
+    }
+
+    /// Runs `repair`, and keeps rechecking meanwhile. A repair can wait for a peer for a minute, and may itself need another file's
+    /// bad sector to be confirmed.
+    pub(super) async fn recheck_during(
+        &self,
+        repair: impl Future<Output = ()>,
+        due: &mut Option<MonoTime>,
+    ) {
+        let (env, ended) = (&self.inner.deps.env, CancellationToken::new());
+        // A recheck is never cancelled, because it reports each confirmation only once.
+        let rechecks = async {
+            while !seeded_bug(Mutant::RechecksWaitForRepair)
+                && env.until(env.mono().after(POLL_INTERVAL), ended.cancelled()).await.is_none()
+            {
+                self.recheck_reads(due).await;
+            }
+        };
+        join(repair.map(|()| ended.cancel()), rechecks).await;
     }
 
     fn failing_files(&self) -> Vec<String> {
