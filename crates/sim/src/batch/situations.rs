@@ -53,6 +53,7 @@ pub const KNOWN: &[&str] = &[
     "group scanned under faults",
     "keyspace changed under faults",
     "keyspace erased",
+    "records outlived their keyspace's definition",
     "write for the expected keyspace accepted",
     "write for a replaced keyspace refused",
     "incremental backup",

@@ -303,6 +303,11 @@ impl Recorder {
         self.state.lock().history.findings.push(violation);
     }
 
+    /// The keyspace and the stored form of a key of the workload.
+    pub(crate) fn stored_key(&self, key: KeyId) -> Option<(KeyspaceId, StoredKey)> {
+        self.state.lock().ids.get(&key).map(|(keyspace, stored, _)| (*keyspace, stored.clone()))
+    }
+
     /// Reads a key's record from a node's engine. `None` if the node is down or the key is unknown.
     pub fn read(&self, node: NodeIndex, key: KeyId) -> Option<Result<Option<Record>, String>> {
         let state = self.state.lock();

@@ -126,10 +126,7 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     }
     let view: Arc<Mutex<Option<ClusterView>>> = Arc::default();
     let found = view.clone();
-    let grouping = match world.plan().workload.data.groups {
-        0 => Grouping::WholeKey,
-        _ => Grouping::Before(b'/'),
-    };
+    let grouping = grouping(world);
     let knobs = &world.plan().knobs;
     let needed = [
         (world.plan().workload.lww_keys > 0).then_some(LWW),
@@ -173,6 +170,14 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     }
     let view = view.lock().take()?;
     Some(add_keys(world, &view))
+}
+
+/// The grouping of the keyspaces that the warm-up creates.
+fn grouping(world: &World) -> Grouping {
+    match world.plan().workload.data.groups {
+        0 => Grouping::WholeKey,
+        _ => Grouping::Before(b'/'),
+    }
 }
 
 /// Tells the recorder of every key of the workload.
@@ -363,6 +368,7 @@ fn liveness(
     if let Some(tenant) = &done.tenant {
         tenant.clone().check(world);
     }
+    restore_definition(world, keys);
     heal_without_reads(world, keys);
     check_readable(world, keys);
     if let Some(counters) = counters {
@@ -391,6 +397,37 @@ fn liveness(
     check_keyspaces(world, ledger);
     check_serial(world, serial);
     check_pubsub(world);
+}
+
+/// Creates the workload's keyspace again if its records have outlived every copy of its definition, as the manual advises.
+/// The later checks then require these records at all owners.
+fn restore_definition(world: &mut World, keys: &[KeyId]) {
+    let is_orphan = |key: &KeyId| {
+        world.recorder.stored_key(*key).is_some_and(|(keyspace, stored)| {
+            !world.knows_keyspace(keyspace) && world.recorder.any_holder(&stored).is_some()
+        })
+    };
+    // Without a loss, a missing definition is a bug.
+    if world.recorder.state().history.forgettings.is_empty() || !keys.iter().any(is_orphan) {
+        return;
+    }
+    world.recorder.reach("records outlived their keyspace's definition");
+    let (Some((mut client, owner)), Ok(name)) = (new_client(world, READ_DEADLINE), Name::new(LWW))
+    else {
+        return;
+    };
+    let (grouping, done) = (grouping(world), Arc::new(Mutex::new(false)));
+    let told = done.clone();
+    let create = async move {
+        while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none() {
+            client.env.sleep(RETRY_DELAY).await;
+        }
+        *told.lock() = true;
+    };
+    world.exec.spawn(owner, "prepare", Box::pin(create));
+    if !world.run_until(world.exec.now().after(PATIENCE), move |_| *done.lock()) {
+        world.recorder.find("I13 liveness", "a lost keyspace cannot be created again".to_owned());
+    }
 }
 
 /// Reads every key at `ALL`, twice.

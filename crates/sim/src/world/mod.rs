@@ -50,7 +50,7 @@ use atoll_node::runtime::env::Env;
 use atoll_node::telemetry::counters::Counter;
 use atoll_prng::Prng;
 use atoll_protocol::identity::{Identity, Role};
-use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
@@ -261,6 +261,12 @@ impl World {
     pub fn topologies(&self) -> Vec<Arc<Topology>> {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
         lives.map(|(_, node)| node.topology()).collect()
+    }
+
+    /// Whether a running node has the definition of this keyspace.
+    pub(crate) fn knows_keyspace(&self, id: KeyspaceId) -> bool {
+        let mut lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
+        lives.any(|(_, node)| node.knows_keyspace(id))
     }
 
     /// The topology with the highest epoch among the running nodes.

@@ -1,6 +1,6 @@
 //! Minimal scenarios for bugs that the simulator has found. Append new ones at the end.
 
-use atoll_sim::plan::{Fault, FaultKind};
+use atoll_sim::plan::{DirectoryPart, Fault, FaultKind};
 
 use crate::builder::{SavedPlan, Scenario};
 use crate::trouble::{
@@ -447,4 +447,18 @@ fn a_factor_change_ends_beside_hints_for_a_sealed_replica() {
 fn a_bad_sector_is_confirmed_while_another_repair_waits() {
     SavedPlan::load(include_str!("bad_sector_beside_a_repair.json"))
         .reproduces(["bad sector", "damaged table"]);
+}
+
+/// Every node lost its metadata, and one kept its store. Creating the keyspace again brings its records back to all owners (I1, I3).
+#[test]
+#[ignore = "slow"]
+fn records_return_with_the_definition_of_their_keyspace() {
+    Scenario::nodes(3)
+        .last_write_wins()
+        .at(3_000, wipe(0))
+        .at(3_000, wipe(1))
+        .at(3_000, FaultKind::LosePart { node: 2, part: DirectoryPart::Metadata })
+        .seeds(1..=5)
+        .run()
+        .all_had(&["records outlived their keyspace's definition"]);
 }

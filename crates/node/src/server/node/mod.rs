@@ -40,6 +40,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::topology::Topology;
 use atoll_storage::{Disk, Engine};
 
@@ -136,6 +137,11 @@ impl Node {
     /// The node's current topology.
     pub fn topology(&self) -> Arc<Topology> {
         self.deps.cluster.view().topology.clone()
+    }
+
+    /// Whether the node has the definition of this keyspace.
+    pub fn knows_keyspace(&self, id: KeyspaceId) -> bool {
+        self.deps.cluster.view().keyspaces.by_id(id).is_some()
     }
 
     /// Whether the topology records this node's data directory, or is an initial one that records none.
