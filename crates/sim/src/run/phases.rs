@@ -50,7 +50,7 @@ use super::serial::{Counters, Serial, check_serial, start_serial};
 use super::status::check_status_of_reads;
 use super::steady::{end_steady, start_steady};
 use super::steering::{resume_moves, steer_moves};
-use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
+use super::visitor::{PATIENCE, READ_DEADLINE, await_connected, new_client};
 use super::wan::{check_drains, start_load};
 
 /// Longest warm-up: nodes start within a second and dial each other twice.
@@ -439,16 +439,6 @@ fn check_readable(world: &mut World, keys: &[KeyId]) {
                 .find("I13 liveness", format!("round {round}: not every key could be read at ALL"));
         }
     }
-}
-
-/// Waits until all nodes are connected; reports a violation and returns false if time runs out.
-fn await_connected(world: &mut World) -> bool {
-    let is_connected = world.run_until(world.exec.now().after(PATIENCE), World::is_connected);
-    if !is_connected {
-        let missing = world.describe_down();
-        world.recorder.find("I13 liveness", format!("not every node came back: {missing}"));
-    }
-    is_connected
 }
 
 /// Reads every key at `ALL` until that succeeds; false if time runs out.

@@ -1,4 +1,4 @@
-//! Short-lived clients that the phases of a run use outside the workload.
+//! Short-lived clients that the phases of a run use outside the workload, and their time limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,4 +45,14 @@ pub(super) fn new_client(world: &World, deadline: Duration) -> Option<(Client, O
         client.connect_patience = CONNECT_DEADLINE;
     }
     Some((client, owner))
+}
+
+/// Waits until all nodes are connected; reports a violation and returns false if time runs out.
+pub(super) fn await_connected(world: &mut World) -> bool {
+    let is_connected = world.run_until(world.exec.now().after(PATIENCE), World::is_connected);
+    if !is_connected {
+        let missing = world.describe_down();
+        world.recorder.find("I13 liveness", format!("not every node came back: {missing}"));
+    }
+    is_connected
 }

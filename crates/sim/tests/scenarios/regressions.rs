@@ -462,3 +462,11 @@ fn records_return_with_the_definition_of_their_keyspace() {
         .run()
         .all_had(&["records outlived their keyspace's definition"]);
 }
+
+/// Before cluster version 6, a key that was written under a fast clock refuses new request IDs. Finalization must end that (I74).
+#[test]
+#[ignore = "slow"]
+fn finalization_lets_a_key_from_the_future_accept_request_ids() {
+    SavedPlan::load(include_str!("request_id_before_finalization.json"))
+        .reproduces(["new request ID behind a stored timestamp", "upgrade completed for a check"]);
+}
