@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::incidents::{begin_incident, end_incident};
 use super::recovery::{Doing, check_health};
-use crate::clients::{self, Control, Draw};
+use crate::clients::{self, Client, Control, Draw};
 use crate::history::{Final, Key, KeyId, Outcome};
 use crate::plan::Release;
 use crate::world::World;
@@ -50,7 +50,7 @@ use super::serial::{Counters, Serial, check_serial, start_serial};
 use super::status::check_status_of_reads;
 use super::steady::{end_steady, start_steady};
 use super::steering::{resume_moves, steer_moves};
-use super::visitor::{PATIENCE, READ_DEADLINE, await_connected, new_client};
+use super::visitor::{READ_DEADLINE, await_connected, new_client, visit};
 use super::wan::{check_drains, start_load};
 
 /// Longest warm-up: nodes start within a second and dial each other twice.
@@ -142,11 +142,8 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
         owner,
         "prepare",
         Box::pin(async move {
-            for name in needed.into_iter().flatten().flat_map(Name::new) {
-                while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none()
-                {
-                    client.env.sleep(RETRY_DELAY).await;
-                }
+            for name in needed.into_iter().flatten() {
+                create_lww(&mut client, name, grouping).await;
             }
             *found.lock() = client.cluster(0).await;
         }),
@@ -177,6 +174,14 @@ fn grouping(world: &World) -> Grouping {
     match world.plan().workload.data.groups {
         0 => Grouping::WholeKey,
         _ => Grouping::Before(b'/'),
+    }
+}
+
+/// Creates an `lww` keyspace, and retries until a node acknowledges it.
+async fn create_lww(client: &mut Client, name: &str, grouping: Grouping) {
+    let Ok(name) = Name::new(name) else { return };
+    while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none() {
+        client.env.sleep(RETRY_DELAY).await;
     }
 }
 
@@ -412,20 +417,9 @@ fn restore_definition(world: &mut World, keys: &[KeyId]) {
         return;
     }
     world.recorder.reach("records outlived their keyspace's definition");
-    let (Some((mut client, owner)), Ok(name)) = (new_client(world, READ_DEADLINE), Name::new(LWW))
-    else {
-        return;
-    };
-    let (grouping, done) = (grouping(world), Arc::new(Mutex::new(false)));
-    let told = done.clone();
-    let create = async move {
-        while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none() {
-            client.env.sleep(RETRY_DELAY).await;
-        }
-        *told.lock() = true;
-    };
-    world.exec.spawn(owner, "prepare", Box::pin(create));
-    if !world.run_until(world.exec.now().after(PATIENCE), move |_| *done.lock()) {
+    let grouping = grouping(world);
+    let create = async move |mut client: Client| create_lww(&mut client, LWW, grouping).await;
+    if !visit(world, "prepare", create) {
         world.recorder.find("I13 liveness", "a lost keyspace cannot be created again".to_owned());
     }
 }
@@ -443,23 +437,14 @@ fn check_readable(world: &mut World, keys: &[KeyId]) {
 
 /// Reads every key at `ALL` until that succeeds; false if time runs out.
 pub(super) fn read_all(world: &mut World, keys: &[KeyId]) -> bool {
-    let Some((mut client, owner)) = new_client(world, READ_DEADLINE) else { return false };
-    let done: Arc<Mutex<bool>> = Arc::default();
-    let (told, keys, env) = (done.clone(), keys.to_vec(), client.env.clone());
-    world.exec.spawn(
-        owner,
-        "reader",
-        Box::pin(async move {
-            for key in keys {
-                while client.get(key, Level::All).await.is_none() && !client.may_be_gone(key) {
-                    env.sleep(Duration::from_millis(500)).await;
-                }
+    let keys = keys.to_vec();
+    visit(world, "reader", async move |mut client: Client| {
+        for key in keys {
+            while client.get(key, Level::All).await.is_none() && !client.may_be_gone(key) {
+                client.env.sleep(Duration::from_millis(500)).await;
             }
-            *told.lock() = true;
-        }),
-    );
-    let end = world.exec.now().after(PATIENCE);
-    world.run_until(end, move |_| *done.lock())
+        }
+    })
 }
 
 /// Records the final state of every key at each owner.

@@ -1,10 +1,12 @@
 //! Short-lived clients that the phases of a run use outside the workload, and their time limits.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_prng::Prng;
 use atoll_quic::CONNECT_DEADLINE;
+use futures_util::FutureExt;
 
 use crate::clients::{Client, ClientDeps};
 use crate::exec::{ClockSetting, Owner};
@@ -45,6 +47,20 @@ pub(super) fn new_client(world: &World, deadline: Duration) -> Option<(Client, O
         client.connect_patience = CONNECT_DEADLINE;
     }
     Some((client, owner))
+}
+
+/// Runs `work` with a new client, as the task `name`; false if time runs out.
+pub(super) fn visit<F: Future<Output = ()> + Send + 'static>(
+    world: &mut World,
+    name: &'static str,
+    work: impl FnOnce(Client) -> F,
+) -> bool {
+    let Some((client, owner)) = new_client(world, READ_DEADLINE) else { return false };
+    let is_done = Arc::new(AtomicBool::new(false));
+    let told = is_done.clone();
+    let work = work(client).map(move |()| told.store(true, Ordering::Relaxed));
+    world.exec.spawn(owner, name, Box::pin(work));
+    world.run_until(world.exec.now().after(PATIENCE), |_| is_done.load(Ordering::Relaxed))
 }
 
 /// Waits until all nodes are connected; reports a violation and returns false if time runs out.
