@@ -32,9 +32,9 @@ pub(crate) async fn find(client: &Client, name: &Name) -> Result<Option<Keyspace
 /// Changes `params` to create a keyspace of this kind.
 pub(crate) fn with_kind(mut params: CreateKeyspace, kind: Kind) -> CreateKeyspace {
     match kind {
-        Kind::Available => params.conflict = Conflict::Siblings,
+        Kind::Siblings => params.conflict = Conflict::Siblings,
         Kind::Lww => params.conflict = Conflict::Lww,
-        Kind::DataTypes => params.settings.data_types = Some(true),
+        Kind::Merged => params.settings.data_types = Some(true),
         Kind::Serial => params.serial = true,
     }
     params

@@ -16,7 +16,7 @@ use libfuzzer_sys::fuzz_target;
 
 const NOW: WallTime = WallTime::from_micros(1_800_000_000_000_000);
 const RULES: Rules = Rules {
-    kind: Kind::DataTypes,
+    kind: Kind::Merged,
     if_absent: IfAbsent::Local,
     bytes_max: 1 << 16,
     default_ttl: None,

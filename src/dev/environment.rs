@@ -91,7 +91,7 @@ impl Environment {
             listener([REDIS_LISTENER, REDIS_TLS_LISTENER])
         {
             for (variable, kind) in
-                [("ATOLL_REDIS", Kind::Serial), ("ATOLL_REDIS_AVAILABLE", Kind::Available)]
+                [("ATOLL_REDIS", Kind::Serial), ("ATOLL_REDIS_AVAILABLE", Kind::Siblings)]
             {
                 let number = ensure_database(&self.client, kind).await?;
                 lines.push(export(

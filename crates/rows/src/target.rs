@@ -44,14 +44,14 @@ impl Target {
     fn merges(self, value_type: ValueType) -> bool {
         matches!(
             (self.kind(), Requirement::of_type(value_type)),
-            (Kind::Available | Kind::DataTypes, Requirement::Fields)
-                | (Kind::DataTypes, Requirement::DataTypes)
+            (Kind::Siblings | Kind::Merged, Requirement::Fields)
+                | (Kind::Merged, Requirement::Merged)
         )
     }
 
     /// Whether rows with siblings are rejected. A user expects a merged keyspace to merge them, but each put replaces the last.
     pub(crate) fn rejects_siblings(self) -> bool {
-        self.kind() == Kind::DataTypes
+        self.kind() == Kind::Merged
     }
 
     fn kind(self) -> Kind {

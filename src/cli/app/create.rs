@@ -96,7 +96,7 @@ pub(super) async fn create(
         let kind: Kind = args.kind.unwrap_or(Kind::Serial);
         redis::create_default(client, &databases, keyspace, kind, &args.rule, console).await?;
     } else if existing.is_none() {
-        let kind: Kind = args.kind.unwrap_or(Kind::Available);
+        let kind: Kind = args.kind.unwrap_or(Kind::Siblings);
         let mut params = databases::with_kind(CreateKeyspace::new(keyspace.clone()), kind);
         params.settings.residency.clone_from(&args.rule.residency);
         client.create_keyspace_with(&params).await.map_err(Error::change)?;

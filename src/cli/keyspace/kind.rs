@@ -13,9 +13,9 @@ use crate::cli::exit::Error;
 pub(in crate::cli) const NAMES: &str = "siblings|lww|merged|serial";
 
 pub(in crate::cli) fn parse(text: &str) -> Result<Kind, &'static str> {
-    [Kind::Available, Kind::Lww, Kind::DataTypes, Kind::Serial]
+    [Kind::Siblings, Kind::Lww, Kind::Merged, Kind::Serial]
         .into_iter()
-        .find(|kind| is_word(text, kind.keyspace_label()))
+        .find(|kind| is_word(text, kind.name()))
         .ok_or("it is not a kind of keyspace: write `siblings`, `lww`, `merged` or `serial`")
 }
 
@@ -24,9 +24,7 @@ pub(in crate::cli) fn of(
     keyspace: &KeyspaceDefinition,
     settings: &BTreeMap<KeyspaceId, KeyspaceSettings>,
 ) -> Kind {
-    let data_types: Option<bool> =
-        settings.get(&keyspace.id).and_then(|settings| settings.data_types);
-    Kind::of(keyspace).with_data_types(data_types == Some(true))
+    Kind::of(keyspace, settings.get(&keyspace.id))
 }
 
 /// Fails if the existing keyspace `name` is not of the `wanted` kind.
@@ -34,7 +32,7 @@ pub(in crate::cli) fn check(name: &Name, found: Kind, wanted: Kind) -> Result<()
     if found == wanted {
         return Ok(());
     }
-    let [found, wanted] = [found, wanted].map(Kind::keyspace_label);
+    let [found, wanted] = [found, wanted].map(Kind::name);
     Err(Error::usage(
         format!("keyspace `{name}` is of the kind {found}, not {wanted}, and that is permanent"),
         format!("use --kind {found}, or name a new keyspace"),

@@ -108,7 +108,7 @@ struct CreateArgs {
 
 fn parse_mode(text: &str) -> Result<Kind, &'static str> {
     match text.parse() {
-        Ok(Conflict::Siblings) => Ok(Kind::Available),
+        Ok(Conflict::Siblings) => Ok(Kind::Siblings),
         Ok(Conflict::Lww) => Ok(Kind::Lww),
         Err(_) if atoll_protocol::units::is_word(text, "serial") => Ok(Kind::Serial),
         Err(_) => {

@@ -290,7 +290,7 @@ pub(super) fn table(keyspaces: &[&KeyspaceDefinition], settings: &SettingsById) 
         let ttl = keyspace.ttl.map(|ttl| humantime::format_duration(ttl).to_string());
         table.row([
             keyspace.name.to_string(),
-            kind::of(keyspace, settings).keyspace_label().to_owned(),
+            kind::of(keyspace, settings).name().to_owned(),
             replicas.join(","),
             ttl.unwrap_or_else(|| NOTHING.to_owned()),
             format!("{} B", keyspace.record_bytes_max),

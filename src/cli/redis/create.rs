@@ -89,7 +89,8 @@ pub(super) async fn create(
             args.rule.check_existing(client, &name).await?;
             kind
         }
-        None if args.available => Kind::Available.with_data_types(args.merging.data_types),
+        None if args.merging.data_types => Kind::Merged,
+None if args.available => Kind::Siblings,
         None => args.kind.unwrap_or(Kind::Serial),
     };
     let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
@@ -112,7 +113,7 @@ pub(super) async fn create(
     if let Ok(Some(keyspace)) = databases::find(client, &args.keyspace).await {
         console.talk(access_note(&keyspace));
     }
-    console.talk(pipelines::explain(&report.keyspace, mode));
+    console.talk(pipelines::explain(kind, mode));
     match args.reach.output.output {
         ReportFormat::Json => console.json(&to_json(&report, kind, mode)),
         ReportFormat::Table => console.data(table(&[(&report, kind, mode)])),
@@ -171,7 +172,7 @@ impl CreateArgs {
         let wanted = match existing.iter().find(|report| report.keyspace.id == keyspace.id) {
             None => self
                 .pipelines
-                .or((Kind::of(keyspace) == Kind::Serial).then_some(Pipelines::Ordered)),
+                .or(keyspace.id.is_serial().then_some(Pipelines::Ordered)),
             // The node will refuse a second number, so the existing database must not change.
             Some(report) => self.pipelines.filter(|_| report.database.number == self.number),
         };
@@ -213,7 +214,7 @@ None => console.talk(format!("{problem}; once all nodes are upgraded, run: atoll
                 "omit --available, or name a new keyspace",
             ));
         }
-        if let Some(wanted) = self.kind.or(self.merging.data_types.then_some(Kind::DataTypes)) {
+        if let Some(wanted) = self.kind.or(self.merging.data_types.then_some(Kind::Merged)) {
             kind::check(name, kind, wanted)?;
         }
         let has_factors = self
@@ -241,8 +242,8 @@ fn notes(
         Kind::Serial => (topology.dcs().len() > 1).then(|| {
             format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --kind siblings", round_trips(keyspace, topology))
         }),
-        Kind::Available => Some("this is an available database: requests do not wait for other regions; counters, locks, lists and scripts are refused; --kind merged has counters".to_owned()),
-        Kind::DataTypes => Some("this is a merged database: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),
+        Kind::Siblings => Some("this is an available database: requests do not wait for other regions; counters, locks, lists and scripts are refused; --kind merged has counters".to_owned()),
+        Kind::Merged => Some("this is a merged database: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),
         Kind::Lww => Some("it is an lww keyspace: only strings work, and the last write wins".to_owned()),
     };
     let ttl = keyspace.ttl.is_none().then(|| format!("nothing is evicted; for a cache, set a default TTL: atoll keyspace alter {name} --ttl 7d"));

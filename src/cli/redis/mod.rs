@@ -92,7 +92,7 @@ async fn list(
         ReportFormat::Table => {
             console.data(table(&rows))?;
             let notes =
-                rows.iter().map(|(report, _, mode)| pipelines::explain(&report.keyspace, *mode));
+                rows.iter().map(|(_, kind, mode)| pipelines::explain(*kind, *mode));
             BTreeSet::from_iter(notes).into_iter().for_each(|note| console.talk(note));
             Ok(())
         }
@@ -131,7 +131,7 @@ fn cells(
     [
         database.number.to_string().as_str(),
         keyspace.name.as_str(),
-        kind.database_label(),
+        kind.name(),
         modes.across_keys.name(),
         modes.if_absent.name(),
         &level,
@@ -144,9 +144,9 @@ fn to_json(report: &DatabaseReport, kind: Kind, pipelines: Pipelines) -> serde_j
     let [_, keyspace, _, across_keys, if_absent, read_level, pipelines] =
         cells(report, kind, pipelines);
     json!({
-        "number": report.database.number, "keyspace": keyspace, "kind": kind.name(),
+        "number": report.database.number, "keyspace": keyspace, "kind": kind.json_value(),
         "across_keys": across_keys, "if_absent": if_absent, "read_level": read_level,
-        "pipelines": pipelines, "data_types": kind == Kind::DataTypes,
+        "pipelines": pipelines, "data_types": kind == Kind::Merged,
     })
 }
 

@@ -64,8 +64,8 @@ pub(super) async fn set(
 }
 
 /// What `mode` guarantees, and what it costs.
-pub(super) fn explain(keyspace: &KeyspaceDefinition, mode: Pipelines) -> &'static str {
-    match (mode, Kind::of(keyspace)) {
+pub(super) fn explain(kind: Kind, mode: Pipelines) -> &'static str {
+    match (mode, kind) {
         (Pipelines::Ordered, Kind::Serial) => {
             "ordered pipelines: a connection's commands take effect in order, as in Redis; across regions, each further key of a pipeline adds its own round trips"
         }

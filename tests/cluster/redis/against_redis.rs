@@ -40,7 +40,7 @@ async fn random_commands_have_the_replies_of_redis() {
         let mut own = Pair::new(gateways.database(database).await, &real, version).await;
         let mut other = Pair::new(gateways.database(database).await, &real, version).await;
         let is_available = |command: &Command| {
-            !matches!(command.requirement, Requirement::Serial | Requirement::DataTypes)
+            !matches!(command.requirement, Requirement::Serial | Requirement::Merged)
         };
         let table = COMMANDS.iter().filter(|command| rule == "serial" || is_available(command));
         for sequence in sequences(&mut grammar, rule, table) {
@@ -70,7 +70,7 @@ async fn data_types_have_the_replies_of_redis() {
             differences.extend(own.compare_sequence(&mut other, sequence).await);
         }
     }
-    let table = COMMANDS.iter().filter(|command| command.requirement == Requirement::DataTypes);
+    let table = COMMANDS.iter().filter(|command| command.requirement == Requirement::Merged);
     for Command { name, .. } in table.clone() {
         assert!(own.succeeded.contains(*name), "no valid call of {name}; see cases/data-types.txt");
     }

@@ -78,8 +78,8 @@ impl Job<'_> {
     }
 
     async fn lacks_data_types(&self, target: &Target<'_>) -> Result<bool, Error> {
-        Ok(has_data_types(&target.backup.settings)
-            && !self.cluster.settings().await?.get(&target.keyspace.id).is_some_and(has_data_types))
+        Ok(target.backup.settings.is_merged()
+            && !self.cluster.settings().await?.get(&target.keyspace.id).is_some_and(KeyspaceSettings::is_merged))
     }
 
     /// Fails with `fix` if the saved keyspace has data types and `target` does not.
@@ -209,7 +209,7 @@ impl Job<'_> {
         if source.conflict != Conflict::Siblings || source.id.grouping() != Ok(Grouping::WholeKey) {
             return Err(refuse("cannot have the conflict mode or the key groups of the backup"));
         }
-        if has_data_types(&backup.settings) {
+        if backup.settings.is_merged() {
             return Err(refuse("cannot have the kind merged of the backup"));
         }
         match RestoreMarker::in_grants(grants.as_ref()) {
@@ -304,11 +304,11 @@ impl Job<'_> {
             record_bytes_max: Some(source.record_bytes_max),
         };
         let rule = self.rule(backup, catalog)?;
-        let create = if has_data_types(&backup.settings) || rule.is_some() {
+        let create = if backup.settings.is_merged() || rule.is_some() {
             let mut create = CreateKeyspace::from(request);
             create.grouping = grouping;
             create.serial = source.id.is_serial();
-            create.settings.data_types = has_data_types(&backup.settings).then_some(true);
+            create.settings.data_types = backup.settings.is_merged().then_some(true);
             create.settings.residency = rule;
             Request::Call(Call::new(&create))
         } else if source.id.is_serial() {
@@ -374,10 +374,6 @@ pub(super) fn how_to_discard(keyspace: &Keyspace) -> String {
         DEFAULT_KEYSPACE_ID => "to discard it: atoll delete -k default --prefix '' --yes && atoll keyspace open default; then set its grants, TTL and size limit again".to_owned(),
         _ => format!("to discard it: atoll keyspace drop {0} --confirm {0}", keyspace.name),
     }
-}
-
-fn has_data_types(settings: &KeyspaceSettings) -> bool {
-    settings.data_types == Some(true)
 }
 
 fn find<'a>(catalog: &'a Catalog, name: &Name) -> Option<&'a KeyspaceReport> {

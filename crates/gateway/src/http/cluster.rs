@@ -179,7 +179,7 @@ async fn visible_keyspaces(
     let describe = |definition: KeyspaceDefinition| Keyspace {
         name: definition.name.to_string(),
         conflict: definition.conflict_name(),
-        data_types: topology.has_data_types(definition.id),
+        data_types: topology.is_merged(definition.id),
         replication_factor: definition
             .replication_factor
             .iter()

@@ -3,6 +3,7 @@
 //!
 //! Invariant: a precondition of a write is enforced or refused, never ignored. Reads ignore them, as they are not cacheable.
 
+use atoll_protocol::types::Kind;
 use atoll_client::{Precondition, RequestId};
 use hyper::HeaderMap;
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
@@ -12,18 +13,18 @@ use super::problem::Problem;
 
 pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// The request ID of an addition or edit. `has_data_types` returns `None` for an unknown keyspace.
+/// The request ID of an addition or edit. `kind` returns `None` for an unknown keyspace.
 pub(super) fn request_id(
     operation: Operation,
     headers: &HeaderMap,
-    has_data_types: impl FnOnce() -> Option<bool>,
+    kind: impl FnOnce() -> Option<Kind>,
 ) -> Result<Option<RequestId>, Problem> {
     if !operation.takes_request_id() || !headers.contains_key(IDEMPOTENCY_KEY) {
         return Ok(None);
     }
-    match (operation, has_data_types()) {
+    match (operation, kind()) {
         // Earlier releases ignored the header, and some HTTP libraries send it with every POST.
-        (Operation::Add, Some(false)) => Ok(None),
+        (Operation::Add, Some(kind)) if kind != Kind::Merged => Ok(None),
         // The node reports an unknown keyspace. If it has just been created, the ID must apply.
         (Operation::Add, None) => Ok(parse_request_id(headers).unwrap_or_default()),
         _ => parse_request_id(headers),

@@ -84,7 +84,7 @@ impl Api {
         let (keyspace, mut options) = parse(endpoint, head)?;
         let operation = endpoint.operation;
         options.once = preconditions::request_id(operation, &head.headers, || {
-            self.host.has_data_types(&role, &Name::new(keyspace).ok()?)
+            self.host.kind(&role, &Name::new(keyspace).ok()?)
         })?;
         if options.once.is_none() {
             *ignored = ignored.or(undecided);

@@ -61,7 +61,7 @@ fn settings(context: &Context, database: Option<&Database>) -> Stats {
         context.slot.details().local.map(|address| ("tcpport", Reply::text(address.port()))),
     );
     if let Some(Database { open, pipelines, .. }) = database {
-        let has_cas = Kind::of(&open.keyspace) == Kind::Serial;
+        let has_cas = open.kind == Kind::Serial;
         stats.extend([
             ("item_size_max", Reply::text(open.keyspace.record_bytes_max)),
             ("cas_enabled", Reply::text(if has_cas { "yes" } else { "no" })),

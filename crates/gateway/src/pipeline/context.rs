@@ -165,7 +165,6 @@ impl Context {
             caller: self.caller.clone(),
             share: self.memory.share().clone(),
             pipelines: self.backend.service.pipelines(&open),
-            has_data_types: self.backend.service.has_data_types(&open.keyspace),
             at_rate_limit: AtRateLimit::Fail,
             halt: self.halt.clone(),
             reads: self.reads.clone(),

@@ -55,8 +55,6 @@ pub(crate) struct Database {
     /// The level that the connection has chosen.
     pub(crate) level: Option<Level>,
     pub(crate) pipelines: Pipelines,
-    /// Whether the keyspace is of the kind `merged`.
-    pub(crate) has_data_types: bool,
     pub(super) at_rate_limit: AtRateLimit,
     pub(super) halt: Arc<Halt>,
     pub(super) reads: Arc<ReadQueue>,
@@ -131,8 +129,7 @@ impl Database {
     }
 
     pub(crate) fn rules(&self, key: &[u8]) -> Rules {
-        Rules::new(&self.open.keyspace, self.open.database.modes.if_absent, key)
-            .with_data_types(self.has_data_types)
+        Rules::new(&self.open.keyspace, self.open.kind, self.open.database.modes.if_absent, key)
     }
 
     pub(crate) fn require(&self, right: Right) -> Result<(), Reply> {

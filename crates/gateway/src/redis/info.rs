@@ -188,17 +188,17 @@ fn atoll(Figures { config, node, databases, key_counts, .. }: &Figures, fields: 
     }
 }
 
-fn describe(Database { open, pipelines, has_data_types, .. }: &Database) -> String {
-    let kind = Kind::of(&open.keyspace);
+fn describe(Database { open, pipelines, .. }: &Database) -> String {
+    let kind = open.kind;
     let modes = open.database.modes;
     format!(
         "keyspace={},kind={},across_keys={},if_absent={},read_level={},pipelines={}{}",
         open.keyspace.name,
-        kind.name(),
+        kind.json_value(),
         modes.across_keys.name(),
         modes.if_absent.name(),
         modes.read_level.unwrap_or(kind.level()),
         pipelines.name(),
-        if *has_data_types { ",data_types=yes" } else { "" }
+        if kind == Kind::Merged { ",data_types=yes" } else { "" }
     )
 }

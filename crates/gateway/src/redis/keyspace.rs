@@ -98,10 +98,10 @@ pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
     let (from, to, mut database) = (from.clone(), to.clone(), Database::clone(&database));
     // A weaker read could copy an old value.
     if database.open.database.modes.read_level.is_some() {
-        database.level.get_or_insert(Kind::of(&database.open.keyspace).level());
+        database.level.get_or_insert(database.open.kind.level());
     }
     Plan::barrier(async move {
-        let item = if from != to && Kind::of(&database.open.keyspace).is_available() {
+        let item = if from != to && database.open.kind.has_siblings() {
             match database.rename(&from, &to).await? {
                 dumped @ Reply::Item(_) => item_of(dumped),
                 reply => return Ok(reply),
@@ -139,7 +139,7 @@ async fn finish_rename(
 ) -> Result<Reply, Reply> {
     for _ in 0..RENAME_ATTEMPTS {
         let stamp =
-            (Kind::of(&database.open.keyspace) == Kind::Serial).then(|| Stamp::from(&copied));
+            (database.open.kind == Kind::Serial).then(|| Stamp::from(&copied));
         let delete =
             Operation::Transaction(stamp, vec![Step::Command(vec!["del".into(), from.clone()])]);
         if database.run(from, delete).await? != Reply::NullArray {

@@ -42,7 +42,7 @@ pub fn command_table() -> String {
     let keyed = COMMANDS.iter().map(|command| (command.group, command.name, command.requirement));
     let builtins = BUILTINS.iter().map(|builtin| {
         let requirement = match (builtin.group, builtin.name) {
-            ("script", _) => Requirement::DataTypes,
+            ("script", _) => Requirement::Merged,
             (_, "watch") => Requirement::Serial,
             _ => Requirement::Any,
         };
@@ -68,7 +68,7 @@ pub fn command_table() -> String {
         let cells = [
             &[Requirement::Any, Requirement::Fields][..],
             &[Requirement::Existence],
-            &[Requirement::DataTypes],
+            &[Requirement::Merged],
             &[Requirement::Serial],
         ]
         .map(cell);

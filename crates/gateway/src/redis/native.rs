@@ -146,7 +146,7 @@ fn with_sdk<F: Future<Output = Result<Reply, Error>> + Send>(
             database.backend.logins.client(database.identity.role.clone()).await.map_err(failed)?;
         let (keyspace, level) = (
             client.keyspace(database.open.keyspace.name.as_str()),
-            database.level.unwrap_or(Kind::of(&database.open.keyspace).level()),
+            database.level.unwrap_or(database.open.kind.level()),
         );
         request(Call { client, keyspace, key, level })
             .await

@@ -57,9 +57,9 @@ pub(super) fn check_typed(
     value: &Bytes,
 ) -> Result<(), Invalid> {
     let (keyspace, name) = (&target.keyspace, value_type.name());
-    let is_merged = match (target.kind(), Requirement::of_type(value_type)) {
-        (Kind::Available | Kind::DataTypes, Requirement::Fields)
-        | (Kind::DataTypes, Requirement::DataTypes) => true,
+    let is_merged = match (target.kind, Requirement::of_type(value_type)) {
+        (Kind::Siblings | Kind::Merged, Requirement::Fields)
+        | (Kind::Merged, Requirement::Merged) => true,
         (Kind::Serial, _) | (_, Requirement::Any) => false,
         (_, requirement) => {
             let alternative =
@@ -72,7 +72,7 @@ pub(super) fn check_typed(
         }
     };
     let is_exempt =
-        is_merged && target.kind().accepts_merged(value.len(), keyspace.record_bytes_max as usize);
+        is_merged && target.kind.accepts_merged(value.len(), keyspace.record_bytes_max as usize);
     if !is_exempt {
         check_size(keyspace, &target.key, value)?;
     }

@@ -99,15 +99,15 @@ pub fn decide(put: &PutFacts<'_>, origin: Origin, fitness: Fitness) -> PutDecisi
     // A plain cell keeps its context only if the replica has the Redis collection that it replaces.
     let may_replace_collection = || {
         let is_plain = !matches!(body, CellBody::Typed(_));
-        is_plain && kind.is_available() && context.entries().next().is_some() && (put.is_database)()
+        is_plain && kind.has_siblings() && context.entries().next().is_some() && (put.is_database)()
     };
-    let read = if kind == Kind::DataTypes && !body.is_mergeable() {
+    let read = if kind == Kind::Merged && !body.is_mergeable() {
         Some(ReadFirst::Key)
     } else {
         (put.has_session || is_ahead() || may_replace_collection()).then_some(ReadFirst::Versions)
     };
     // This applies outside Redis databases too: the keyspace may become one before all replicas have the deletion.
     let keeps_context =
-        *body == CellBody::Tombstone && kind.is_available() && version >= ClusterVersion::V3;
+        *body == CellBody::Tombstone && kind.has_siblings() && version >= ClusterVersion::V3;
     PutDecision::Write { read, keeps_context }
 }

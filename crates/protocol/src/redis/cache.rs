@@ -74,8 +74,8 @@ impl CacheCommand {
             CacheAction::Store(StoreMode::Replace, ..) => (Requirement::Existence, "replace"),
             CacheAction::Store(StoreMode::Append, ..) => (Requirement::Serial, "append"),
             CacheAction::Store(StoreMode::Prepend, ..) => (Requirement::Serial, "prepend"),
-            CacheAction::Count { delta: ..0, .. } => (Requirement::DataTypes, "decr"),
-            CacheAction::Count { .. } => (Requirement::DataTypes, "incr"),
+            CacheAction::Count { delta: ..0, .. } => (Requirement::Merged, "decr"),
+            CacheAction::Count { .. } => (Requirement::Merged, "incr"),
         }
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::across::{Keys, keys_of};
 use super::{Key, Operation, Reply, Rules, Script, ScriptEngine, Stamp, Step};
+use crate::types::Kind;
 use crate::keyspace::Keyspace;
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::outcome::Failure;
@@ -125,7 +126,7 @@ impl Commands {
             return (full, Vec::new());
         }
         let open = |(name, cell): (&Bytes, &Cell)| {
-            let rules = Rules::new(keyspace, IfAbsent::Refuse, name);
+            let rules = Rules::new(keyspace, Kind::Serial, IfAbsent::Refuse, name);
             let is_limited = full.is_some() && self.has_script();
             (
                 name.clone(),

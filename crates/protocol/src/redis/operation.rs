@@ -76,7 +76,7 @@ pub enum Step {
     Dump,
     /// Writes a value that is prefixed with its type tag, and sets its expiry.
     Restore(Bytes, Option<WallTime>),
-    /// A native edit. Only for nodes with `Feature::DataTypes`, and never in a transaction.
+    /// A native edit. Only for nodes with `Feature::Merged`, and never in a transaction.
     Edit(Box<KeyEdit>),
 }
 
@@ -92,7 +92,7 @@ impl Requirement {
         match value_type {
             ValueType::String(_) => Self::Any,
             ValueType::Hash | ValueType::Set => Self::Fields,
-            ValueType::SortedSet => Self::DataTypes,
+            ValueType::SortedSet => Self::Merged,
             ValueType::List => Self::Serial,
         }
     }

@@ -1,6 +1,6 @@
 //! The table of Redis commands that work on keys.
 
-use super::Requirement::{self, Any, DataTypes, Existence, Fields, Serial};
+use super::Requirement::{self, Any, Merged, Existence, Fields, Serial};
 use super::command::KeyArguments::{self, Counted, Every, Leading, Split};
 use super::command::{Command, Function};
 use super::entries::End::{First, Last};
@@ -28,11 +28,11 @@ pub static COMMANDS: &[Command] = &[
     write("string", "getset", 3, Serial, strings::getset),
     write("string", "getdel", 2, Serial, strings::getdel),
     write("string", "append", 3, Serial, strings::append),
-    write("string", "incr", 2, DataTypes, |key, args| strings::add(key, args, 1)),
-    write("string", "decr", 2, DataTypes, |key, args| strings::add(key, args, -1)),
-    write("string", "incrby", 3, DataTypes, |key, args| strings::add(key, args, 1)),
-    write("string", "decrby", 3, DataTypes, |key, args| strings::add(key, args, -1)),
-    write("string", "incrbyfloat", 3, DataTypes, strings::incrbyfloat),
+    write("string", "incr", 2, Merged, |key, args| strings::add(key, args, 1)),
+    write("string", "decr", 2, Merged, |key, args| strings::add(key, args, -1)),
+    write("string", "incrby", 3, Merged, |key, args| strings::add(key, args, 1)),
+    write("string", "decrby", 3, Merged, |key, args| strings::add(key, args, -1)),
+    write("string", "incrbyfloat", 3, Merged, strings::incrbyfloat),
     write("key", "del", -2, Any, keys::del).on(Split(1)),
     write("key", "unlink", -2, Any, keys::del).on(Split(1)),
     read("key", "exists", -2, Any, keys::exists).on(Split(1)),
@@ -60,7 +60,7 @@ pub static COMMANDS: &[Command] = &[
     read("hash", "hvals", 2, Fields, hashes::hvals),
     read("hash", "hscan", -3, Fields, hashes::hscan),
     write("hash", "hsetnx", 4, Existence, hashes::hsetnx),
-    write("hash", "hincrby", 4, DataTypes, hashes::hincrby),
+    write("hash", "hincrby", 4, Merged, hashes::hincrby),
     write("set", "sadd", -3, Fields, sets::sadd),
     write("set", "srem", -3, Fields, |key, args| key.remove_named(Set, args)),
     read("set", "smembers", 2, Fields, sets::smembers),
@@ -75,17 +75,17 @@ pub static COMMANDS: &[Command] = &[
     read("list", "llen", 2, Serial, |key, _| entries::count(key, List)),
     read("list", "lrange", 4, Serial, lists::lrange),
     write("list", "ltrim", 4, Serial, lists::ltrim),
-    write("sorted set", "zadd", -4, DataTypes, sorted_sets::zadd),
-    write("sorted set", "zrem", -3, DataTypes, |key, args| key.remove_named(SortedSet, args)),
-    read("sorted set", "zscore", 3, DataTypes, sorted_sets::zscore),
-    read("sorted set", "zcard", 2, DataTypes, |key, _| entries::count(key, SortedSet)),
-    read("sorted set", "zcount", 4, DataTypes, |key, args| ranges::count(key, args, Score)),
-    write("sorted set", "zremrangebyscore", 4, DataTypes, |key, args| {
+    write("sorted set", "zadd", -4, Merged, sorted_sets::zadd),
+    write("sorted set", "zrem", -3, Merged, |key, args| key.remove_named(SortedSet, args)),
+    read("sorted set", "zscore", 3, Merged, sorted_sets::zscore),
+    read("sorted set", "zcard", 2, Merged, |key, _| entries::count(key, SortedSet)),
+    read("sorted set", "zcount", 4, Merged, |key, args| ranges::count(key, args, Score)),
+    write("sorted set", "zremrangebyscore", 4, Merged, |key, args| {
         ranges::remove(key, args, Score)
     }),
-    read("sorted set", "zscan", -3, DataTypes, sorted_sets::zscan),
-    read("sorted set", "zrange", -4, DataTypes, |key, args| zrange(key, args, None)),
-    read("sorted set", "zrangebyscore", -4, DataTypes, |key, args| {
+    read("sorted set", "zscan", -3, Merged, sorted_sets::zscan),
+    read("sorted set", "zrange", -4, Merged, |key, args| zrange(key, args, None)),
+    read("sorted set", "zrangebyscore", -4, Merged, |key, args| {
         zrange(key, args, Some((Score, First)))
     }),
     // The following commands require `Feature::RedisExpiry`.
@@ -101,11 +101,11 @@ pub static COMMANDS: &[Command] = &[
     write("bitmap", "bitfield", -2, Serial, |key, args| bitmaps::bitfield(key, args, Right::Write)),
     write("bitmap", "setbit", 4, Serial, bitmaps::setbit),
     read("HyperLogLog", "pfcount", -2, Any, strings::pfcount).on(Every(1)),
-    write("HyperLogLog", "pfadd", -2, DataTypes, strings::pfadd),
-    write("HyperLogLog", "pfmerge", -2, DataTypes, strings::pfmerge).on(Every(1)),
+    write("HyperLogLog", "pfadd", -2, Merged, strings::pfadd),
+    write("HyperLogLog", "pfmerge", -2, Merged, strings::pfmerge).on(Every(1)),
     read("hash", "hstrlen", 3, Fields, hashes::hstrlen),
     read("hash", "hrandfield", -2, Fields, |key, args| entries::random(key, Hash, args)),
-    write("hash", "hincrbyfloat", 4, DataTypes, hashes::hincrbyfloat),
+    write("hash", "hincrbyfloat", 4, Merged, hashes::hincrbyfloat),
     read("set", "smismember", -3, Fields, sets::smismember),
     read("set", "srandmember", -2, Fields, |key, args| entries::random(key, Set, args)),
     read("set", "sinter", -2, Fields, sets::smembers).on(Every(1)),
@@ -122,31 +122,31 @@ pub static COMMANDS: &[Command] = &[
     write("list", "lmpop", -4, Serial, lists::lmpop).on(Counted),
     write("list", "lmove", 5, Serial, lists::lmove).on(Leading(2)),
     write("list", "rpoplpush", 3, Serial, |key, _| lists::rotate(key, Last, First)).on(Leading(2)),
-    write("sorted set", "zincrby", 4, DataTypes, sorted_sets::zincrby),
-    read("sorted set", "zmscore", -3, DataTypes, sorted_sets::zmscore),
-    read("sorted set", "zrank", 3, DataTypes, |key, args| sorted_sets::zrank(key, args, First)),
-    read("sorted set", "zrevrank", 3, DataTypes, |key, args| sorted_sets::zrank(key, args, Last)),
-    read("sorted set", "zrevrange", -4, DataTypes, |key, args| {
+    write("sorted set", "zincrby", 4, Merged, sorted_sets::zincrby),
+    read("sorted set", "zmscore", -3, Merged, sorted_sets::zmscore),
+    read("sorted set", "zrank", 3, Merged, |key, args| sorted_sets::zrank(key, args, First)),
+    read("sorted set", "zrevrank", 3, Merged, |key, args| sorted_sets::zrank(key, args, Last)),
+    read("sorted set", "zrevrange", -4, Merged, |key, args| {
         zrange(key, args, Some((Rank, Last)))
     }),
-    read("sorted set", "zrevrangebyscore", -4, DataTypes, |key, args| {
+    read("sorted set", "zrevrangebyscore", -4, Merged, |key, args| {
         zrange(key, args, Some((Score, Last)))
     }),
-    read("sorted set", "zrangebylex", -4, DataTypes, |key, args| {
+    read("sorted set", "zrangebylex", -4, Merged, |key, args| {
         zrange(key, args, Some((Lex, First)))
     }),
-    read("sorted set", "zrevrangebylex", -4, DataTypes, |key, args| {
+    read("sorted set", "zrevrangebylex", -4, Merged, |key, args| {
         zrange(key, args, Some((Lex, Last)))
     }),
-    read("sorted set", "zlexcount", 4, DataTypes, |key, args| ranges::count(key, args, Lex)),
-    write("sorted set", "zremrangebylex", 4, DataTypes, |key, args| ranges::remove(key, args, Lex)),
-    write("sorted set", "zremrangebyrank", 4, DataTypes, |key, args| {
+    read("sorted set", "zlexcount", 4, Merged, |key, args| ranges::count(key, args, Lex)),
+    write("sorted set", "zremrangebylex", 4, Merged, |key, args| ranges::remove(key, args, Lex)),
+    write("sorted set", "zremrangebyrank", 4, Merged, |key, args| {
         ranges::remove(key, args, Rank)
     }),
     write("sorted set", "zpopmin", -2, Serial, |key, args| sorted_sets::zpop(key, args, First)),
     write("sorted set", "zpopmax", -2, Serial, |key, args| sorted_sets::zpop(key, args, Last)),
     write("sorted set", "zmpop", -4, Serial, sorted_sets::zmpop).on(Counted),
-    read("sorted set", "zrandmember", -2, DataTypes, |key, args| {
+    read("sorted set", "zrandmember", -2, Merged, |key, args| {
         entries::random(key, SortedSet, args)
     }),
 ];

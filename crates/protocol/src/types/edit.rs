@@ -129,12 +129,12 @@ impl KeyEdit {
             return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
         }
         let detail = match kind {
-            Kind::DataTypes => return Ok(()),
+            Kind::Merged => return Ok(()),
             Kind::Serial if self.request.is_none() => return Ok(()),
             Kind::Serial => {
                 "a serial keyspace does not remember request IDs; omit the ID, or use a keyspace that was created with --kind merged"
             }
-            Kind::Available | Kind::Lww => {
+            Kind::Siblings | Kind::Lww => {
                 "concurrent edits would be lost; use a serial keyspace, or create a merged one with `atoll keyspace create NAME --kind merged`"
             }
         };

@@ -297,7 +297,7 @@ impl Key {
             return;
         }
         let tracked =
-            (self.rules.kind == Kind::Available).then_some(fields).into_iter().flatten().cloned();
+            (self.rules.kind == Kind::Siblings).then_some(fields).into_iter().flatten().cloned();
         match &mut self.written {
             Written::Nothing => self.written = Written::Fields(value_type, tracked.collect()),
             Written::Fields(of, written) if *of == value_type => written.extend(tracked),

@@ -35,7 +35,7 @@ const CARRIED_EXPIRIES_MAX: usize = 8;
 
 /// The rules of a native put, whose size and expiry the node has already decided.
 const UNLIMITED: Rules = Rules {
-    kind: Kind::DataTypes,
+    kind: Kind::Merged,
     if_absent: IfAbsent::Refuse,
     bytes_max: usize::MAX,
     default_ttl: None,

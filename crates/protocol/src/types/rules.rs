@@ -9,21 +9,21 @@ use crate::keyspace::{Conflict, Keyspace};
 use crate::limits::{RECORD_BYTES_MAX_CEILING, SIBLINGS_MAX};
 use crate::quorum::Level;
 use crate::record::PIECE_BYTES_MIN;
-use crate::topology::IfAbsent;
+use crate::topology::{IfAbsent, KeyspaceSettings};
 
 const NOT_ATOMIC: &str = "as given, it would not be atomic across regions";
 
-/// How a database treats concurrent writes.
+/// How a keyspace treats concurrent writes. The order of the variants is part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// Writes are ordered by consensus among a majority of all replicas.
     Serial,
-    /// Each datacenter accepts writes on its own, and concurrent ones are merged.
-    Available,
+    /// Each datacenter accepts writes on its own, and concurrent ones are all kept. Redis hashes and sets merge them.
+    Siblings,
     /// Each datacenter accepts writes on its own, and the one with the latest timestamp wins.
     Lww,
-    /// Like `Available`, and additions, sorted sets and HyperLogLogs are merged too.
-    DataTypes,
+    /// Like `Siblings`, and additions, sorted sets and HyperLogLogs are merged too.
+    Merged,
 }
 
 /// The consistency guarantee that a command requires to behave as in Redis.
@@ -37,8 +37,8 @@ pub enum Requirement {
     Existence,
     /// The command needs all writes of the key to be applied in a single order.
     Serial,
-    /// The command needs either a serial database, or one with data types, which merges its concurrent effects.
-    DataTypes,
+    /// The command needs a serial or a merged database.
+    Merged,
 }
 
 /// The settings that the operations on one key run under.
@@ -55,44 +55,34 @@ pub struct Rules {
 }
 
 impl Kind {
-    /// The kind of a database on `keyspace`, ignoring its [data types](Self::with_data_types).
-    pub fn of(keyspace: &Keyspace) -> Self {
+    /// The kind of `keyspace`. It is stored in three places: a bit of the ID, the conflict mode, and one of the `settings`.
+    pub fn of(keyspace: &Keyspace, settings: Option<&KeyspaceSettings>) -> Self {
         match keyspace.conflict {
             _ if keyspace.id.is_serial() => Self::Serial,
-            Conflict::Siblings => Self::Available,
             Conflict::Lww => Self::Lww,
+            Conflict::Siblings if settings.is_some_and(KeyspaceSettings::is_merged) => Self::Merged,
+            Conflict::Siblings => Self::Siblings,
         }
     }
 
-    /// Applies the keyspace's `data_types` setting.
-    #[must_use]
-    #[expect(clippy::fn_params_excessive_bools, reason = "the setting is a boolean")]
-    pub fn with_data_types(self, is_set: bool) -> Self {
-        if is_set && self == Self::Available { Self::DataTypes } else { self }
+    /// Whether a record keeps all concurrent writes.
+    pub fn has_siblings(self) -> bool {
+        matches!(self, Self::Siblings | Self::Merged)
     }
 
-    /// Whether concurrent writes are merged.
-    pub fn is_available(self) -> bool {
-        matches!(self, Self::Available | Self::DataTypes)
-    }
-
-    /// Its name in JSON, which does not distinguish data types.
+    /// Its name, as `--kind` takes it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Serial => "serial",
-            Self::Available | Self::DataTypes => "available",
+            Self::Siblings => "siblings",
             Self::Lww => "lww",
+            Self::Merged => "merged",
         }
     }
 
-    /// The name of a keyspace of this kind, as `--kind` takes it.
-    pub fn keyspace_label(self) -> &'static str {
-        if self == Self::Available { "siblings" } else { self.database_label() }
-    }
-
-    /// The name of a Redis database of this kind in tables and messages.
-    pub fn database_label(self) -> &'static str {
-        if self == Self::DataTypes { "merged" } else { self.name() }
+    /// The documented value of `kind` in `INFO` and in the JSON of a Redis database, where `data_types` marks a merged one.
+    pub fn json_value(self) -> &'static str {
+        if self.has_siblings() { "available" } else { self.name() }
     }
 
     /// Whether a put may store a mergeable collection of `bytes`, even if that exceeds `record_bytes_max`. A merge can be as large
@@ -100,7 +90,7 @@ impl Kind {
     pub fn accepts_merged(self, bytes: usize, record_bytes_max: usize) -> bool {
         bytes < PIECE_BYTES_MIN
             && (record_bytes_max == RECORD_BYTES_MAX_CEILING
-                || self == Self::DataTypes
+                || self == Self::Merged
                     && bytes <= record_bytes_max.saturating_mul(SIBLINGS_MAX))
     }
 
@@ -112,9 +102,9 @@ impl Kind {
 
 impl Rules {
     /// The rules for `key` in `keyspace`.
-    pub fn new(keyspace: &Keyspace, if_absent: IfAbsent, key: &[u8]) -> Self {
+    pub fn new(keyspace: &Keyspace, kind: Kind, if_absent: IfAbsent, key: &[u8]) -> Self {
         let bytes_max = (keyspace.record_bytes_max as usize).saturating_sub(key.len());
-        Self { kind: Kind::of(keyspace), if_absent, bytes_max, default_ttl: keyspace.ttl }
+        Self { kind, if_absent, bytes_max, default_ttl: keyspace.ttl }
     }
 
     /// The rules for scripts in a full keyspace. A script that stores a string or enlarges a collection exceeds the size limit,
@@ -124,19 +114,12 @@ impl Rules {
         Self { bytes_max: 0, ..self }
     }
 
-    /// Applies the keyspace's `data_types` setting.
-    #[must_use]
-    #[expect(clippy::fn_params_excessive_bools, reason = "the setting is a boolean")]
-    pub fn with_data_types(self, is_set: bool) -> Self {
-        Self { kind: self.kind.with_data_types(is_set), ..self }
-    }
-
     /// Checks that the database can run scripts. Outside a serial database, their conditions see only one region's writes.
     ///
     /// # Errors
     /// An error reply with the cause and the fix.
     pub fn require_scripts(&self, command: &str) -> Result<(), Reply> {
-        self.require(Requirement::DataTypes, command)?;
+        self.require(Requirement::Merged, command)?;
         self.require(Requirement::Existence, command)
     }
 
@@ -155,16 +138,16 @@ impl Rules {
                 "callers in two regions could both pass its condition",
                 ", or accept that by repeating the command for this one with --if-absent local",
             ),
-            Requirement::DataTypes if self.kind == Kind::DataTypes => return Ok(()),
-            Requirement::Serial if self.kind == Kind::DataTypes => (why_unmergeable(command), ""),
+            Requirement::Merged if self.kind == Kind::Merged => return Ok(()),
+            Requirement::Serial if self.kind == Kind::Merged => (why_unmergeable(command), ""),
             Requirement::Serial => (NOT_ATOMIC, ""),
-            Requirement::DataTypes => (NOT_ATOMIC, ", or one with --kind merged"),
+            Requirement::Merged => (NOT_ATOMIC, ", or one with --kind merged"),
             Requirement::Any | Requirement::Fields | Requirement::Existence => return Ok(()),
         };
-        let article = if self.kind == Kind::DataTypes { "a" } else { "an" };
+        let article = if self.kind == Kind::Merged { "a" } else { "an" };
         Err(Reply::error(format_args!(
             "'{command}' is refused in {article} {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
-            self.kind.database_label()
+            if self.kind == Kind::Merged { self.kind.name() } else { self.kind.json_value() }
         )))
     }
 }

@@ -132,8 +132,8 @@ fn legacy_and_rare_encodings_load() {
 #[test]
 fn the_target_decides_which_types_load() {
     for (target, expected) in [
-        (Target::RedisDatabase(Kind::Available), "hash set string"),
-        (Target::RedisDatabase(Kind::DataTypes), "hash set string zset"),
+        (Target::RedisDatabase(Kind::Siblings), "hash set string"),
+        (Target::RedisDatabase(Kind::Merged), "hash set string zset"),
         (Target::RedisDatabase(Kind::Lww), "string"),
         (Target::Keyspace(Kind::Serial), "string"),
     ] {
@@ -214,11 +214,11 @@ fn an_oversized_merge_loads_where_a_node_accepts_it() {
     let ceiling = RECORD_BYTES_MAX_CEILING;
     let value = format!(r#"[\"a\",\"{}\"]"#, "x".repeat(ceiling));
     for (name, kind, record_bytes, valid) in [
-        ("hash", Kind::Available, ceiling, 1),
-        ("set", Kind::Available, ceiling, 1),
-        ("hash", Kind::DataTypes, ceiling, 1),
-        ("string", Kind::Available, ceiling, 0),
-        ("hash", Kind::Available, ceiling - 1, 0),
+        ("hash", Kind::Siblings, ceiling, 1),
+        ("set", Kind::Siblings, ceiling, 1),
+        ("hash", Kind::Merged, ceiling, 1),
+        ("string", Kind::Siblings, ceiling, 0),
+        ("hash", Kind::Siblings, ceiling - 1, 0),
         ("hash", Kind::Serial, ceiling, 0),
     ] {
         let limits =
@@ -237,7 +237,7 @@ fn a_merged_keyspace_takes_collections_up_to_the_size_of_all_siblings() {
         let row = format!(r#"{{"key":"k","value":"{value}","atoll":{{"type":"{name}"}}}}"#);
         let limits =
             Limits { record_bytes: 10, siblings_bytes: 1_000, text_bytes: 1_000, ..LIMITS };
-        let load = Load { target: Target::Keyspace(Kind::DataTypes), limits, ..SERIAL };
+        let load = Load { target: Target::Keyspace(Kind::Merged), limits, ..SERIAL };
         assert_eq!(load.bytes(row.as_bytes()).unwrap().rows.len(), valid, "{name} of {bytes}");
     }
 }

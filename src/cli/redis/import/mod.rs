@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use atoll_client::admin::DatabaseReport;
 use atoll_client::{Client, Error as ClientError};
-use atoll_protocol::types::Kind;
 use clap::Args;
 use indicatif::ProgressBar;
 
@@ -106,7 +105,7 @@ pub(super) async fn import(
     let timeout = args.reach.connect.deadline.unwrap_or(TIMEOUT);
     let writer = Writer {
         keyspace: client.keyspace(keyspace.name.as_str()).bulk(),
-        kind: Kind::of(keyspace),
+        is_serial: keyspace.id.is_serial(),
         timeout,
         window: Default::default(),
         replaces: args.replace,

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use atoll_client::window::{Slot, Window, feedback_of};
 use atoll_client::{Error as ClientError, ErrorCode, Invalid, Keyspace, Level, Put};
-use atoll_protocol::types::Kind;
 use futures_util::StreamExt;
 
 use super::read::Entry;
@@ -13,7 +12,7 @@ use crate::cli::retry;
 
 pub(super) struct Writer {
     pub(super) keyspace: Keyspace,
-    pub(super) kind: Kind,
+    pub(super) is_serial: bool,
     pub(super) timeout: Duration,
     pub(super) replaces: bool,
     pub(super) window: Window,
@@ -70,7 +69,7 @@ impl Writer {
 
     async fn attempt(&self, entry: &Entry) -> Result<(), ClientError> {
         let put = self.put(entry);
-        if self.kind == Kind::Serial {
+        if self.is_serial {
             return if self.replaces { put } else { put.if_absent() }.await.map(drop);
         }
         let found = self

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
@@ -189,6 +190,11 @@ impl View {
     /// Looks up a client-visible keyspace by name.
     pub fn keyspace(&self, name: &Name) -> Option<&Arc<Keyspace>> {
         self.in_use.by_name(name)
+    }
+
+    /// How `keyspace` treats concurrent writes.
+    pub fn kind(&self, keyspace: &Keyspace) -> Kind {
+        Kind::of(keyspace, self.topology.extended_settings(keyspace.id))
     }
 
     /// The keyspace that was dropped last under that name, and can be restored.

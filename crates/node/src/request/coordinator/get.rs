@@ -1,5 +1,6 @@
 //! Answers gets from memory if the local record suffices, and admits the others. They continue in `running_get.rs`.
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::get::{Extension, GetInput, GetMachine, GetPlan};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
@@ -36,7 +37,7 @@ impl Coordinator {
             self.count_get();
             return self.get_serial(get, answer);
         }
-        if let Some(ttl) = get.ttl.filter(|_| get.target.has_data_types()) {
+        if let Some(ttl) = get.ttl.filter(|_| get.target.kind == Kind::Merged) {
             return self.edits().touch_by_edit(get, ttl, answer);
         }
         let slot = match self.enter() {

@@ -41,7 +41,7 @@ impl Coordinator {
             body: &put.body,
             context: &put.context,
             has_session: put.at_least.is_some(),
-            kind: put.target.kind(),
+            kind: put.target.kind,
             version: view.topology.cluster_version(),
             is_database: &|| self.inner.lookups.is_database(&view.topology, keyspace.id),
             latest: &|| self.inner.env.wall().after(CLOCK_AHEAD_MAX),

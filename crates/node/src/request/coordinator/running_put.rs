@@ -100,7 +100,7 @@ impl PutOperation {
         context: Context,
         body: &CellBody,
     ) -> Self {
-        let (kind, is_deletion, minted) = (target.kind(), body.is_deletion(), OnceLock::new());
+        let (kind, is_deletion, minted) = (target.kind, body.is_deletion(), OnceLock::new());
         Self { id, target, params, kind, context, is_deletion, minted, proposal: None }
     }
 
@@ -421,8 +421,8 @@ impl RunningPut {
 }
 
 impl Minter for RunningPut {
-    fn has_data_types(&self) -> bool {
-        self.operation.kind == Kind::DataTypes
+    fn is_merged(&self) -> bool {
+        self.operation.kind == Kind::Merged
     }
 
     fn cluster_version(&self) -> ClusterVersion {

@@ -23,6 +23,8 @@ pub struct Target {
     pub view: Arc<View>,
     /// The keyspace.
     pub keyspace: Arc<Keyspace>,
+    /// How it treats concurrent writes.
+    pub kind: Kind,
     /// The user's key.
     pub key: Bytes,
     /// The key as it is stored.
@@ -58,7 +60,7 @@ impl Target {
     ) -> Self {
         let partition = stored.partition(view.topology.partitions());
         let replicas = view.replicas(&keyspace, partition);
-        Self { view, keyspace, key, stored, partition, replicas }
+        Self { kind: view.kind(&keyspace), view, keyspace, key, stored, partition, replicas }
     }
 
     /// The epoch that the request was planned in.
@@ -66,19 +68,9 @@ impl Target {
         self.view.topology.epoch()
     }
 
-    /// Whether the keyspace has data types.
-    pub(crate) fn has_data_types(&self) -> bool {
-        self.view.topology.has_data_types(self.keyspace.id)
-    }
-
-    /// How the keyspace treats concurrent writes.
-    pub(crate) fn kind(&self) -> Kind {
-        Kind::of(&self.keyspace).with_data_types(self.has_data_types())
-    }
-
     /// The rules for Redis operations and edits of the key.
     pub(crate) fn rules(&self, if_absent: IfAbsent) -> Rules {
-        Rules::new(&self.keyspace, if_absent, &self.key).with_data_types(self.has_data_types())
+        Rules::new(&self.keyspace, self.kind, if_absent, &self.key)
     }
 
     /// The fallback nodes of each datacenter, in the partition's preference order.

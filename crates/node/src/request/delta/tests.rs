@@ -23,7 +23,7 @@ fn key(number: usize) -> StoredKey {
 /// Runs `HSET` on `record` as write number `counter` of `region`.
 fn set_fields(record: &mut Record, region: u16, counter: u64, fields: impl Iterator<Item = u64>) {
     let rules = Rules {
-        kind: Kind::Available,
+        kind: Kind::Siblings,
         if_absent: IfAbsent::Refuse,
         bytes_max: 100_000,
         default_ttl: None,

@@ -82,7 +82,7 @@ fn check(target: &Target, program: &Program) -> Result<(), Failure> {
         let detail = format!(
             "transactions need a serial keyspace, and `{}` is of the kind {}; create one with `atoll keyspace create NAME --kind serial`",
             keyspace.name,
-            target.kind().keyspace_label()
+            target.kind.name()
         );
         return Err(Invalid::Keyspace { detail }.into());
     }

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     const RULES: Rules = Rules {
-        kind: Kind::DataTypes,
+        kind: Kind::Merged,
         if_absent: IfAbsent::Refuse,
         bytes_max: 1_000,
         default_ttl: None,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
@@ -146,11 +147,11 @@ impl GatewayHost {
         self.service.may_see(&Identity { cluster: self.cluster(), role: caller.clone() }, keyspace)
     }
 
-    /// Whether `keyspace` has data types, or `None` if it is unknown or hidden from `caller`.
-    pub fn has_data_types(&self, caller: &Role, keyspace: &Name) -> Option<bool> {
+    /// The kind of `keyspace`, or `None` if it is unknown or hidden from `caller`.
+    pub fn kind(&self, caller: &Role, keyspace: &Name) -> Option<Kind> {
         let view = self.deps.cluster.view();
-        let id: KeyspaceId = view.keyspace(keyspace)?.id;
-        self.may_see(caller, id).then(|| view.topology.has_data_types(id))
+        let keyspace = view.keyspace(keyspace)?;
+        self.may_see(caller, keyspace.id).then(|| view.kind(keyspace))
     }
 
     /// Whether `caller` has the right to write to `keyspace`.

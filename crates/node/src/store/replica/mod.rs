@@ -181,7 +181,7 @@ pub trait Minter: Send + Sync {
     fn settled(self: Arc<Self>, outcome: WriteOutcome);
 
     /// Whether the keyspace of the put has data types.
-    fn has_data_types(&self) -> bool {
+    fn is_merged(&self) -> bool {
         false
     }
 

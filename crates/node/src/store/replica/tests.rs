@@ -689,7 +689,7 @@ fn a_request_id_is_not_minted_after_its_deadline() {
     let now = WallTime::from_micros(1_000_000_000);
     let id = RequestId::from_parts(now, 1);
     let rules = Rules {
-        kind: Kind::DataTypes,
+        kind: Kind::Merged,
         if_absent: IfAbsent::Refuse,
         bytes_max: 100,
         default_ttl: None,

@@ -5,7 +5,7 @@ use crate::put::{Fitness, Origin, PutDecision, PutFacts, ReadFirst, decide};
 use crate::record::{CellBody, Ledger, Lineage, ValueType};
 use crate::time::WallTime;
 use crate::topology::ClusterVersion;
-use crate::types::Kind::{self, Available, DataTypes, Lww};
+use crate::types::Kind::{self, Siblings, Merged, Lww};
 use crate::version::{Context, Timestamp};
 use crate::wire::Failure;
 
@@ -41,7 +41,7 @@ fn an_unfit_node_forwards_for_clients_but_never_in_a_loop() {
     ];
     let (body, context) = (CellBody::Value("v".into()), Context::new(0));
     for (fitness, expected) in table {
-        let from = |origin| decide(&put(Available, &body, &context), origin, fitness.clone());
+        let from = |origin| decide(&put(Siblings, &body, &context), origin, fitness.clone());
         assert_eq!([Origin::Client, Origin::Peer(Epoch(2))].map(from), expected, "{fitness:?}");
     }
 }
@@ -62,22 +62,22 @@ fn a_put_reads_only_what_its_keyspace_and_context_require() {
     let in_database = |put| PutFacts { is_database: &|| true, ..put };
     let (versions, key) = (Some(ReadFirst::Versions), Some(ReadFirst::Key));
     let table = [
-        (put(Available, value, ahead), None, false),
+        (put(Siblings, value, ahead), None, false),
         (put(Lww, value, seen), None, false),
         (put(Lww, value, ahead), versions, false),
-        (in_session(put(Available, value, blind)), versions, false),
-        (in_database(put(Available, value, seen)), versions, false),
-        (in_database(put(Available, deletion, seen)), versions, true),
-        (in_database(put(Available, value, blind)), None, false),
-        (in_database(put(Available, hash, seen)), None, false),
+        (in_session(put(Siblings, value, blind)), versions, false),
+        (in_database(put(Siblings, value, seen)), versions, false),
+        (in_database(put(Siblings, deletion, seen)), versions, true),
+        (in_database(put(Siblings, value, blind)), None, false),
+        (in_database(put(Siblings, hash, seen)), None, false),
         (in_database(put(Lww, value, seen)), None, false),
-        (put(DataTypes, value, blind), key, false),
-        (in_session(put(DataTypes, hash, seen)), key, false),
-        (put(DataTypes, deletion, seen), key, true),
-        (in_database(put(DataTypes, edit, seen)), None, false),
-        (put(Available, deletion, seen), None, true),
+        (put(Merged, value, blind), key, false),
+        (in_session(put(Merged, hash, seen)), key, false),
+        (put(Merged, deletion, seen), key, true),
+        (in_database(put(Merged, edit, seen)), None, false),
+        (put(Siblings, deletion, seen), None, true),
         (put(Lww, deletion, seen), None, false),
-        (PutFacts { version: ClusterVersion::V2, ..put(Available, deletion, seen) }, None, false),
+        (PutFacts { version: ClusterVersion::V2, ..put(Siblings, deletion, seen) }, None, false),
     ];
     for (row, (put, read, keeps_context)) in table.into_iter().enumerate() {
         let expected = PutDecision::Write { read, keeps_context };

@@ -64,6 +64,14 @@ impl Edit {
     }
 }
 
+impl KeyspaceSettings {
+    /// Whether these are the settings of a merged keyspace.
+    #[doc(hidden)]
+    pub fn is_merged(&self) -> bool {
+        self.data_types == Some(true)
+    }
+}
+
 impl Topology {
     /// A keyspace's non-default settings, except the TTL and the record size limit. A client's topology has none.
     #[doc(hidden)]
@@ -71,10 +79,10 @@ impl Topology {
         self.settings.0.get(&keyspace)
     }
 
-    /// Whether a keyspace was created with data types.
+    /// Whether a keyspace was created with the kind `merged`.
     #[doc(hidden)]
-    pub fn has_data_types(&self, keyspace: KeyspaceId) -> bool {
-        self.extended_settings(keyspace).is_some_and(|settings| settings.data_types == Some(true))
+    pub fn is_merged(&self, keyspace: KeyspaceId) -> bool {
+        self.extended_settings(keyspace).is_some_and(KeyspaceSettings::is_merged)
     }
 
     /// The storage quota of a keyspace in bytes.
@@ -122,7 +130,7 @@ impl Topology {
         members.retain(|name, value| defaults.get(name) != Some(value));
         let mut changed = parse(&Value::from_iter(members).to_string())?;
         changed.check_extended()?;
-        if self.has_data_types(keyspace) && changed.data_types.is_none() {
+        if self.is_merged(keyspace) && changed.data_types.is_none() {
             return Err(Refusal::new("data types cannot be turned off", "create a new keyspace"));
         }
         let keep = changed.keep_deletions.unwrap_or_default();

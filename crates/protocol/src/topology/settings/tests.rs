@@ -124,8 +124,8 @@ fn data_types_are_permanent_and_need_their_feature() {
     assert_eq!(plain.extended_settings(CARTS), None);
     let typed = set(&plain, r#"{"data_types":true}"#).unwrap();
     let typed = Topology::from_document(&typed.to_document().unwrap()).unwrap();
-    assert!(typed.has_data_types(CARTS) && !plain.has_data_types(CARTS));
+    assert!(typed.is_merged(CARTS) && !plain.is_merged(CARTS));
     assert!(Features::required_by(&typed).has(Feature::DataTypes));
-    assert!(set(&typed, r#"{"comment":"carts"}"#).unwrap().has_data_types(CARTS));
+    assert!(set(&typed, r#"{"comment":"carts"}"#).unwrap().is_merged(CARTS));
     assert!(set(&typed, r#"{"data_types":false}"#).is_err());
 }

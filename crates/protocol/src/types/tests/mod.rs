@@ -23,7 +23,7 @@ use crate::topology::{ClusterVersion, IfAbsent};
 use crate::version::{Context, Dot, Timestamp};
 
 const AVAILABLE: Rules =
-    Rules { kind: Kind::Available, if_absent: IfAbsent::Refuse, bytes_max: 100, default_ttl: None };
+    Rules { kind: Kind::Siblings, if_absent: IfAbsent::Refuse, bytes_max: 100, default_ttl: None };
 
 struct Replicas {
     stored: [Record; 3],

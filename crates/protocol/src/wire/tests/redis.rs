@@ -122,7 +122,7 @@ fn golden_bytes_of_redis_messages() {
     check_variants(&[&steps()[..], &[edit]].concat());
     check_variants(&results());
     let rules = Rules {
-        kind: redis::Kind::Available,
+        kind: redis::Kind::Siblings,
         if_absent: IfAbsent::Local,
         bytes_max: 100,
         default_ttl: Some(SECOND),

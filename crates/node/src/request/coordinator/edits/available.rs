@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::types::Rules;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operations};
@@ -109,19 +110,19 @@ impl Edits<'_> {
         deletion: Deletion,
     ) -> Result<Draft, Failure> {
         let Get { ref target, level, .. } = *get;
-        let has_data_types = get.target.has_data_types();
+        let is_merged = get.target.kind == Kind::Merged;
         // Read the settled time (up to which counters may be compacted) first: it applies only to records that are read later.
-        let settled = if has_data_types { self.settled_time(target) } else { None };
+        let settled = if is_merged { self.settled_time(target) } else { None };
         let found = answer_of(|answer| self.node.get(get.clone(), answer)).await;
         let mut record = found.map_err(|_| Failure::nothing_acked(level))??.record;
         fetched.iter().for_each(|other| record.join(other));
         // Check the record and the requests too: their writers may have learned before this node that the keyspace has data
         // types.
-        if has_data_types
+        if is_merged
             || record.is_mergeable()
-            || all.iter().any(|(rules, _)| rules.kind == Kind::DataTypes)
+            || all.iter().any(|(rules, _)| rules.kind == Kind::Merged)
         {
-            return Ok(self.run_with_data_types(all, record, settled, get, deletion).await);
+            return Ok(self.run_merged(all, record, settled, get, deletion).await);
         }
         let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
@@ -140,7 +141,7 @@ impl Edits<'_> {
     }
 
     /// Runs the operations on the `record` that `get` has found.
-    async fn run_with_data_types(
+    async fn run_merged(
         &self,
         all: Vec<Commands>,
         mut record: Record,
@@ -163,7 +164,7 @@ impl Edits<'_> {
             let replies: Vec<_> = all
                 .into_iter()
                 .map(|(rules, operations)| {
-                    round.run(&operations, rules.with_data_types(true), engine)
+                    round.run(&operations, Rules { kind: Kind::Merged, ..rules }, engine)
                 })
                 .collect();
             (round, replies)
@@ -180,7 +181,7 @@ impl Edits<'_> {
     }
 
     fn begin_round(&self, target: &Target, record: &Record, settled: Timestamp) -> Round {
-        let rules = target.rules(IfAbsent::Refuse).with_data_types(true);
+        let rules = Rules { kind: Kind::Merged, ..target.rules(IfAbsent::Refuse) };
         let (frontiers, partitions) = (self.replica.frontiers(), self.replica.partitions());
         let (frontier, age) =
             frontiers.timestamp_and_age(&target.stored, partitions, self.env.mono());

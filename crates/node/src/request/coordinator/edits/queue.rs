@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
@@ -64,7 +65,7 @@ impl EditQueues {
     pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
         let KeyChange { target, level, .. } = &pending.request;
         let is_remote =
-            target.has_data_types() && needs_other_dcs(&target.view, &target.keyspace, *level, own);
+            target.kind == Kind::Merged && needs_other_dcs(&target.view, &target.keyspace, *level, own);
         let queues = if is_remote { &self.remote_edits } else { &self.queues };
         match queues.lock(target.stored.token().0).entry(target.stored.clone()) {
             Entry::Occupied(mut queue) => {

@@ -94,7 +94,7 @@ impl AdminService {
                 return Err(Failure::from(Invalid::Keyspace { detail }).into());
             }
             let data_types: Option<bool> = settings.and_then(|settings| settings.data_types);
-            if data_types.is_some_and(|wanted| wanted != view.topology.has_data_types(id)) {
+            if data_types.is_some_and(|wanted| wanted != view.topology.is_merged(id)) {
                 let detail = format!(
                     "the setting `data_types` of keyspace `{name}` cannot be changed; create a new keyspace, and copy the data \
                      with `atoll export` and `atoll load`"

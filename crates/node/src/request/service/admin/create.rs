@@ -31,8 +31,8 @@ impl AdminService {
         request: CreateKeyspace,
         deadline: MonoTime,
     ) -> Result<u16, Failure> {
-        let has_data_types = request.settings.data_types == Some(true);
-        if has_data_types && (request.serial || request.conflict != Conflict::Siblings) {
+        let is_merged = request.settings.is_merged();
+        if is_merged && (request.serial || request.conflict != Conflict::Siblings) {
             let detail = "data types need the conflict mode siblings; use --kind merged or --kind serial instead: both \
                           have counters, maps and sets";
             return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
@@ -46,7 +46,7 @@ impl AdminService {
         let (_, topology) = self.parts.changes.decide(plan, deadline).await.map_err(|error| {
             let name = &request.name;
             let settings = request.settings.extended().members().into_keys().collect::<Vec<_>>().join(", ");
-            let fix = if has_data_types {
+            let fix = if is_merged {
                 format!("If `atoll keyspace show {name}` does not list them, drop the keyspace and create it again")
             } else {
                 format!("Set them with `atoll keyspace alter {name}`")

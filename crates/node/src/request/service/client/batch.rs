@@ -105,15 +105,15 @@ impl ClientService {
             Ok(target) => target,
             Err(failure) => return answer(Err(failure)),
         };
-        let (binding, kind) = (target.stored.binding(), target.kind());
+        let (binding, kind) = (target.stored.binding(), target.kind);
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         self.parts.coordinator.get(
             Get::plain(target, level, local, deadline, arrival),
             move |found| {
                 answer(found.map(|found| match kind {
                     Kind::Serial => Context::serial(binding, found.record.timestamp_max()).encode(),
-                    Kind::DataTypes => found.record.context(binding).into_read().encode(),
-                    Kind::Available | Kind::Lww => found.record.context(binding).encode(),
+                    Kind::Merged => found.record.context(binding).into_read().encode(),
+                    Kind::Siblings | Kind::Lww => found.record.context(binding).encode(),
                 }));
             },
         );

@@ -5,6 +5,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::admission::Priority;
 use atoll_protocol::change::Change;
 use atoll_protocol::codec::{self, CodecError};
@@ -276,7 +277,7 @@ pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
     let is_edit = matches!(request.change.action, Action::Add(_))
         && view
             .keyspace(&request.keyspace)
-            .is_some_and(|keyspace| view.topology.has_data_types(keyspace.id));
+            .is_some_and(|keyspace| view.kind(keyspace) == Kind::Merged);
     if is_edit { request.level } else { write_level(request.level) }
 }
 

@@ -37,7 +37,7 @@ impl ClientService {
             Ok(target) => target,
             Err(invalid) => return answer(Err(invalid.into())),
         };
-        let level = level.unwrap_or_else(|| target.kind().level());
+        let level = level.unwrap_or_else(|| target.kind.level());
         let parts = self.parts.clone();
         self.puts.edit(
             target,

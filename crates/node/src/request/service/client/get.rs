@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::limits::RECORD_BYTES_MAX_DEFAULT;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::version::Context;
@@ -50,7 +51,7 @@ impl ClientService {
         }
         let (key, form, arrived) = (get.target.stored.clone(), read.form, get.arrival.at);
         let (is_serial, is_decided) = (get.target.keyspace.id.is_serial(), get.is_linearizable());
-        let (asked, has_data_types) = (RequestKind::Get(get.level), get.target.has_data_types());
+        let (asked, is_merged) = (RequestKind::Get(get.level), get.target.kind == Kind::Merged);
         let bytes_max = get.target.keyspace.record_bytes_max as usize;
         let again = (bytes_max > RECORD_BYTES_MAX_DEFAULT).then(|| {
             let dropped_records = self.parts.coordinator.read_memory().dropped_records();
@@ -76,7 +77,7 @@ impl ClientService {
                     let context = Context::serial(key.binding(), found.record.timestamp_max());
                     reply_to.found_at(&found, &context, now, &key, form);
                 }
-                Ok(found) if has_data_types && found.record.is_empty() => {
+                Ok(found) if is_merged && found.record.is_empty() => {
                     let context = Context::new(key.binding()).into_read();
                     reply_to.found_at(&found, &context, WallTime::default(), &key, form);
                 }

@@ -8,7 +8,6 @@ use atoll_protocol::redis::cache::CacheAction;
 use atoll_protocol::redis::{Operation, Step as RedisStep};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
-use atoll_protocol::types::Kind;
 use atoll_protocol::wire::Failure;
 
 use super::ClientService;
@@ -55,7 +54,7 @@ impl ClientService {
             _ => {}
         }
         let keyspace = view.keyspace(keyspace)?;
-        let level: Level = level.unwrap_or_else(|| Kind::of(keyspace).level());
+        let level: Level = level.unwrap_or_else(|| view.kind(keyspace).level());
         // Admit the read and the write of a serial key separately, because they may have different consistency levels.
         let is_step = is_step && !keyspace.id.is_serial();
         let write =

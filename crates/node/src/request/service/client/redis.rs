@@ -58,6 +58,8 @@ pub struct OpenDatabase {
     pub database: Database,
     /// Its keyspace.
     pub keyspace: Arc<Keyspace>,
+    /// The keyspace's kind.
+    pub kind: Kind,
     /// The client's grant.
     pub right: Right,
 }
@@ -78,11 +80,8 @@ impl RedisService {
         let view = self.0.parts.deps.cluster.view();
         let database = view.topology.database(number)?;
         let right = right_to(&view.topology, database.keyspace, client)?;
-        Some(OpenDatabase {
-            database,
-            keyspace: view.in_use.by_id(database.keyspace)?.clone(),
-            right,
-        })
+        let keyspace = view.in_use.by_id(database.keyspace)?.clone();
+Some(OpenDatabase { database, kind: view.kind(&keyspace), keyspace, right })
     }
 
     /// All databases that `client` has any right to.
@@ -103,11 +102,6 @@ impl RedisService {
         let view = self.0.parts.deps.cluster.view();
         let settings = view.topology.extended_settings(open.keyspace.id);
         settings.and_then(|settings| settings.pipelines).unwrap_or_default()
-    }
-
-    /// Whether `keyspace` was created with data types.
-    pub fn has_data_types(&self, keyspace: &Keyspace) -> bool {
-        self.0.parts.deps.cluster.view().topology.has_data_types(keyspace.id)
     }
 
     /// What a write of `bytes` counts for in a [`Window`], at `level` or the database's default.
@@ -245,7 +239,7 @@ impl RedisService {
         // Values are needed to filter by type. An available database always needs them, because only the merge of a key's
         // siblings shows whether it exists.
         let needs_values =
-            options.type_name.is_some() || Kind::of(&open.keyspace) == Kind::Available;
+            options.type_name.is_some() || open.kind.has_siblings();
         let request = ScanRequest {
             keyspace: open.keyspace.name.clone(),
             keys: Default::default(),
@@ -502,7 +496,7 @@ impl ClientService {
             .modes
             .read_level
             .filter(|_| right == Right::Read)
-            .unwrap_or(Kind::of(keyspace).level());
+            .unwrap_or(view.kind(keyspace).level());
         view.level_from(self.parts.deps.cluster.own_dc(), &keyspace.name, level)
     }
 }

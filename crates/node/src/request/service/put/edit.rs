@@ -1,5 +1,6 @@
 //! Validates native edits, and turns `add` into an edit in a merged keyspace.
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Operation;
 use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
@@ -61,9 +62,9 @@ impl PutRouter {
     }
 
     fn check_edit(&self, target: &Target, edit: &KeyEdit) -> Result<(), Failure> {
-        edit.check(target.kind())?;
+        edit.check(target.kind)?;
         // Skip the version check for a merged keyspace, which can exist only once all nodes support edits.
-        if !target.has_data_types() {
+        if target.kind != Kind::Merged {
             self.parts.features().require(Feature::DataTypes, &[])?;
         }
         if edit.renewal().is_some() {

@@ -150,7 +150,7 @@ impl PutRouter {
 
     /// The first healthy replica in the datacenter `local`, if the keyspace is merged.
     fn preferred_replica(&self, target: &Target, local: DcIndex) -> Option<NodeIndex> {
-        if !target.has_data_types() || seeded_bug(Mutant::AnyReplicaChecksContext) {
+        if target.kind != Kind::Merged || seeded_bug(Mutant::AnyReplicaChecksContext) {
             return None;
         }
         let Deps { cluster, peers, env, .. } = &self.parts.deps;

@@ -1,5 +1,6 @@
 //! Validates changes of serial keys, and turns ordinary puts into changes without a condition.
 
+use atoll_protocol::types::Kind;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::quota;
@@ -44,7 +45,7 @@ impl PutRouter {
                 let detail = || "Redis operations need a Redis request".to_owned();
                 return forwarded.map(|_| target).ok_or_else(|| Invalid::Message { detail: detail() });
             }
-            if !target.keyspace.id.is_serial() && !target.has_data_types() {
+            if !target.keyspace.id.is_serial() && target.kind != Kind::Merged {
                 let detail = format!(
                     "conditions, counters and leases need a serial keyspace, and `{name}` is of the kind {}; create one with \
                      `atoll keyspace create NAME --kind serial`. Counters without bounds also work with --kind merged",
@@ -61,7 +62,7 @@ impl PutRouter {
             Ok(target)
         });
         match target {
-            Ok(target) if !matches!(change.action, Action::Redis(_)) && target.has_data_types() => {
+            Ok(target) if !matches!(change.action, Action::Redis(_)) && target.kind == Kind::Merged => {
                 self.add(target, change, level, params, preparation, answer);
             }
             Ok(target) => {

@@ -267,10 +267,10 @@ impl Stripe {
         self.may_mint(key, space::purpose_of_put(&request.body), request.deadline)?;
         let unread = seeded_bug(Mutant::OnlyNewCellShipped) && draft.get(key).is_none();
         // With data types, the record must be read even if its version is cached, because the new cell depends on the old value.
-        let has_data_types = minter.has_data_types();
+        let is_merged = minter.is_merged();
         let mut record: Record = match self.superseded_by_put(draft, key, request) {
             _ if unread => Record::empty(request.conflict),
-            Some(placeholder) if !has_data_types => placeholder,
+            Some(placeholder) if !is_merged => placeholder,
             _ => self.current(draft, key, request.conflict)?,
         };
         let previous = delta_base(&record);
@@ -289,7 +289,7 @@ impl Stripe {
                 self.inner.env.mono(),
             );
             let time = MintTime { now: self.inner.env.wall(), later_than, frontier_age };
-            if has_data_types || record.is_mergeable() {
+            if is_merged || record.is_mergeable() {
                 let version = minter.cluster_version();
                 mint::mint_mergeable(version, &mut record, request, incarnation, counter, time)?
             } else {

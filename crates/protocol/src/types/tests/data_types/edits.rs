@@ -23,7 +23,7 @@ fn edits_also_work_in_serial_keyspaces() {
         let replies: Vec<Reply> = key.run(&[edit.clone().into()], serial, &NoScripts);
         assert_eq!(Edited::from_reply(&replies[0]).unwrap().sums, words(sums));
         assert_eq!(describe(&key.to_cell()), expected);
-        assert_eq!(code(edit.check(Kind::Available)), Some(ErrorCode::NeedsDataTypes));
+        assert_eq!(code(edit.check(Kind::Siblings)), Some(ErrorCode::NeedsDataTypes));
         assert_eq!(replicas.edit(0, edit).unwrap().sums, words(sums));
         replicas.assert_converges_to(expected);
     }

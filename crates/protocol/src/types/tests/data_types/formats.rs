@@ -112,7 +112,7 @@ fn golden_bytes_of_edits() {
         KeyEdit::new(EditAction::Sweep),
     ];
     let reply: Reply = Edited { sums: words("1"), version: 2, ..Edited::default() }.to_reply();
-    let all = (edits.map(Operation::from), reply, Kind::DataTypes);
+    let all = (edits.map(Operation::from), reply, Kind::Merged);
     assert_hex(&codec::encode(&all).unwrap(), include_str!("edit.hex"));
 }
 

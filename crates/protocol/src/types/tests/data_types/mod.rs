@@ -16,7 +16,7 @@ use super::*;
 use crate::outcome::{ErrorCode, Failure};
 
 const TYPES: Rules = Rules {
-    kind: Kind::DataTypes,
+    kind: Kind::Merged,
     if_absent: IfAbsent::Local,
     bytes_max: 1 << 20,
     default_ttl: None,

@@ -109,7 +109,7 @@ impl Counters {
         {
             return false;
         }
-        !world.topologies().iter().any(|topology| topology.has_data_types(self.keyspace))
+        !world.topologies().iter().any(|topology| topology.is_merged(self.keyspace))
             || fetch_cluster(world)
                 .is_some_and(|view| view.keyspaces.by_id(self.keyspace).is_none())
     }
