@@ -7,7 +7,6 @@
 
 #![forbid(unsafe_code)]
 
-mod compat;
 pub mod cli;
 pub mod demo;
 pub mod dev;
@@ -15,5 +14,3 @@ mod databases;
 mod join;
 
 pub use atoll_gateway::local;
-#[doc(hidden)]
-pub use compat::*;

@@ -25,6 +25,7 @@ mod redis;
 mod memcached;
 mod pipeline;
 pub mod console;
+pub mod report;
 mod login;
 mod throttle;
 mod tls;

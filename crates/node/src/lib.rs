@@ -7,7 +7,6 @@
 
 #![forbid(unsafe_code)]
 
-mod compat;
 pub mod server;
 pub mod request;
 pub mod control;

@@ -593,11 +593,6 @@ atoll_seeded_bug::mutants! {
     HeldForLeaverDropped = "held-for-leaver-dropped", "moves scylladb#20558", "P1", Tests("atoll_node", "healing::handoff::"),
         "a hinted write is dropped when its target no longer owns the key";
 
-    /// A node is removed although it has undelivered hints (`healing/handoff/leaver`).
-    /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
-    LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atoll_node", "healing::handoff::"),
-        "a node is removed with undelivered hints";
-
     /// Purging continues in moving partitions (`healing/purge`).
     /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
     PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Tests("scenarios", "purges::a_new_owner"),
@@ -836,11 +831,6 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: clients of two nodes update one string.
     AnyReplicaChecksContext = "any-replica-checks-context", "Atoll 2027-01", "P2", Tests("scenarios", "data_types::concurrent_updates"),
         "an acknowledged update is lost in a healthy datacenter";
-
-    /// The status counts every running node as a working replica (`cluster/state/quorums`).
-    /// Circumstance: one replica is down, and another one refills or has a full disk.
-    RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("scenarios", "recovery::a_node_dies"),
-        "the status reports a quorum while requests fail";
 
     /// The repair of a damaged file keeps all older cells behind the damage (`store/replica/remains`).
     /// Circumstance: a damaged block holds the purge of a value that an older table still has.

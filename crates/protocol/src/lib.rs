@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+pub mod report;
 pub mod dispatch;
 pub mod health;
 pub mod get;

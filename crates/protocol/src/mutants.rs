@@ -959,4 +959,14 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: a key changes, and returns to its earlier value.
     PipelineComparesReplies = "pipeline-compares-replies", "Atoll 2027-01", "P3", Tests("atoll_protocol", "transaction::tests::ordered"),
         "a later read shows an older state";
+
+    /// A node is removed although it has undelivered hints (`protocol/report`).
+    /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
+    LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atoll_protocol", "report::"),
+        "a node is removed with undelivered hints";
+
+    /// The status counts every running node as a working replica (`protocol/report`).
+    /// Circumstance: one replica is down, and another one refills or has a full disk.
+    RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("scenarios", "recovery::a_node_dies"),
+        "the status reports a quorum while requests fail";
 }

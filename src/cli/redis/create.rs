@@ -90,7 +90,7 @@ pub(super) async fn create(
             kind
         }
         None if args.merging.data_types => Kind::Merged,
-None if args.available => Kind::Siblings,
+        None if args.available => Kind::Siblings,
         None => args.kind.unwrap_or(Kind::Serial),
     };
     let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
@@ -170,9 +170,7 @@ impl CreateArgs {
         console: &mut Console,
     ) -> Result<Pipelines, Error> {
         let wanted = match existing.iter().find(|report| report.keyspace.id == keyspace.id) {
-            None => self
-                .pipelines
-                .or(keyspace.id.is_serial().then_some(Pipelines::Ordered)),
+            None => self.pipelines.or(keyspace.id.is_serial().then_some(Pipelines::Ordered)),
             // The node will refuse a second number, so the existing database must not change.
             Some(report) => self.pipelines.filter(|_| report.database.number == self.number),
         };

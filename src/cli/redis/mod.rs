@@ -91,8 +91,7 @@ async fn list(
         ),
         ReportFormat::Table => {
             console.data(table(&rows))?;
-            let notes =
-                rows.iter().map(|(_, kind, mode)| pipelines::explain(*kind, *mode));
+            let notes = rows.iter().map(|(_, kind, mode)| pipelines::explain(*kind, *mode));
             BTreeSet::from_iter(notes).into_iter().for_each(|note| console.talk(note));
             Ok(())
         }

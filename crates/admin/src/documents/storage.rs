@@ -1,9 +1,10 @@
 //! The document of `atoll status --storage`.
 
 use atoll_client::{Activity, ActivityReport, Name, StorageReport, StorageStatus};
-use atoll_node::runtime::disk::DiskSpace;
-use atoll_node::telemetry::value_sizes::{self, ValueSizes};
+use atoll_protocol::report::activity::DiskSpace;
+use atoll_protocol::report::activity::VALUE_SIZES;
 use atoll_protocol::wire::{FilesStatus, ScrubStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus};
+use atoll_storage::ValueSizes;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -111,7 +112,16 @@ pub fn document_with_values(
 
 /// The value sizes that `node` has reported.
 pub fn value_sizes_of(node: &Name, activity: &[ActivityReport]) -> Option<ValueSizes> {
-    value_sizes::from_activity(activity_of(node, activity)?)
+    value_sizes(activity_of(node, activity)?)
+}
+
+pub(crate) fn value_sizes(activity: &Activity) -> Option<ValueSizes> {
+    let [sorted, sorted_raw, unsorted] = VALUE_SIZES.map(|name| activity.counter(name));
+    Some(ValueSizes {
+        sorted_bytes: sorted?,
+        sorted_raw_bytes: sorted_raw?,
+        unsorted_bytes: unsorted?,
+    })
 }
 
 fn activity_of<'a>(node: &Name, reports: &'a [ActivityReport]) -> Option<&'a Activity> {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use atoll_client::{Client, Error as ClientError, NodeReport, NodeState, Topology};
-use atoll_node::control::rebalance::REPLICAS_COPY;
-use atoll_node::healing::handoff::due_before_leaving;
 use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::report::activity::REPLICAS_COPY;
+use atoll_protocol::report::due_before_leaving;
 use atoll_protocol::wire::HintsCommand;
 
 use super::{POLL_INTERVAL, Progress};

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Activity, Client, Error as ClientError, NodeState};
-use atoll_node::runtime::disk::DiskSpace;
-use atoll_node::telemetry::counters::{
-    Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS,
-};
-use atoll_node::telemetry::value_sizes::{self, ValueSizes};
 use atoll_protocol::ids::Name;
+use atoll_protocol::report::activity::{
+    DiskSpace, HAS_REQUESTS, MOVE_BYTES, MOVE_BYTES_BUSY, MOVE_TIME, MOVE_TIME_BUSY, REQUESTS_LOAD,
+    TIMED_REQUESTS,
+};
+use atoll_storage::ValueSizes;
+
+use crate::documents::storage::value_sizes;
 
 /// Less than that tells nothing of how fast a node copies.
 const COPIED_MIN: u64 = 4 * 1_024 * 1_024;
@@ -115,7 +117,7 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
         if let (Some(node), Ok(activity)) = (nodes.get_mut(&report.node), report.told) {
             node.room = DiskSpace::from_activity(&activity);
             node.rates = rates(&activity);
-            node.values = value_sizes::from_activity(&activity).unwrap_or_default();
+            node.values = value_sizes(&activity).unwrap_or_default();
             node.has_requests = activity.counter(HAS_REQUESTS) == Some(1);
             node.timed_requests = activity.counter(TIMED_REQUESTS);
             node.load = activity.counter(REQUESTS_LOAD);
@@ -126,30 +128,32 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
 
 fn rates(activity: &Activity) -> Rates {
     let rate = |bytes, time| {
-        let bytes =
-            Counters::from_activity(activity, bytes).filter(|bytes| *bytes >= COPIED_MIN)?;
-        let millis = Counters::from_activity(activity, time)?;
+        let bytes = activity.counter(bytes).filter(|bytes| *bytes >= COPIED_MIN)?;
+        let millis = activity.counter(time)?;
         u64::try_from(u128::from(bytes) * 1_000 / u128::from(millis.max(1))).ok()
     };
-    Rates {
-        calm: rate(Counter::MoveBytes, Counter::MoveTime),
-        busy: rate(Counter::MoveBytesBusy, Counter::MoveTimeBusy),
-    }
+    Rates { calm: rate(MOVE_BYTES, MOVE_TIME), busy: rate(MOVE_BYTES_BUSY, MOVE_TIME_BUSY) }
 }
 
 #[cfg(test)]
 mod tests {
+    use atoll_protocol::wire::{CounterStatus, Unit};
+
     use super::*;
 
     #[test]
     fn a_node_that_has_copied_little_has_no_rate() {
-        let counters = Counters::default();
-        counters.add(Counter::MoveTime, 500);
-        counters.add(Counter::MoveBytes, COPIED_MIN - 1);
-        let told = || Activity { counters: counters.list(), ..Activity::default() };
-        assert_eq!(rates(&told()), Rates::default());
-        counters.add(Counter::MoveBytes, 1);
-        let node = Measured { rates: rates(&told()), ..Measured::default() };
+        let told = |bytes| {
+            let counter = |(name, value): (&str, u64)| CounterStatus {
+                name: name.to_owned(),
+                unit: Unit::Count,
+                value,
+            };
+            let counters = [(MOVE_TIME, 500), (MOVE_BYTES, bytes)].map(counter).into();
+            Activity { counters, ..Activity::default() }
+        };
+        assert_eq!(rates(&told(COPIED_MIN - 1)), Rates::default());
+        let node = Measured { rates: rates(&told(COPIED_MIN)), ..Measured::default() };
         let all = [Resting::Neither, Resting::Sources, Resting::Itself];
         let mibs = |others| all.map(|resting| node.rate(resting, others) >> 20);
         assert_eq!(mibs(Rates::default()), [8, 3, 1]);

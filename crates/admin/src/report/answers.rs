@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_client::{Client, Condition, Error, ErrorKind, Name, NodeReport, NodeState, Topology};
-use atoll_node::cluster::net::CallError;
+use atoll_protocol::report::NO_REPLY;
 use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::{GetReplication, ReplicationLink};
 
@@ -35,7 +35,7 @@ impl Answers {
         );
         let (mut statuses, conditions) = (statuses?, optional(conditions)?);
         // A node whose conditions are late may serve nothing, so it counts as silent.
-        let reason = CallError::Deadline.to_string();
+        let reason = NO_REPLY.to_owned();
         let late = conditions.iter().filter(|report| report.told.as_ref().err() == Some(&reason));
         let late = BTreeSet::from_iter(late.map(|report| report.node.clone()));
         for status in &mut statuses {
@@ -76,9 +76,7 @@ impl Answers {
                     node.connections = Some(Connections::Missing(missing));
                 }
                 // The released report has no state for this. A peer that is marked down has another reason.
-                Some(NodeState::Down { silent_for: None, reason })
-                    if *reason == CallError::Deadline.to_string() =>
-                {
+                Some(NodeState::Down { silent_for: None, reason }) if reason == NO_REPLY => {
                     node.liveness = Liveness::Silent;
                 }
                 Some(NodeState::Down { silent_for, .. }) => {

@@ -18,24 +18,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use atoll_client::{KeyspaceDefinition, Level, Name, Topology};
-use atoll_node::request::service::{Availability, ClusterAvailability, GroupAvailability};
-use atoll_node::server::node::GatewayHost;
-use atoll_protocol::identity::Role;
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::report::{Availability, ClusterAvailability, GroupAvailability, IsCut};
 use atoll_protocol::wire::methods::{NetworkSettings, ResidencyReport, UpgradeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use answers::Answers;
 pub(crate) use answers::optional;
-pub(crate) use node::access_by_index;
+pub use node::access_by_index;
 pub use node::{Connections, Liveness, NodeHealth};
 pub(crate) use problems::{Cause, name_keyspaces};
 pub use problems::{ClusterProblem, ProblemGroup, ProblemSeverity};
 pub(crate) use reachability::cut_off_nodes;
 pub use replication::DcReplication;
-
-/// Whether the first datacenter cannot reach the second.
-pub type IsCut<'a> = &'a dyn Fn(&Name, &Name) -> bool;
 
 /// The state of a cluster as one node sees it.
 #[derive(Clone)]
@@ -55,7 +51,7 @@ pub struct ClusterReport {
     /// Link settings. A client's topology lacks them, so `atoll status` fetches them separately.
     pub(crate) network: NetworkSettings,
     /// `None` if the observer's release has no cluster version.
-    pub(crate) upgrade: Option<UpgradeStatus>,
+    pub upgrade: Option<UpgradeStatus>,
     /// The keyspaces that problems may name.
     /// The residency rules of the keyspaces in use.
     pub(crate) residency: Vec<ResidencyReport>,
@@ -89,20 +85,6 @@ pub enum LinkState {
 impl ClusterReport {
     /// Builds a report. `availability` is a callback so that a node can use the placement that it already has.
     pub fn new(
-        topology: Arc<Topology>,
-        observer: Name,
-        nodes: Vec<NodeHealth>,
-        availability: impl FnOnce(IsCut<'_>) -> Vec<Availability>,
-    ) -> Self {
-        Self::with_serial(topology, observer, nodes, |is_cut| {
-            let mut cluster = ClusterAvailability::default();
-            cluster.levels = availability(is_cut);
-            cluster
-        })
-    }
-
-    /// The same, including the availability of serial keyspaces.
-    pub fn with_serial(
         topology: Arc<Topology>,
         observer: Name,
         nodes: Vec<NodeHealth>,
@@ -141,31 +123,12 @@ impl ClusterReport {
         }
     }
 
-    /// Builds a report inside a node. `nodes` gets that node's current topology. [Redact](Self::redact) it before a caller sees it.
-    pub fn at_node(host: &GatewayHost, nodes: impl FnOnce(&Topology) -> Vec<NodeHealth>) -> Self {
-        let (topology, own) = host.topology();
-        let observer =
-            topology.node(own).expect("a node keeps its index even after removal").name.clone();
-        let nodes = nodes(&topology);
-        let access = access_by_index(&topology, &nodes.iter().collect::<Vec<_>>());
-        let upgrade = Some(host.upgrade_status(&topology));
-        Self {
-            upgrade,
-            ..Self::with_serial(topology, observer, nodes, |is_cut| {
-                host.availability_with(&access, is_cut)
-            })
-        }
-    }
-
-    /// Removes the names of the keyspaces that `caller` may not see.
-    pub fn redact(&mut self, host: &GatewayHost, caller: &Role) {
-        for node in &mut self.nodes {
-            host.redact_conditions(caller, &mut node.conditions);
-        }
+    /// Removes the keyspaces that a caller may not see, except from the conditions of nodes.
+    pub fn retain_keyspaces(&mut self, may_see: impl Fn(KeyspaceId) -> bool) {
         for group in &mut self.groups {
-            group.keyspaces.retain(|keyspace| host.may_see(caller, keyspace.id));
+            group.keyspaces.retain(|keyspace| may_see(keyspace.id));
         }
-        self.residency.retain(|rule| host.may_see(caller, rule.id));
+        self.residency.retain(|rule| may_see(rule.id));
         self.groups.retain(|group| !group.keyspaces.is_empty());
     }
 

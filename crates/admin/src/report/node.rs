@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{Condition, Name, Topology};
-use atoll_node::cluster::state::ReplicaAccess;
-use atoll_node::request::service::SummaryAnswer;
-use atoll_node::telemetry::conditions::ConditionKind;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::ConditionKind;
+use atoll_protocol::report::ReplicaAccess;
+use atoll_protocol::report::SummaryAnswer;
 use atoll_protocol::wire::methods::ReplicationLink;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -126,7 +126,7 @@ impl NodeHealth {
 }
 
 /// The access to the `running` nodes, by their index in `topology`. Other nodes serve nothing.
-pub(crate) fn access_by_index(
+pub fn access_by_index(
     topology: &Topology,
     running: &[&NodeHealth],
 ) -> impl Fn(NodeIndex) -> ReplicaAccess + use<> {

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
-use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::ClusterAvailability;
+use atoll_protocol::topology::Placement;
 use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::{
     GetNetwork, GetResidency, GetUpgrade, ResidencyReport, UpgradeStatus,
@@ -121,11 +122,13 @@ impl Status {
         let mut running: Vec<_> = nodes.iter().collect();
         running.retain(|node| node.liveness != Liveness::Down || cut_off.contains(&node.name));
         let access = access_by_index(&view.topology, &running);
-        let report = ClusterReport::with_serial(
+        let placement = Placement::compute(&view.topology, view.keyspaces.pairs(&view.topology));
+        let in_use = view.keyspaces.as_changed(&view.topology);
+        let report = ClusterReport::new(
             topology.clone().into(),
             view.answered_by.clone(),
             nodes,
-            |is_cut| ClusterAvailability::with_access(view, &access, is_cut),
+            |is_cut| ClusterAvailability::new(&view.topology, &placement, &in_use, &access, is_cut),
         );
         Self {
             problems: report.problems(),

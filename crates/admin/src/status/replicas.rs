@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{ClusterView, Level};
-use atoll_node::cluster::state::{ReplicaAccess, count_unusable};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
+use atoll_protocol::report::{ReplicaAccess, count_unusable};
 use atoll_protocol::topology::Placement;
 use serde::Serialize;
 

@@ -79,7 +79,12 @@ impl Job<'_> {
 
     async fn lacks_data_types(&self, target: &Target<'_>) -> Result<bool, Error> {
         Ok(target.backup.settings.is_merged()
-            && !self.cluster.settings().await?.get(&target.keyspace.id).is_some_and(KeyspaceSettings::is_merged))
+            && !self
+                .cluster
+                .settings()
+                .await?
+                .get(&target.keyspace.id)
+                .is_some_and(KeyspaceSettings::is_merged))
     }
 
     /// Fails with `fix` if the saved keyspace has data types and `target` does not.

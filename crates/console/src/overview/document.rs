@@ -7,7 +7,7 @@ use atoll_admin::report::{
 };
 use atoll_admin::text::{counted, millis};
 use atoll_client::{Level, Name};
-use atoll_node::request::service::Availability;
+use atoll_protocol::report::Availability;
 use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::ResidencyReport;
 use schemars::JsonSchema;

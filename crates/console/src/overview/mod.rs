@@ -60,7 +60,7 @@ async fn overview(sampler: Arc<Sampler>, call: Call) -> Reply<Overview> {
     let (host, role) = (sampler.host.clone(), call.role.clone());
     let describe = move || {
         let mut visible = sample.report.clone();
-        visible.redact(&host, &role);
+        atoll_gateway::report::redact(&mut visible, &host, &role);
         document::of(&sample, &visible)
     };
     Ok(sampler.host.env().blocking(describe).await)

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use atoll_admin::report::{ClusterReport, NodeHealth};
 use atoll_client::{Client, Name};
-use atoll_node::request::service::SummaryAnswer;
 use atoll_node::server::node::GatewayHost;
+use atoll_protocol::report::SummaryAnswer;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::NodeSummary;
 use tokio::sync::Mutex;
@@ -73,7 +73,7 @@ impl Sampler {
             tokio::join!(self.host.summaries(deadline), self.host.replication(deadline));
         let host = self.host.clone();
         let evaluate = move || {
-            let report = ClusterReport::at_node(&host, |topology| {
+            let report = atoll_gateway::report::build(&host, |topology| {
                 answers
                     .iter()
                     .filter_map(|(node, answer)| NodeHealth::from_summary(topology, node, answer))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use atoll_admin::report::{ClusterReport, NodeHealth};
 use atoll_client::{Condition, Level, Name, Severity, Topology};
-use atoll_node::request::service::{Availability, SummaryAnswer};
+use atoll_protocol::report::{Availability, ClusterAvailability, SummaryAnswer};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Addresses, TopologyFile};
 use atoll_protocol::wire::{DcLinks, NodeSummary, RequestCounts};
@@ -68,7 +68,8 @@ fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
         level: Level::LocalQuorum,
         share: Some(dc.iter().any(|node| node.connections.is_some()).into()),
     };
-    let availability = nodes.chunks(100).map(available).collect();
+    let levels = nodes.chunks(100).map(available).collect();
+    let availability = ClusterAvailability { levels, ..ClusterAvailability::default() };
     let report = ClusterReport::new(topology.into(), name("n0"), nodes, |_| availability);
     let first = Sample::new(WallTime::default(), report.clone(), answers(10), None);
     let sample = Sample::new(WallTime::default(), report, answers(12), Some(&first));

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use atoll_admin::report::{
-    Answers, ClusterProblem, ClusterReport, DcReplication, Liveness, NodeHealth,
-};
+use atoll_admin::report::{Answers, ClusterProblem, DcReplication, Liveness, NodeHealth};
 use atoll_client::admin::{Grouping, Severity};
 use atoll_client::{Client, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_node::server::node::GatewayHost;
@@ -137,8 +135,8 @@ pub(super) async fn status(
 
 /// Visits every partition, so it must not run on a request thread.
 fn evaluate(host: &GatewayHost, answers: &Answers, role: &Role, dc: String) -> Status {
-    let mut report = ClusterReport::at_node(host, |topology| answers.nodes(topology));
-    report.redact(host, role);
+    let mut report = crate::report::build(host, |topology| answers.nodes(topology));
+    crate::report::redact(&mut report, host, role);
     let problems = report.problems();
     let node = |node: &NodeHealth| Node {
         name: node.name.to_string(),

@@ -3,8 +3,8 @@
 //!
 //! Invariant: a precondition of a write is enforced or refused, never ignored. Reads ignore them, as they are not cacheable.
 
-use atoll_protocol::types::Kind;
 use atoll_client::{Precondition, RequestId};
+use atoll_protocol::types::Kind;
 use hyper::HeaderMap;
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 

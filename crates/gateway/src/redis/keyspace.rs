@@ -138,8 +138,7 @@ async fn finish_rename(
     mut copied: Item,
 ) -> Result<Reply, Reply> {
     for _ in 0..RENAME_ATTEMPTS {
-        let stamp =
-            (database.open.kind == Kind::Serial).then(|| Stamp::from(&copied));
+        let stamp = (database.open.kind == Kind::Serial).then(|| Stamp::from(&copied));
         let delete =
             Operation::Transaction(stamp, vec![Step::Command(vec!["del".into(), from.clone()])]);
         if database.run(from, delete).await? != Reply::NullArray {

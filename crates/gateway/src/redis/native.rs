@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use atoll_client::admin::{ReplicaReport, ReplicaState};
 use atoll_client::{Client, Error, Level};
-use atoll_protocol::types::{Kind, Reply, number};
+use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use super::Redis;

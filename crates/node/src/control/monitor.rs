@@ -15,7 +15,7 @@ use crate::cluster::state::Impairment;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::IoKind;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The silence after which a peer is probed. Gossip and heartbeats arrive once a second.
 const PROBE_AFTER: Duration = Duration::from_millis(1_100);

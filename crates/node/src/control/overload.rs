@@ -9,8 +9,8 @@ use atoll_protocol::wire::Condition;
 
 use crate::deps::Deps;
 use crate::runtime::env::IoKind;
-use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counter;
+use atoll_protocol::report::ConditionKind;
 
 /// A gauge reported with the counters: 1 while most writes and disk reads wait in a queue, otherwise 0.
 pub(crate) const HAS_DISK_QUEUE: &str = "has_disk_queue";

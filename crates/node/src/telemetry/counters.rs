@@ -7,21 +7,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_protocol::wire::{Activity, CounterStatus, Unit};
+use atoll_protocol::report::activity;
+use atoll_protocol::wire::{CounterStatus, Unit};
 
 use crate::telemetry::{Family, Metric};
 
-/// A gauge reported with the counters: 1 while background work yields to requests, otherwise 0.
-pub const HAS_REQUESTS: &str = "has_requests";
-
-/// A gauge reported with the counters: the pacer's number of latency samples in the last second.
-pub const TIMED_REQUESTS: &str = "timed_requests";
-
-/// A gauge reported with the counters: the recent CPU utilization of requests, in thousandths.
-pub const REQUESTS_LOAD: &str = "requests_load";
-
 macro_rules! counters {
-    ($($(#[doc = $doc:literal])+ $counter:ident = $name:literal, $unit:ident, $metric:literal $counted:literal;)+) => {
+    ($($(#[doc = $doc:literal])+ $counter:ident = $name:expr, $unit:ident, $metric:literal $counted:literal;)+) => {
         /// Something that a node counts from its start.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Counter {
@@ -123,13 +115,13 @@ counters! {
     /// Merkle trees that did not match the stored data.
     WrongTrees = "repair_wrong_trees", Count, "atoll.repair.wrong_trees" "{tree}";
     /// Bytes sent and received to move data to this node while its request load was low.
-    MoveBytes = "move_bytes", Bytes, "atoll.moves.traffic" "By";
+    MoveBytes = activity::MOVE_BYTES, Bytes, "atoll.moves.traffic" "By";
     /// Milliseconds spent moving data to this node while its request load was low.
-    MoveTime = "move_milliseconds", Count, "atoll.moves.time" "{millisecond}";
+    MoveTime = activity::MOVE_TIME, Count, "atoll.moves.time" "{millisecond}";
     /// Bytes sent and received to move data to this node while it was busy with requests.
-    MoveBytesBusy = "move_bytes_beside_requests", Bytes, "atoll.moves.busy.traffic" "By";
+    MoveBytesBusy = activity::MOVE_BYTES_BUSY, Bytes, "atoll.moves.busy.traffic" "By";
     /// Milliseconds spent moving data to this node while it was busy with requests.
-    MoveTimeBusy = "move_milliseconds_beside_requests", Count, "atoll.moves.busy.time" "{millisecond}";
+    MoveTimeBusy = activity::MOVE_TIME_BUSY, Count, "atoll.moves.busy.time" "{millisecond}";
     /// Hints written.
     HintsWritten = "hints_written", Count, "atoll.hints.written" "{hint}";
     /// Hints delivered to their target replica.
@@ -176,11 +168,6 @@ impl Counters {
     /// The current value of `counter`.
     pub fn get(&self, counter: Counter) -> u64 {
         self.value(counter).load(Ordering::Relaxed)
-    }
-
-    /// The value of `counter` in a node's activity report; `None` if its release lacks that counter.
-    pub fn from_activity(activity: &Activity, counter: Counter) -> Option<u64> {
-        activity.counter(COUNTERS.get(counter as usize)?.0)
     }
 
     /// All counters with their current values.

@@ -16,7 +16,6 @@ pub mod conditions;
 pub mod protocols;
 pub mod request_latency;
 pub mod counters;
-pub mod value_sizes;
 mod traces;
 pub(crate) mod otlp;
 mod prometheus;

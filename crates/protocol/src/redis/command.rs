@@ -137,9 +137,7 @@ impl Command {
         if rules.kind != Kind::Serial {
             let of_options = match (command.name, words.get(3..).unwrap_or_default()) {
                 ("set", options) => strings::requirement_of_set(options),
-                ("expire" | "pexpire" | "expireat" | "pexpireat", [_, ..]) => {
-                    Requirement::Merged
-                }
+                ("expire" | "pexpire" | "expireat" | "pexpireat", [_, ..]) => Requirement::Merged,
                 ("zadd", _) if rules.kind == Kind::Merged => {
                     sorted_sets::requirement_of_add(words.get(2..).unwrap_or_default())
                 }

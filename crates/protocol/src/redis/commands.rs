@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::across::{Keys, keys_of};
 use super::{Key, Operation, Reply, Rules, Script, ScriptEngine, Stamp, Step};
-use crate::types::Kind;
 use crate::keyspace::Keyspace;
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::outcome::Failure;
 use crate::record::Cell;
 use crate::time::WallTime;
 use crate::topology::{IfAbsent, Right};
+use crate::types::Kind;
 
 /// The limit on the replies of one transaction, which must fit a frame.
 const REPLY_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 2;

@@ -1,6 +1,6 @@
 //! The table of Redis commands that work on keys.
 
-use super::Requirement::{self, Any, Merged, Existence, Fields, Serial};
+use super::Requirement::{self, Any, Existence, Fields, Merged, Serial};
 use super::command::KeyArguments::{self, Counted, Every, Leading, Split};
 use super::command::{Command, Function};
 use super::entries::End::{First, Last};
@@ -126,9 +126,7 @@ pub static COMMANDS: &[Command] = &[
     read("sorted set", "zmscore", -3, Merged, sorted_sets::zmscore),
     read("sorted set", "zrank", 3, Merged, |key, args| sorted_sets::zrank(key, args, First)),
     read("sorted set", "zrevrank", 3, Merged, |key, args| sorted_sets::zrank(key, args, Last)),
-    read("sorted set", "zrevrange", -4, Merged, |key, args| {
-        zrange(key, args, Some((Rank, Last)))
-    }),
+    read("sorted set", "zrevrange", -4, Merged, |key, args| zrange(key, args, Some((Rank, Last)))),
     read("sorted set", "zrevrangebyscore", -4, Merged, |key, args| {
         zrange(key, args, Some((Score, Last)))
     }),
@@ -140,9 +138,7 @@ pub static COMMANDS: &[Command] = &[
     }),
     read("sorted set", "zlexcount", 4, Merged, |key, args| ranges::count(key, args, Lex)),
     write("sorted set", "zremrangebylex", 4, Merged, |key, args| ranges::remove(key, args, Lex)),
-    write("sorted set", "zremrangebyrank", 4, Merged, |key, args| {
-        ranges::remove(key, args, Rank)
-    }),
+    write("sorted set", "zremrangebyrank", 4, Merged, |key, args| ranges::remove(key, args, Rank)),
     write("sorted set", "zpopmin", -2, Serial, |key, args| sorted_sets::zpop(key, args, First)),
     write("sorted set", "zpopmax", -2, Serial, |key, args| sorted_sets::zpop(key, args, Last)),
     write("sorted set", "zmpop", -4, Serial, sorted_sets::zmpop).on(Counted),

@@ -27,6 +27,20 @@ pub struct Placement {
     tables: VecMap<(DcIndex, u8), Arc<Table>>,
 }
 
+impl Topology {
+    /// Evaluates `test` once per member, for a caller that asks once per partition.
+    #[doc(hidden)]
+    pub fn by_node(&self, test: impl Fn(NodeIndex) -> bool) -> impl Fn(NodeIndex) -> bool {
+        let mut results = vec![false; self.nodes().len()];
+        for node in self.node_indices() {
+            if let Some(result) = results.get_mut(usize::from(node.0)) {
+                *result = test(node);
+            }
+        }
+        move |node| results.get(usize::from(node.0)) == Some(&true)
+    }
+}
+
 impl Placement {
     /// Builds the tables for these (datacenter, replication factor) pairs.
     pub fn compute(topology: &Topology, pairs: impl IntoIterator<Item = (DcIndex, u8)>) -> Self {

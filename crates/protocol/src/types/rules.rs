@@ -90,8 +90,7 @@ impl Kind {
     pub fn accepts_merged(self, bytes: usize, record_bytes_max: usize) -> bool {
         bytes < PIECE_BYTES_MIN
             && (record_bytes_max == RECORD_BYTES_MAX_CEILING
-                || self == Self::Merged
-                    && bytes <= record_bytes_max.saturating_mul(SIBLINGS_MAX))
+                || self == Self::Merged && bytes <= record_bytes_max.saturating_mul(SIBLINGS_MAX))
     }
 
     /// The default level of reads and writes.

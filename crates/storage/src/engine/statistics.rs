@@ -97,7 +97,6 @@ pub struct Statistics {
 
 /// The sizes of the sorted and the unsorted live values in value files. Short values are stored in tables, and are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ValueSizes {
     /// Bytes in sorted files, as stored.
     pub sorted_bytes: u64,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use atoll_client::{ClusterView, Error as ClientError, Invalid, Topology};
 use atoll_format::size;
-use atoll_node::runtime::throttle::SAMPLES_MIN;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::report::activity::SAMPLES_MIN;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -1,9 +1,9 @@
 //! Plans of small clusters, whose numbers can be told by hand.
 
 use atoll_client::TopologyEdit;
-use atoll_node::runtime::disk::DiskSpace;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::keyspace::KeyspaceMap;
+use atoll_protocol::report::activity::DiskSpace;
 use atoll_protocol::topology::{Addresses, TopologyFile};
 
 use super::*;

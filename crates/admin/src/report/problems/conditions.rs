@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Condition, Name};
-use atoll_node::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 use super::{Cause, ClusterProblem};
 use crate::report::{ClusterReport, NodeHealth};

@@ -8,8 +8,8 @@ mod keyspaces;
 use std::time::Duration;
 
 use atoll_client::{Condition, KeyspaceDefinition, Level, Name, Severity};
-use atoll_node::request::service::Availability;
-use atoll_node::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::Availability;
+use atoll_protocol::report::ConditionKind;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -13,7 +13,8 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::runtime::env::Env;
-use crate::telemetry::conditions::{ConditionKind, Conditions};
+use crate::telemetry::conditions::Conditions;
+use atoll_protocol::report::ConditionKind;
 
 pub(crate) use comparison::ClockComparison;
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::frame::Frame;
+use atoll_protocol::report::NO_REPLY;
 use atoll_protocol::wire::{Failure, cut_reason};
 use tokio::sync::oneshot;
 
@@ -36,7 +37,7 @@ pub enum CallError {
     #[error("the connection broke before the reply came")]
     Lost,
     /// The deadline passed: the peer may have carried it out, or may still.
-    #[error("no reply before the deadline")]
+    #[error("{NO_REPLY}")]
     Deadline,
     /// The reply could not be understood.
     #[error("malformed reply")]

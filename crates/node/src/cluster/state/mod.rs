@@ -38,7 +38,6 @@ mod tests;
 pub(crate) use admit::admit_peer;
 pub(crate) use documents::{Audience, DocumentForm, Documents};
 pub(crate) use health::{Impairment, OwnHealth};
-pub use quorums::{ReplicaAccess, count_lacking, count_unusable};
 pub use removal::removal_reason;
 pub use replicas::{NextReplicas, PerReplica, Replicas};
 use seals::Seals;

@@ -10,13 +10,13 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::topology::{Placement, TableId, Topology};
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{Gossip, PeerNotice};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;

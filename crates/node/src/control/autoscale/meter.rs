@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use super::cap::RequestCap;
 use crate::control::overload::bottleneck_in;
 use crate::deps::Deps;
-use crate::runtime::disk::DiskSpace;
+use crate::runtime::disk::disk_space;
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::{RequestDurations, RequestTotals, Scope};
 
@@ -80,7 +80,7 @@ impl LoadMeter {
         let replica = self.deps.replica.clone();
         let stored = self.deps.env.blocking(move || replica.statistics()).await;
         let data = stored.table_bytes + stored.value_file_bytes;
-        let free = self.data_dir.as_deref().and_then(DiskSpace::of).map(|room| room.free);
+        let free = self.data_dir.as_deref().and_then(disk_space).map(|room| room.free);
         let disk = free.and_then(|free| (data * 1_000).checked_div(data + free));
         let signals = self.measure();
         // The copy rate is measured in uncompressed bytes. Convert it to stored bytes, the unit of `data`.

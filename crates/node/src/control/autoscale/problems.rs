@@ -6,7 +6,7 @@ use atoll_protocol::scale::{DcScaling, Decision, Group, Kind, ScaleChange, Serve
 use atoll_protocol::time::MonoTime;
 
 use super::Scaling;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// How long the scaling command may fail unreported. Single calls to a cloud's API fail now and then.
 const COMMAND_GRACE: Duration = Duration::from_secs(30);

@@ -10,10 +10,10 @@ use atoll_protocol::topology::{Edit, Provided, Topology};
 
 use super::{Machine, Order, Orders, PROVIDER_VERSION, Provider, Scaling, WantedMachine};
 use crate::control::topology::ChangeError;
-use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
+use atoll_protocol::report::due_before_leaving;
 
 /// How often the topology is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,10 +12,10 @@ use atoll_protocol::topology::{Loss, Topology};
 use super::Changes;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
-use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
+use atoll_protocol::report::due_before_leaving;
 
 /// How often to check for due steps. This is short compared with the duration of a move.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

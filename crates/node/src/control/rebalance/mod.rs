@@ -44,6 +44,7 @@ use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::activity::REPLICAS_COPY;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
 use crate::control::topology::Epochs;
@@ -57,9 +58,6 @@ use factors::KeyspaceCopies;
 use progress::Receiving;
 use take_over::TakenOver;
 use transfers::Transfers;
-
-/// The name of the worker that copies new replicas of keyspaces. Its pending count is in partitions.
-pub const REPLICAS_COPY: &str = "replicas-copy";
 
 /// The rebalancing state of one node. Cheap to clone.
 #[derive(Clone)]

@@ -10,7 +10,7 @@ use super::plan::Incoming;
 use super::transfers::Transfers;
 use crate::deps::Deps;
 use crate::healing::repair::{CopyProgress, REPORT_INTERVAL};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The subject of moves in the condition `copy-stalled`.
 const MOVES: &str = "moves";

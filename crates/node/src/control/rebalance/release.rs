@@ -28,7 +28,7 @@ use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::{Replica, ReplicaError};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// How often ownership and the cleanup queue are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

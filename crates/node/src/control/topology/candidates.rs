@@ -14,7 +14,7 @@ use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
 use crate::runtime::join::join_all;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The timeout of the question: three round trips between distant regions.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);

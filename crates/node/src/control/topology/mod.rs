@@ -43,7 +43,7 @@ use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::store::meta::MetaError;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 use follow::Follower;
 use tables::TableKeeper;

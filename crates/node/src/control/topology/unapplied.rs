@@ -11,7 +11,7 @@ use atoll_protocol::topology::{Edit, Refusal, Topology};
 use atoll_protocol::wire::Feature;
 
 use super::Epochs;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 impl Epochs {
     /// Checks that every node can store the decided topology `next`, except those that `edits` remove or declare lost.

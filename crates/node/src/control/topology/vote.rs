@@ -9,7 +9,7 @@ use super::Epochs;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The condition message of a voter whose data directory is not the one in the topology.
 const REPLACED: &str = "this voter's data directory was replaced. It votes again once it is filled and the cluster has recorded \

@@ -25,7 +25,7 @@ use crate::healing::repair::{
 };
 use crate::runtime::join::join_all;
 use crate::store::meta::{Meta, MetaError};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The longest time that a put can be in flight: the maximum request timeout.
 const PUT_MAX: Duration = Duration::from_secs(60);

@@ -21,7 +21,7 @@ use super::Directory;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::FirstStart;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// How long a founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
 /// connections are reset within 1 s (`server/node/reset_secret.rs`), or time out after 4 s if its secret has changed. They then

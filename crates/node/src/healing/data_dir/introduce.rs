@@ -9,7 +9,7 @@ use atoll_protocol::wire::{Failure, Introduction, PeerReply, PeerRequest};
 use super::{Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
 use crate::runtime::join::join_all;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 impl Directory {
     /// Sends this node's handshake message on a new connection, and records whether the peer accepts our data directory.

@@ -47,7 +47,7 @@ use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 use founding::Hold;
 pub use founding::{FOUNDING_WAIT, Founding};
@@ -241,10 +241,6 @@ impl Directory {
         tasks.spawn_until_stopped("features", async move {
             this.negotiation().watch(|reported| this.store_reported(reported)).await;
         });
-    }
-
-    pub(crate) fn deps(&self) -> &Deps {
-        &self.inner.deps
     }
 
     pub(crate) fn negotiation(&self) -> &Negotiation {

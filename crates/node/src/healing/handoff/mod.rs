@@ -78,7 +78,6 @@ use crate::telemetry::counters::{Counter, Counters};
 use backlog::Backlogs;
 pub(crate) use barrier::GetUndelivered;
 use deliver::{Deliverer, PAGES_MAX};
-pub use leaver::due_before_leaving;
 pub(crate) use orphans::RepairOrphans;
 use pass_on::RemovedTargets;
 use relay::Detours;

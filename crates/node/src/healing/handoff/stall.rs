@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::Handoff;
 use crate::healing::repair::STALLED_AFTER;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// Since when hints have waited for one connected target without any delivery.
 #[derive(Default)]

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::record::Record;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::{Purged, RECORDS_MAX, RepairReply, RepairRequest};
 use bytes::Bytes;
@@ -28,7 +29,7 @@ use super::records::{RecordBatch, split};
 use super::state::{Initiator, LocalReplica};
 use crate::cluster::state::Cluster;
 use crate::store::replica::StoredKey;
-use crate::telemetry::conditions::{self, Conditions};
+use crate::telemetry::conditions::Conditions;
 
 /// A divergence is reported once the same value was refused in this many consecutive repairs. One refusal is not enough, because
 /// it also happens when a value is overwritten during a repair.
@@ -140,13 +141,13 @@ impl Divergences {
         let name = view.node_name(peer).map_or("?", Name::as_str);
         let count = trees.values().filter(|divergence| divergence.repairs >= REPAIRS).count();
         if count == 0 {
-            return self.conditions.clear(conditions::ConditionKind::ReplicasDiffer, name);
+            return self.conditions.clear(ConditionKind::ReplicasDiffer, name);
         }
         let detail = format!(
             "this node and {name} still differ after {REPAIRS} repairs (partitions: {count}): one holds live values that the other \
              refuses as purged. The log names keys. Run `atoll repair restore` to keep the values, or delete the keys"
         );
-        self.conditions.raise(conditions::ConditionKind::ReplicasDiffer, name, detail);
+        self.conditions.raise(ConditionKind::ReplicasDiffer, name, detail);
     }
 }
 

@@ -44,7 +44,7 @@ use crate::healing::handoff::HintStore;
 use crate::healing::repair::{Repair, Uncovering};
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;

@@ -26,7 +26,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 use crate::store::replica::StoredKey;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The retry delays. At first, a peer may be busy or not yet connected. They grow because each search for unreadable keys reads
 /// tables, and a replica may stay unavailable for days.

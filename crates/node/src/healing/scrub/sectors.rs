@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Evidence, Inner, POLL_INTERVAL, Scrub};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 impl Scrub {
     /// Reads the failing files again, if there are any and the recheck is `due`. That is `None` while nothing fails.

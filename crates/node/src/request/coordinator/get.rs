@@ -1,11 +1,11 @@
 //! Answers gets from memory if the local record suffices, and admits the others. They continue in `running_get.rs`.
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::get::{Extension, GetInput, GetMachine, GetPlan};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::is_settled;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::Failure;
 
 use super::failure::get_failure;

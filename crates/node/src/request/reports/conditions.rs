@@ -4,7 +4,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Condition;
 
 use super::Reports;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 impl Reports {
     /// This node's conditions. After startup it first waits for its peers to verify its data directory, so that an operator does

@@ -33,7 +33,6 @@ use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
 pub(super) use short::ShortReport;
-pub use summary::SummaryAnswer;
 
 /// Reports on this node, and gathers those of others.
 pub(crate) struct Reports {

@@ -3,25 +3,13 @@
 use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::report::SummaryAnswer;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{DcLinks, Feature, NodeSummary, PeerReply, PeerRequest};
 
 use super::Reports;
 use crate::cluster::features::{Party, Support};
 use crate::runtime::join::join_all;
-
-/// The summary of a node, or why there is none.
-#[derive(Clone, Debug)]
-pub enum SummaryAnswer {
-    /// It has answered.
-    Summary(Box<NodeSummary>),
-    /// It is up, but its release has no summaries.
-    Unsupported,
-    /// It has not answered in time, but is not marked down.
-    Silent,
-    /// Marked down, with the time since the last contact if it was ever connected.
-    Down(Option<Duration>),
-}
 
 impl Reports {
     /// Asks the nodes that are up for their summaries.

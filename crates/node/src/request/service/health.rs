@@ -9,7 +9,7 @@ use atoll_protocol::directory::ServingState;
 
 use super::Service;
 use crate::cluster::state::Impairment;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 impl Service {
     /// Why this node is not a complete, writable replica; empty if it is.

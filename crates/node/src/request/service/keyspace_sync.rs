@@ -30,7 +30,7 @@ use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
 use crate::store::meta::MetaError;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// The interval between attempts to read the metadata after a write with an unknown outcome.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);

@@ -67,12 +67,9 @@ use reply::ReplyContext;
 pub use super::console_logins::{ConsoleCredential, ConsoleLogin, ConsoleLogins};
 pub use super::parts::{ProcessFacts, ServiceParts};
 pub use super::pubsub::{Closed, Message};
-pub use super::reports::SummaryAnswer;
 pub use crate::runtime::read_memory::ReadQueue;
 pub use atoll_protocol::pubsub::Topic;
-pub use availability::{
-    Availability, ClusterAvailability, GroupAvailability, NodeOverview, Overview,
-};
+pub use availability::{NodeOverview, Overview};
 pub use client::{NodeStatistics, OpenDatabase, RedisService, Subscriber};
 pub use metrics::metric_definitions;
 

@@ -24,7 +24,7 @@ use tokio::sync::{Mutex, oneshot};
 
 use super::parts::ServiceParts;
 use crate::request::coordinator::Target;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 use exchange::Exchange;
 pub(super) use exchange::PollSizes;

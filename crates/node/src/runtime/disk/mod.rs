@@ -30,7 +30,7 @@ use crate::runtime::env::Env;
 pub use folder::DiskFolder;
 pub use meter::SyncMeter;
 pub(crate) use smooth::SmoothDisk;
-pub use space::DiskSpace;
+pub(crate) use space::disk_space;
 
 /// The extension of a file that was not renamed to its final name yet.
 const TEMPORARY: &str = ".tmp";

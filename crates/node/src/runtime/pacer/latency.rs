@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use atoll_protocol::bottleneck::STORAGE_QUEUED;
+use atoll_protocol::report::activity::SAMPLES_MIN;
 use atoll_protocol::time::MonoTime;
 
 /// The length of a measurement window.
@@ -13,9 +14,6 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Histogram buckets: four per power of two, from 1 µs to an hour.
 const BUCKETS: usize = 128;
-
-/// The samples that a window needs for a p99. With this many, the node counts as busy.
-pub const SAMPLES_MIN: u32 = 50;
 
 /// The p99, as a percentage of the baseline, above which background work is slowed further.
 const HIGH_PERCENT: u64 = 130;

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
+use atoll_protocol::report::activity::SAMPLES_MIN;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
@@ -24,7 +25,6 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use latency::{Latency, PRESSURE_MAX};
 
-pub use latency::SAMPLES_MIN;
 pub(crate) use work::Work;
 
 /// The resolution of the runtime's timers. Shorter pauses accumulate.

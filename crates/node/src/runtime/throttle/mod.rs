@@ -7,7 +7,6 @@ mod rate;
 mod released;
 mod work;
 
-pub use super::pacer::SAMPLES_MIN;
 pub use rate::RateLimit;
 #[expect(deprecated, reason = "released names")]
 pub use released::{BackgroundThrottle, Traffic};

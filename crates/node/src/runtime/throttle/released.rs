@@ -5,9 +5,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::report::activity::SAMPLES_MIN;
 use atoll_protocol::time::MonoTime;
 
-use crate::runtime::pacer::{Pacer, SAMPLES_MIN, WorkClass};
+use crate::runtime::pacer::{Pacer, WorkClass};
 
 /// The longest result of [`BackgroundThrottle::rest`].
 const REST_MAX: Duration = Duration::from_secs(2);

@@ -1,8 +1,9 @@
 //! `/status`: one node's view of the cluster as a page for browsers. It needs neither scripts nor other files.
 
 use atoll_protocol::quorum::Level;
+use atoll_protocol::report::Availability;
 
-use crate::request::service::{Availability, NodeOverview, Overview};
+use crate::request::service::{NodeOverview, Overview};
 
 const HEAD: &str = "<!doctype html>
 <html lang=en>

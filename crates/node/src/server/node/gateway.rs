@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::redis::ScriptEngine;
+use atoll_protocol::report::{ClusterAvailability, IsCut, SummaryAnswer};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::methods::{ReplicationLink, UpgradeStatus};
 use atoll_protocol::wire::{Condition, Feature, ListenerStatus};
 use atoll_quic::PeerVerifier;
@@ -17,15 +18,13 @@ use rustls_pki_types::CertificateDer;
 
 use super::{LocalConnector, Node};
 use crate::cluster::features::Party;
-use crate::cluster::state::ReplicaAccess;
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
-use crate::request::service::{
-    ClusterAvailability, ConsoleLogins, Overview, RedisService, Service, SummaryAnswer,
-};
+use crate::request::service::{ConsoleLogins, RedisService, Service};
 use crate::runtime::env::Env;
-use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::protocols::GatewayMeter;
+use atoll_protocol::report::ConditionKind;
+use atoll_protocol::report::ReplicaAccess;
 
 /// The subject of conditions about the gateway certificate.
 const SUBJECT: &str = "gateway";
@@ -87,21 +86,11 @@ impl GatewayHost {
         (self.deps.cluster.view().topology.clone(), self.deps.cluster.own())
     }
 
-    /// This node's view of the cluster. `is_cut` tells whether one datacenter is cut off from another.
-    pub fn overview(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Overview {
-        self.service.overview_with_cuts(is_cut)
-    }
-
-    /// The availability of each level, including for serial keyspaces. `is_cut` is as for [`overview`](Self::overview).
-    pub fn availability(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> ClusterAvailability {
-        self.availability_with(&|node| self.service.known_access(node), is_cut)
-    }
-
-    /// The same, with the `access` that each node has reported. A node that is marked down does not count.
-    pub fn availability_with(
+    /// The availability of each level, given the `access` that each node has reported. A node that is marked down does not count.
+    pub fn availability(
         &self,
         access: &dyn Fn(NodeIndex) -> ReplicaAccess,
-        is_cut: &dyn Fn(&Name, &Name) -> bool,
+        is_cut: IsCut<'_>,
     ) -> ClusterAvailability {
         self.service.availability(access, is_cut)
     }

@@ -67,8 +67,8 @@ use crate::runtime::tasks::Tasks;
 use crate::server::admin::AdminSocket;
 use crate::server::config::Durability;
 use crate::store::replica::{KeyIndexer, Replica};
-use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counters;
+use atoll_protocol::report::ConditionKind;
 
 use maintenance::Maintenance;
 use parts::deps;

@@ -20,7 +20,8 @@ use tokio::sync::{Notify, oneshot};
 use super::{BINDING, Replica, stripe};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
-use crate::telemetry::conditions::{ConditionKind, Conditions};
+use crate::telemetry::conditions::Conditions;
+use atoll_protocol::report::ConditionKind;
 
 /// The interval between attempts to write again after a failure, such as a full disk.
 const TRY_EVERY: Duration = Duration::from_secs(1);

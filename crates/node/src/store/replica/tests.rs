@@ -557,7 +557,7 @@ async fn a_later_expiry_is_refused_once_the_value_has_expired_here() {
 /// A replica whose disk has 7/8 of the free space that ordinary writes need.
 fn nearly_full() -> Bench {
     let folder = TempDir::new().unwrap();
-    let free = crate::runtime::disk::DiskSpace::of(folder.path()).unwrap().free;
+    let free = crate::runtime::disk::disk_space(folder.path()).unwrap().free;
     Bench::with(folder, Options { free_bytes_min: free / 7 * 8, ..Options::default() })
 }
 

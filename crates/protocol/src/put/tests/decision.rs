@@ -5,7 +5,7 @@ use crate::put::{Fitness, Origin, PutDecision, PutFacts, ReadFirst, decide};
 use crate::record::{CellBody, Ledger, Lineage, ValueType};
 use crate::time::WallTime;
 use crate::topology::ClusterVersion;
-use crate::types::Kind::{self, Siblings, Merged, Lww};
+use crate::types::Kind::{self, Lww, Merged, Siblings};
 use crate::version::{Context, Timestamp};
 use crate::wire::Failure;
 

@@ -88,8 +88,7 @@ fn a_database_refuses_what_it_cannot_promise() {
     for (expected, operation) in table {
         let operations = [operation];
         assert_eq!(run(SERIAL, &operations).0, "");
-        for (sign, rules) in expected.chars().zip([Kind::Siblings, Kind::Lww].map(modes).concat())
-        {
+        for (sign, rules) in expected.chars().zip([Kind::Siblings, Kind::Lww].map(modes).concat()) {
             let (error, cell) = run(rules, &operations);
             assert_eq!(error.is_empty(), sign == '+', "{operations:?} under {rules:?}");
             assert!(

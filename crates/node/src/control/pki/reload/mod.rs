@@ -36,7 +36,7 @@ use crate::control::pki::issue::rfc3339;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 use revocations::RevocationSender;
 

@@ -22,7 +22,7 @@ use crate::cluster::net::{AdmittedPeer, Link};
 use crate::cluster::state::{admit_peer, removal_reason};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 use exchange::Exchange;
 

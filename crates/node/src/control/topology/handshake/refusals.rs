@@ -11,7 +11,7 @@ use atoll_protocol::wire::{Feature, Hello, Incompatible};
 use crate::cluster::net::LinkClose;
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 /// How long a refusal is reported. A peer that still runs is refused again within 4 s.
 const REPORTED_FOR: Duration = Duration::from_secs(10);

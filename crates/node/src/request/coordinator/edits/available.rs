@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use atoll_protocol::types::Rules;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operations};

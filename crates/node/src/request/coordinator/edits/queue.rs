@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
+use atoll_protocol::types::Kind;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -64,8 +64,8 @@ impl EditQueues {
     /// with which the caller must start one.
     pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
         let KeyChange { target, level, .. } = &pending.request;
-        let is_remote =
-            target.kind == Kind::Merged && needs_other_dcs(&target.view, &target.keyspace, *level, own);
+        let is_remote = target.kind == Kind::Merged
+            && needs_other_dcs(&target.view, &target.keyspace, *level, own);
         let queues = if is_remote { &self.remote_edits } else { &self.queues };
         match queues.lock(target.stored.token().0).entry(target.stored.clone()) {
             Entry::Occupied(mut queue) => {

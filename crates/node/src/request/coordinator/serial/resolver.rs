@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 use super::attempt::{Attempt, StepTimeout};
 use crate::request::coordinator::Coordinator;
-use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counter;
+use atoll_protocol::report::ConditionKind;
 
 /// The most resolutions at once. Further locks are resolved when they are met again.
 const RUNNING_MAX: usize = 1_024;

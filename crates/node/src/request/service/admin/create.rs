@@ -22,7 +22,7 @@ use super::AdminService;
 use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::keyspace_sync::METADATA;
-use crate::telemetry::conditions::ConditionKind;
+use atoll_protocol::report::ConditionKind;
 
 impl AdminService {
     /// Returns the number of nodes that know the new keyspace.

@@ -5,7 +5,6 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::admission::Priority;
 use atoll_protocol::change::Change;
 use atoll_protocol::codec::{self, CodecError};
@@ -22,6 +21,7 @@ use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::transaction::RunTransaction;
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     self, Access, BatchRequest, BatchedPut, Class, Failure, GetRequest, KeyspaceRequest, Method,

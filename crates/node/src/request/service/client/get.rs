@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::limits::RECORD_BYTES_MAX_DEFAULT;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Feature, GetRequest};
 

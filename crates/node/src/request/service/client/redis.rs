@@ -81,7 +81,7 @@ impl RedisService {
         let database = view.topology.database(number)?;
         let right = right_to(&view.topology, database.keyspace, client)?;
         let keyspace = view.in_use.by_id(database.keyspace)?.clone();
-Some(OpenDatabase { database, kind: view.kind(&keyspace), keyspace, right })
+        Some(OpenDatabase { database, kind: view.kind(&keyspace), keyspace, right })
     }
 
     /// All databases that `client` has any right to.
@@ -238,8 +238,7 @@ Some(OpenDatabase { database, kind: view.kind(&keyspace), keyspace, right })
     ) -> Result<RedisScan, Failure> {
         // Values are needed to filter by type. An available database always needs them, because only the merge of a key's
         // siblings shows whether it exists.
-        let needs_values =
-            options.type_name.is_some() || open.kind.has_siblings();
+        let needs_values = options.type_name.is_some() || open.kind.has_siblings();
         let request = ScanRequest {
             keyspace: open.keyspace.name.clone(),
             keys: Default::default(),

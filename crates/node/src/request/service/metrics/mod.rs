@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::report::activity::DiskSpace;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{
     HintsCommand, HintsStatus, RepairCommand, Severity, StorageStatus, SuspicionState, SyncKind,
@@ -30,12 +31,12 @@ use atoll_protocol::wire::{
 use crate::cluster::state::View;
 use crate::control::overload::BOTTLENECKS;
 use crate::request::service::Service;
-use crate::runtime::disk::DiskSpace;
+use crate::runtime::disk::disk_space;
 use crate::runtime::env::Env;
 use crate::runtime::logging;
-use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot, protocols};
+use atoll_protocol::report::ConditionKind;
 
 use catalogue::{
     BUILD, CA_EXPIRY, CLIENT_EXPIRY, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, COMPRESSION_RATIO,
@@ -155,7 +156,7 @@ impl Service {
             families.extend(own.gateway_not_after().map(|end| GATEWAY_EXPIRY.is(left(end))));
             families.extend(own.clients_not_after().map(|end| CLIENT_EXPIRY.is(left(end))));
         }
-        if let Some(DiskSpace { size, free }) = facts.data_dir.as_deref().and_then(DiskSpace::of) {
+        if let Some(DiskSpace { size, free }) = facts.data_dir.as_deref().and_then(disk_space) {
             families.push(DISK_FREE.is(free as f64));
             families.push(DISK_SIZE.is(size as f64));
         }
@@ -163,7 +164,7 @@ impl Service {
     }
 
     fn of_cluster(&self, view: &View) -> Vec<Family> {
-        let is_up = &view.snapshot_liveness(|node| self.parts.deps.lives(node));
+        let is_up = &view.topology.by_node(|node| self.parts.deps.lives(node));
         let dcs: Vec<(DcIndex, String)> = view
             .topology
             .dc_indices()

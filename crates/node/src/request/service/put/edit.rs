@@ -1,9 +1,9 @@
 //! Validates native edits, and turns `add` into an edit in a merged keyspace.
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Operation;
 use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
+use atoll_protocol::types::Kind;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, ErrorCode, Failure, Feature, Invalid, SerialReply};

@@ -15,6 +15,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
     Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest, QuorumKind,

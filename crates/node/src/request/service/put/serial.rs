@@ -1,12 +1,12 @@
 //! Validates changes of serial keys, and turns ordinary puts into changes without a condition.
 
-use atoll_protocol::types::Kind;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::quota;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::serial::{Action, Change, Outcome, Precondition};
 use atoll_protocol::time::WallTime;
+use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Invalid, PutBody, PutRequest, QuorumKind, SerialRequest};
 use bytes::Bytes;
@@ -62,7 +62,9 @@ impl PutRouter {
             Ok(target)
         });
         match target {
-            Ok(target) if !matches!(change.action, Action::Redis(_)) && target.kind == Kind::Merged => {
+            Ok(target)
+                if !matches!(change.action, Action::Redis(_)) && target.kind == Kind::Merged =>
+            {
                 self.add(target, change, level, params, preparation, answer);
             }
             Ok(target) => {

@@ -15,12 +15,8 @@ use super::rules::{Lines, script, transaction};
 use super::*;
 use crate::outcome::{ErrorCode, Failure};
 
-const TYPES: Rules = Rules {
-    kind: Kind::Merged,
-    if_absent: IfAbsent::Local,
-    bytes_max: 1 << 20,
-    default_ttl: None,
-};
+const TYPES: Rules =
+    Rules { kind: Kind::Merged, if_absent: IfAbsent::Local, bytes_max: 1 << 20, default_ttl: None };
 
 fn addition(amount: i64, id: u128) -> KeyEdit {
     let request: Option<RequestId> = Some(RequestId::from_parts(at(0), id));
