@@ -48,6 +48,7 @@ impl World {
                 Duration::ZERO,
             ),
         };
+        self.note_fragile_links(kind, &affected);
         affected.into_iter().for_each(|affected| {
             self.note_outage(affected, Duration::from_millis(*for_ms) + afterwards)
         });

@@ -1,6 +1,6 @@
 //! Publishers and subscribers. Like the connections of a gateway, they run in a node's process and end with it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +49,8 @@ pub(super) struct Channels {
     until: Option<MonoTime>,
     /// The subscribers that have not ended, by their index in the log.
     open: Arc<Mutex<BTreeMap<usize, OpenSubscriber>>>,
+    /// The links that some fault could have broken.
+    fragile_links: Mutex<BTreeSet<(NodeIndex, NodeIndex)>>,
 }
 
 struct OpenSubscriber {
@@ -140,33 +142,33 @@ impl World {
         }
     }
 
-    /// Copies the outages so far to the message log, and notes which of them can break a connection. A slow link between
-    /// datacenters, or a link with little loss, cannot.
+    /// Copies the outages so far to the message log, and notes which of them can break a connection.
     pub(crate) fn log_outages_for_messages(&self) {
-        let has = |numbers: &[u16], node: NodeIndex| {
-            let mut members =
-                numbers.iter().filter_map(|number| self.nodes.get(usize::from(*number)));
-            members.any(|member| member.own.0 == node)
-        };
-        let can_break = |a, b| {
-            self.plan.faults.iter().any(|fault| match &fault.kind {
-                FaultKind::Degrade {
-                    loss_per_mille: ..100,
-                    jitter_ms: ..1_000,
-                    bytes_per_second: 0,
-                    ..
-                } => false,
-                FaultKind::Cut { from, to } | FaultKind::Degrade { from, to, .. } => {
-                    has(from, a) && has(to, b)
-                }
-                _ => false,
-            })
-        };
+        let can_break = |a, b| self.channels.fragile_links.lock().contains(&(a, b));
         let mut state = self.recorder.state();
         let mut outages = state.history.outages.clone();
         state.pubsub.outages.clone_from(&outages);
         outages.retain(|outage| !matches!(outage.of, Affected::Link(a, b) if !can_break(a, b)));
         state.pubsub.breaks = outages;
+    }
+
+    /// Notes the links that a fault can break, under the indices that their nodes have now. A little loss or jitter breaks none.
+    pub(super) fn note_fragile_links(&self, kind: &FaultKind, affected: &[Affected]) {
+        if !matches!(
+            kind,
+            FaultKind::Degrade {
+                loss_per_mille: ..100,
+                jitter_ms: ..1_000,
+                bytes_per_second: 0,
+                ..
+            }
+        ) {
+            let links = affected.iter().filter_map(|affected| match *affected {
+                Affected::Link(a, b) => Some((a, b)),
+                Affected::Dead(_) | Affected::Node(_) => None,
+            });
+            self.channels.fragile_links.lock().extend(links);
+        }
     }
 
     fn start_subscriber(&self, client: Client, channels: Vec<String>, span: Duration) {
