@@ -79,7 +79,11 @@ impl Feeds<'_> {
         let pause = PROPOSER_PAUSE + self.round_trip(plan).unwrap_or_default() * 2;
         let latest = env.mono().after(plan.deadline.since(env.mono()) / 3);
         for attempt in 0..=PROPOSER_PAUSES {
-            let get = self.get_of(plan, target, Level::All, self.patience(plan));
+            let deadline = self.patience(plan);
+            if !target.replicas.nodes.iter().all(|(node, _)| self.can_answer_by(*node, deadline)) {
+                break;
+            }
+            let get = self.get_of(plan, target, Level::All, deadline);
             let slot = self.coordinator.enter().ok()?;
             let answer = answer_of(|answer| self.coordinator.begin_get(slot, get, answer));
             let record = answer.await.ok()?.ok().map(|found| found.record);
@@ -104,7 +108,7 @@ impl Feeds<'_> {
     async fn covers(&self, plan: &Plan<'_>, changed: &Changed, node: NodeIndex) -> bool {
         let query = Query::Records(vec![changed.stored.bytes().clone()]);
         let Some(Answer::Records(mut records)) =
-            self.ask(node, query, plan.epoch(), self.patience(plan)).await
+            self.ask_if_in_time(node, query, plan.epoch(), self.patience(plan)).await
         else {
             return false;
         };

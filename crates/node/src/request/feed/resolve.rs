@@ -150,7 +150,11 @@ impl Feeds<'_> {
             if !keys.is_empty() {
                 let query = Query::Revisions { listed: list.position, keys };
                 lookups.push(async move {
-                    (node, list.since, self.ask(node, query, plan.epoch(), deadline).await)
+                    (
+                        node,
+                        list.since,
+                        self.ask_if_in_time(node, query, plan.epoch(), deadline).await,
+                    )
                 });
             }
         }
@@ -192,7 +196,7 @@ impl Feeds<'_> {
         }
         let deadline = self.patience(plan);
         let fetches = wanted.into_iter().map(|(node, keys)| async move {
-            match self.ask(node, Query::Records(keys), plan.epoch(), deadline).await? {
+            match self.ask_if_in_time(node, Query::Records(keys), plan.epoch(), deadline).await? {
                 Answer::Records(records) if !records.is_empty() => {
                     Some((node, records.into_iter()))
                 }

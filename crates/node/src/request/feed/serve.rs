@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::Feeds;
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReadSource, ReplicaError};
 
 /// A call whose payload is a [`Query`]. The answer is the payload of the reply.
@@ -57,6 +58,27 @@ impl Feeds<'_> {
             Err(InvokeError::Call(CallError::Lost)) => call().payload(payload).await.ok(),
             answer => answer.ok(),
         }
+    }
+
+    /// Like [`ask`](Self::ask), for a step that a page can do without. It is skipped unless it can end by `deadline`.
+    pub(super) async fn ask_if_in_time(
+        &self,
+        node: NodeIndex,
+        query: Query,
+        planned: Epoch,
+        deadline: MonoTime,
+    ) -> Option<Answer> {
+        if !self.can_answer_by(node, deadline) {
+            return None;
+        }
+        self.ask(node, query, planned, deadline).await
+    }
+
+    /// Whether a round trip to `node` fits before `deadline`. If not, asking would only use up the time of the later steps.
+    pub(super) fn can_answer_by(&self, node: NodeIndex, deadline: MonoTime) -> bool {
+        let left = deadline.since(self.deps.env.mono());
+        self.deps.peers.rtt(node).is_none_or(|rtt| rtt < left)
+            || seeded_bug(Mutant::HopelessStepTried)
     }
 
     /// Answers the encoded query of a peer.
