@@ -966,4 +966,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a bad sector beside a damaged file whose repair waits for a peer.
     RechecksWaitForRepair = "rechecks-wait-for-repair", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::a_bad_sector_is_confirmed"),
         "a node refuses writes for minutes, and reports it late";
+
+    /// A page of a feed waits for optional steps that cannot end in their share of its time (`request/feed`).
+    /// Circumstance: a timeout of three round trips between regions, and replicas that differ in their cursor positions.
+    HopelessStepTried = "hopeless-step-tried", "Atoll 2027-01", "P11", Tests("scenarios", "regressions::a_feed_advances"),
+        "a feed fails at the same page forever";
+
+    /// The heir of a lost node does not repeat its nearby copy before it compares with another datacenter (`control/rebalance`).
+    /// Circumstance: a lost node is removed beside steady writes, on a busy link.
+    NearCopyNotRefreshed = "near-copy-not-refreshed", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::a_lost_node_is_replaced_over"),
+        "recent writes cross the link twice, and the removal takes minutes";
 }

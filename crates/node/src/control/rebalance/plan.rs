@@ -157,6 +157,23 @@ pub(super) fn near_first(
     }
 }
 
+/// The trees that `remote` sources are about to send, each under one source that `is_near`. Until a partition is joint, its new owner
+/// gets no writes. Those since the nearby copy would otherwise cross the WAN again, and on a busy link the next copy would lack more.
+pub(super) fn refreshes<'a>(
+    trees: impl IntoIterator<Item = &'a IncomingTree>,
+    remote: &BTreeSet<MerkleTreeId>,
+    is_near: impl Fn(NodeIndex) -> bool,
+) -> VecMap<NodeIndex, Vec<MerkleTreeId>> {
+    let mut by_source = VecMap::<_, Vec<_>>::new();
+    for incoming in trees.into_iter().filter(|incoming| remote.contains(&incoming.tree)) {
+        if let Some(near) = incoming.nodes().into_iter().find(|node| is_near(*node)) {
+            by_source.entry(near).or_default().push(incoming.tree);
+        }
+    }
+    by_source.values_mut().for_each(|trees| sort::ascending(trees));
+    by_source
+}
+
 /// Selects up to `at_once` trees to copy from each source in `left`. No partition is assigned to two live sources, because it is
 /// repaired with one node at a time and the second copy would only wait. This matters when replacing a lost owner, whose
 /// partitions have several sources.

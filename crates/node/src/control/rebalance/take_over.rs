@@ -11,7 +11,7 @@ use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 use parking_lot::Mutex;
 
 use super::Moves;
-use super::plan::{Copied, Incoming, by_source, near_first, next_copies};
+use super::plan::{Copied, Incoming, by_source, near_first, next_copies, refreshes};
 use super::step_size::StepSize;
 use super::transfers::Transfers;
 use crate::cluster::net::variant;
@@ -44,6 +44,8 @@ pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 
 /// Why a source does not seal its data.
 pub(super) const UNSEALED: &str = "it is being refilled, or lacks the latest topology";
+
+type BySource = VecMap<NodeIndex, Vec<MerkleTreeId>>;
 
 /// This node's progress on incoming partitions.
 #[derive(Default)]
@@ -119,7 +121,7 @@ impl Worker for Copier {
         let Moves { inner } = &self.moves;
         self.epoch = inner.deps.cluster.view().topology.epoch();
         let at_once = self.size.partitions;
-        let (pending, next) = self
+        let (pending, [refreshes, next]) = self
             .moves
             .with_transfers(move |moves, transfers| {
                 moves.report_progress(transfers);
@@ -133,8 +135,12 @@ impl Worker for Copier {
         let copies = next
             .into_iter()
             .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
+        let copies = async {
+            self.moves.refresh(refreshes, Urgency::Paced).await;
+            join_all(copies).await
+        };
         let (mut has_copied, began) = (false, inner.deps.env.mono());
-        for (from, trees) in self.moves.reporting(self.moves.measured(join_all(copies))).await {
+        for (from, trees) in self.moves.reporting(self.moves.measured(copies)).await {
             has_copied |= !trees.is_empty();
             inner.taken_over.copied.lock().extend(trees.into_iter().map(|tree| (tree, from)));
         }
@@ -209,21 +215,42 @@ impl Worker for Finisher {
 }
 
 impl Moves {
-    /// The number of trees left to copy, and the next `at_once` of each source.
+    /// The number of trees left to copy, the [`refreshes`] that come first, and the next `at_once` trees of each source.
     fn plan_copies(
         &self,
-        Transfers { view, incoming, .. }: &Transfers,
+        Transfers { incoming, .. }: &Transfers,
         at_once: usize,
-    ) -> (u64, VecMap<NodeIndex, Vec<MerkleTreeId>>) {
+    ) -> (u64, [BySource; 2]) {
         let deps = &self.inner.deps;
         self.inner.taken_over.retain(incoming);
         let copied = self.inner.taken_over.copied.lock().clone();
         let mut left = by_source(incoming.iter().flat_map(|incoming| &incoming.trees), &copied);
         let pending = left.values().map(|trees| trees.len() as u64).sum();
-        let is_here =
-            |node| view.topology.node(node).is_some_and(|node| node.dc == deps.cluster.own_dc());
-        near_first(&mut left, |node| is_here(node) && deps.lives(node));
-        (pending, next_copies(left, at_once, |node| deps.lives(node)))
+        near_first(&mut left, |node| self.is_local(node) && deps.lives(node));
+        let next = next_copies(left, at_once, |node| deps.lives(node));
+        (pending, [self.plan_refreshes(incoming, &next), next])
+    }
+
+    fn plan_refreshes(&self, incoming: &[Incoming], next: &BySource) -> BySource {
+        let deps = &self.inner.deps;
+        let is_remote = |node| {
+            !self.is_local(node) && deps.lives(node) && !seeded_bug(Mutant::NearCopyNotRefreshed)
+        };
+        let remote = next.iter().filter(|(from, _)| is_remote(**from)).flat_map(|(_, trees)| trees);
+        let trees = incoming.iter().flat_map(|incoming| &incoming.trees);
+        refreshes(trees, &remote.copied().collect(), |node| self.is_local(node) && deps.lives(node))
+    }
+
+    /// Repeats copies from nearby sources. A failure only leaves more to the remote ones.
+    async fn refresh(&self, trees: BySource, urgency: Urgency) {
+        if !trees.is_empty() {
+            join_all(trees.into_iter().map(|(from, trees)| self.copy(from, trees, urgency))).await;
+        }
+    }
+
+    fn is_local(&self, node: NodeIndex) -> bool {
+        let cluster = &self.inner.deps.cluster;
+        cluster.view().topology.node(node).is_some_and(|node| node.dc == cluster.own_dc())
     }
 
     /// Makes the old owners of the `joint` partitions reject outdated requests, and then copies the remaining differences.
@@ -233,6 +260,7 @@ impl Moves {
             joint.iter().filter_map(|incoming| Some((incoming.partition, incoming.joint?))),
         );
         let sources = by_source(joint.iter().flat_map(|incoming| &incoming.trees), &Copied::new());
+        self.refresh(self.plan_refreshes(&joint, &sources), Urgency::Urgent).await;
         let copies = sources.into_iter().map(async |(from, mut trees)| {
             let partitions: BTreeSet<Partition> = trees.iter().map(|tree| tree.partition).collect();
             let wanted = partitions
