@@ -731,25 +731,10 @@ atoll_seeded_bug::mutants! {
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "a wiped initial node serves as the whole cluster until a peer contacts it";
 
-    /// A peer is assumed to have every feature of this node (`cluster/features`).
-    /// Circumstance: a vote or a move in a cluster with an older release.
-    PeerFeaturesAssumed = "peer-features-assumed", "upgrades Atoll design", "P11", Cluster,
-        "a node sends an older peer a message that it cannot decode";
-
-    /// A node assumes that the whole cluster supports all of its own features (`cluster/features`).
-    /// Circumstance: a request that uses a new feature in a cluster with an older release.
-    ClusterFeaturesAssumed = "cluster-features-assumed", "upgrades Atoll design", "P11", Cluster,
-        "a feature is used before all nodes are upgraded";
-
-    /// A node that has never started counts as an old release (`cluster/features`).
-    /// Circumstance: an `EXPIRE` beside a `SET` in another region, after a node was added.
-    AbsentNodeCountsAsOld = "absent-node-counts-as-old", "Atoll 2026-12", "P2", Tests("atoll_node", "neither_a_node_that_never_started"),
-        "features are switched off, and a replaced Redis value returns";
-
-    /// A node does not ask its peers for the features of a node that it has never connected to (`cluster/negotiation`).
-    /// Circumstance: a node is added or emptied while a founder is down.
-    UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::a_node_that_joins"),
-        "a node refuses scans and touches because it has never connected to one of the initial nodes";
+    /// An empty founder ignores that it has refused a peer as too old (`healing/data_dir/founding`).
+    /// Circumstance: an upgrade replaces two of three machines, and skips a release.
+    FoundsBesideOldPeer = "founds-beside-old-peer", "Atoll design", "P1", Tests("scenarios", "lifecycle::empty_founders"),
+        "two nodes serve an empty store";
 
     /// A node is declared lost without a probe (`control/changes/probe`).
     /// Circumstance: an operator mistypes the name of the lost node.

@@ -665,7 +665,7 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     ClusterIdIgnored = "cluster-id-ignored", "Atoll design", "P1", Tests("scenarios", "lifecycle::a_second_cluster"),
         "two clusters exchange data";
 
-    /// A node accepts a peer without checking that it supports the features that the cluster requires (`wire/hello`).
+    /// A node accepts a peer without checking that it supports the cluster version (`wire/hello`).
     /// Circumstance: an emptied node starts with a release that cannot read the topology.
     OldPeerAdmitted = "old-peer-admitted", "Atoll design", "P11", Tests("scenarios", "lifecycle::an_emptied_node"),
         "a node serves without the grants";

@@ -88,7 +88,6 @@ impl NodeHealth {
         match answer {
             SummaryAnswer::Down(silent_for) => node.silent_for = *silent_for,
             SummaryAnswer::Silent => node.liveness = Liveness::Silent,
-            SummaryAnswer::Unsupported => node.liveness = Liveness::Up,
             SummaryAnswer::Summary(summary) => {
                 let counts =
                     summary.links.iter().map(|link| (link.dc.clone(), link.reachable as usize));

@@ -88,10 +88,7 @@ impl Api {
         Self {
             logins: Logins::new(host.clone(), GatewayProtocol::Http),
             origins: Origins::new(config, host.clone(), tls),
-            tokens: SessionTokens {
-                host: host.clone(),
-                header_bytes_max: config.session_bytes_max,
-            },
+            tokens: SessionTokens { header_bytes_max: config.session_bytes_max },
             buffers: Budget::new(BUFFER_BYTES),
             closes_at: OnceLock::new(),
             public_buffers: Budget::new(PUBLIC_BUFFER_BYTES),

@@ -218,7 +218,7 @@ pub(super) async fn serve(
         run_each(api, &keyspace, operations, options, &collected).await;
     }
     let Collected { results, failed, .. } = collected.into_inner();
-    let session = session.map(|session| api.tokens.encode(&session.token()));
+    let session = session.map(|session| session.token().to_compact_string());
     Ok(Reply::json(&BatchResults { failed, results: results.into_values().collect(), session }))
 }
 

@@ -1,9 +1,8 @@
-//! The session tokens in responses: their format, and the limit `gateway.session_bytes_max`.
+//! The session tokens in responses: the limit `gateway.session_bytes_max`.
 //!
 //! Invariant: with a limit, no `Atoll-Session` header exceeds it.
 
 use atoll_client::{Session, SessionToken};
-use atoll_node::server::node::GatewayHost;
 
 use super::problem::{Code, Problem};
 
@@ -14,20 +13,10 @@ const KNOWN_KEY_BYTES: usize = 2 * 16;
 const NEW_KEY_BYTES: usize = 30 + 6 * 16;
 
 pub(super) struct SessionTokens {
-    pub(super) host: GatewayHost,
     pub(super) header_bytes_max: Option<usize>,
 }
 
 impl SessionTokens {
-    /// The compact form, once every node that may get the next request can read it.
-    pub(super) fn encode(&self, token: &SessionToken) -> String {
-        if self.host.all_read_compact_sessions() {
-            token.to_compact_string()
-        } else {
-            token.to_string()
-        }
-    }
-
     /// Refuses a request for `key` before it has any effect, if its token may not fit afterwards.
     pub(super) fn check_space(
         &self,
@@ -44,12 +33,12 @@ impl SessionTokens {
         } else {
             NEW_KEY_BYTES + keyspace.len() + key.len()
         };
-        self.check_length(self.encode(&token).len() + (growth * 4).div_ceil(3))
+        self.check_length(token.to_compact_string().len() + (growth * 4).div_ceil(3))
     }
 
     /// The value of the header. After [`check_space`](Self::check_space), it fails only for a key with unusually many writers.
     pub(super) fn header(&self, session: &Session) -> Result<String, Problem> {
-        let text = self.encode(&session.token());
+        let text = session.token().to_compact_string();
         self.check_length(text.len()).map(|()| text)
     }
 

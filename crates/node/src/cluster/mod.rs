@@ -1,8 +1,6 @@
 //! Knows and reaches the peers: failure detection, the current topology and keyspaces, connections, features, and clock offsets.
 
-pub(crate) mod negotiation;
 pub mod clocks;
 pub mod membership;
 pub mod state;
 pub mod net;
-pub(crate) mod features;

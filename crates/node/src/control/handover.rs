@@ -3,7 +3,6 @@
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::net::PeerMethod;
@@ -17,11 +16,10 @@ pub(crate) struct Handover {}
 
 impl PeerMethod for Handover {
     const NAME: &'static str = "node.handover";
-    const FEATURE: Feature = Feature::Health;
     type Reply = Self;
 }
 
-/// Rejects forwarded writes from now on, and waits for the confirmation of each live peer that supports the call.
+/// Rejects forwarded writes from now on, and waits for the confirmation of each live peer .
 pub(crate) async fn hand_over(deps: &Deps, deadline: MonoTime) {
     let Deps { env, cluster, peers, .. } = deps;
     cluster.health.update(&[(Impairment::Stopping, true)]);

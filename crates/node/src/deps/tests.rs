@@ -51,10 +51,7 @@ pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
         counters: Counters::default(),
         conditions: Conditions::new(env.clone()),
         tracer: Tracer::new(env.clone(), TraceSettings::default(), Arc::default()),
-        peers: Arc::new(
-            Peers::new(env.clone(), cluster.epoch(), nodes, || 0)
-                .with_features(cluster.features.clone()),
-        ),
+        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0)),
         cluster,
         frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
         meta,

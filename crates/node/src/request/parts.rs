@@ -10,7 +10,6 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
-use crate::cluster::features::FeatureTable;
 use crate::cluster::membership::Detection;
 use crate::cluster::net::Faults;
 use crate::control::autoscale::Scaling;
@@ -90,10 +89,6 @@ pub struct ServiceParts {
 }
 
 impl ServiceParts {
-    pub(super) fn features(&self) -> &FeatureTable {
-        &self.deps.cluster.features
-    }
-
     pub(super) fn feeds(&self) -> Feeds<'_> {
         Feeds {
             deps: &self.deps,

@@ -153,17 +153,6 @@ pub struct Plan {
     pub departing: Vec<NodeIndex>,
 }
 
-impl Plan {
-    /// Adapts the plan to a cluster with older releases, by dropping the edits that let the nodes finish the change on their own.
-    /// The operator's program must then repeat the change until it is complete. Returns whether older nodes support all remaining
-    /// edits.
-    pub fn restrict_to_released(&mut self) -> bool {
-        use InternalEdit::{MarkRevert, Retire};
-        self.edits.retain(|edit| !matches!(edit, Edit::Internal(Retire(_) | MarkRevert)));
-        !self.edits.iter().any(|edit| matches!(edit, Edit::Internal(_)))
-    }
-}
-
 /// The plan for `change`. `keyspaces` has all definitions. A change of a keyspace needs [`plan_keyspace`]: the caller looks its name up
 /// with the client's grants.
 ///

@@ -62,10 +62,9 @@ pub enum Query {
         /// The consumer's previous wait, which ends now.
         replaces: u64,
     },
-    /// Asks whether the node still has the writes up to a position from before its restart. Needs
-    /// [`Feature::FeedHistory`](crate::wire::Feature::FeedHistory).
+    /// Asks whether the node still has the writes up to a position from before its restart.
     Continuity(Position),
-    /// Ends the `Wait` with this ID. Needs `Feature::FeedHistory`.
+    /// Ends the `Wait` with this ID.
     EndWait(u64),
 }
 

@@ -92,7 +92,7 @@ pub enum TableError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handing {
     /// All nodes hand over the same partitions. Nodes that join together then share partitions only with each other, so a failed
-    /// node's load falls on those few. Used by nodes without [`Feature::Scatter`](crate::wire::Feature::Scatter).
+    /// node's load falls on those few. Edits without `Edit::Scatter` are replayed this way.
     Together,
     /// Each node hands over different partitions. Every node then shares partitions with many others, so a failed node's load is
     /// spread widely.

@@ -5,7 +5,7 @@
 //! publisher's node    Sender ── Batch ──▶ one node per datacenter ──▶ Inbox of each node with subscribers
 //! ```
 //!
-//! Frames can be lost, duplicated and reordered. All calls need [`Feature::PubSub`](crate::wire::Feature::PubSub).
+//! Frames can be lost, duplicated and reordered.
 //!
 //! Invariants
 //! - A node delivers a message at most once.
@@ -30,6 +30,6 @@ pub use chunks::Finished;
 pub use inbox::Inbox;
 pub use index::InterestIndex;
 pub use interest::{Announcer, Counts, Interest, InterestUpdate};
-pub use outbox::{BATCHES_IN_FLIGHT_MAX, Batch, Origin, Outbox, Recipient, RetainedBatch};
+pub use outbox::{BATCHES_IN_FLIGHT_MAX, Batch, Origin, Outbox, Recipient};
 pub use sender::{Outcome, Sender, Transmission};
 pub use topic::{Publication, ScopedTopic, Topic, matching, topics_in};

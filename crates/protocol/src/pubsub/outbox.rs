@@ -35,7 +35,7 @@ pub struct Origin {
 }
 
 /// The call that carries a list of [`Publication`]s in its payload. Only peers make it. The receiver forwards it to the other
-/// recipients, and the result is whether all have received it.
+/// recipients, and the result lists those that have not confirmed it. The origin sends it to them again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -48,16 +48,6 @@ pub struct Batch {
     pub settled: u64,
     /// The nodes with subscribers, all in one datacenter.
     pub recipients: Vec<Recipient>,
-}
-
-/// The call for a [`Batch`] that its origin keeps and sends again, so a recipient never skips its predecessor. The result lists the
-/// recipients that have not confirmed it. It needs [`Feature::PubSubResend`](crate::wire::Feature::PubSubResend).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-#[non_exhaustive]
-pub struct RetainedBatch {
-    /// The batch.
-    pub batch: Batch,
 }
 
 /// A node that gets a batch.
@@ -92,29 +82,12 @@ impl Origin {
 }
 
 impl Method for Batch {
-    const NAME: &'static str = "pubsub.publish";
-    const EFFECT: Effect = Effect::Command;
-    type Reply = bool;
-
-    fn rule(&self) -> Rule<'_> {
-        Rule::Admin("forwarding published messages")
-    }
-}
-
-impl Method for RetainedBatch {
     const NAME: &'static str = "pubsub.deliver";
     const EFFECT: Effect = Effect::Command;
     type Reply = BTreeSet<NodeIndex>;
 
     fn rule(&self) -> Rule<'_> {
-        self.batch.rule()
-    }
-}
-
-impl RetainedBatch {
-    /// The call for `batch`.
-    pub fn new(batch: Batch) -> Self {
-        Self { batch }
+        Rule::Admin("forwarding published messages")
     }
 }
 

@@ -129,10 +129,7 @@ fn the_wire_format_is_stable() {
         r#"{"origin":0,"update":{"boot":7,"base":1,"version":2},"recipients":[3]}"#
     );
     let batch = Call::new(&send(&mut Outbox::default(), 4, 1).unwrap());
-    let retained = Call::new(&RetainedBatch::new(send(&mut Outbox::default(), 4, 1).unwrap()));
-    assert_eq!(retained.method, "pubsub.deliver");
-    assert_eq!(retained.params, batch.params);
-    assert_eq!(batch.method, "pubsub.publish");
+    assert_eq!(batch.method, "pubsub.deliver");
     assert_eq!(
         batch.params,
         r#"{"origin":{"node":0,"boot":7,"keyspace":5},"sequence":4,"settled":3,"recipients":[{"node":1,"after":0}]}"#

@@ -57,9 +57,7 @@ pub use encoding::RecordError;
 pub(crate) use ledger::{
     Account, AccountEntry, Field, Ledger, LedgerVersion, Range, StoredRequest,
 };
-pub(crate) use lineage::{
-    ExpiredFields, ExpiryHistory, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin,
-};
+pub(crate) use lineage::{ExpiredFields, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin};
 pub(crate) use note::Note;
 pub use note::{Lock, Verdict};
 pub use paxos::{ROUNDS_MAX, RoundId, Term};

@@ -37,7 +37,7 @@ pub use script::{NoScripts, Script, ScriptEngine};
 pub use table::COMMANDS;
 
 pub use crate::types::{
-    EditAction, Edited, FieldEdit, Item, ItemStatus, Key, KeyEdit, Kind, LineageVersion, Merged,
-    Part, RankOrder, Reply, RequestId, RequestIdError, Requirement, Round, Rules, Stamp, Update,
-    elements_of, encode_collection, encode_replies, is_valid, number, portable, replacement,
+    EditAction, Edited, FieldEdit, Item, ItemStatus, Key, KeyEdit, Kind, Merged, Part, RankOrder,
+    Reply, RequestId, RequestIdError, Requirement, Round, Rules, Stamp, Update, elements_of,
+    encode_collection, encode_replies, is_valid, number, portable, replacement,
 };

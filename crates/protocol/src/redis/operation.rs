@@ -76,7 +76,7 @@ pub enum Step {
     Dump,
     /// Writes a value that is prefixed with its type tag, and sets its expiry.
     Restore(Bytes, Option<WallTime>),
-    /// A native edit. Only for nodes with `Feature::Merged`, and never in a transaction.
+    /// A native edit. Never in a transaction.
     Edit(Box<KeyEdit>),
 }
 
@@ -171,25 +171,6 @@ impl Operation {
     /// Whether the operation only deletes, so that it leaves a missing key unchanged.
     pub fn is_deletion(&self) -> bool {
         matches!(self, Self::Single(step) if step.right() == Right::Write) && self.needs_no_space()
-    }
-
-    /// Checks that a node without `Feature::RedisExpiry` can run the operation.
-    ///
-    /// # Errors
-    /// An error reply with the cause and the fix.
-    pub fn check_for_old_nodes(&self) -> Result<(), Reply> {
-        match self
-            .steps()
-            .iter()
-            .filter_map(Step::command)
-            .find(|command| !command.is_of_first_release())
-        {
-            Some(command) => Err(Reply::error(format_args!(
-                "'{}' is refused until all nodes are upgraded; `atoll status` shows their versions",
-                command.name
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// An upper bound for its encoded size.

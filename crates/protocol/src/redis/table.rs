@@ -11,10 +11,7 @@ use super::{Reply, bitmaps, entries, hashes, keys, lists, ranges, sets, sorted_s
 use crate::record::ValueType::{Hash, List, Set, SortedSet};
 use crate::topology::Right;
 
-/// How many of [`COMMANDS`] a node without `Feature::RedisExpiry` has.
-const FIRST_RELEASE: usize = 66;
-
-/// All commands. New ones must be appended.
+/// All commands.
 pub static COMMANDS: &[Command] = &[
     read("string", "get", 2, Any, strings::get),
     write("string", "set", -3, Any, strings::set),
@@ -88,7 +85,6 @@ pub static COMMANDS: &[Command] = &[
     read("sorted set", "zrangebyscore", -4, Merged, |key, args| {
         zrange(key, args, Some((Score, First)))
     }),
-    // The following commands require `Feature::RedisExpiry`.
     read("string", "getrange", 4, Any, strings::getrange),
     read("string", "substr", 4, Any, strings::getrange),
     write("string", "setrange", 4, Serial, strings::setrange),
@@ -148,11 +144,6 @@ pub static COMMANDS: &[Command] = &[
 ];
 
 impl Command {
-    /// Whether every node with Redis databases can run this command.
-    pub(super) fn is_of_first_release(&self) -> bool {
-        COMMANDS.iter().take(FIRST_RELEASE).any(|command| command.name == self.name)
-    }
-
     const fn on(self, key_arguments: KeyArguments) -> Self {
         Self { key_arguments, ..self }
     }

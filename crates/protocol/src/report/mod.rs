@@ -24,8 +24,6 @@ pub const NO_REPLY: &str = "no reply before the deadline";
 pub enum SummaryAnswer {
     /// It has answered.
     Summary(Box<NodeSummary>),
-    /// It is up, but its release has no summaries.
-    Unsupported,
     /// It has not answered in time, but is not marked down.
     Silent,
     /// Marked down, with the time since the last contact if it was ever connected.

@@ -2,7 +2,6 @@
 //!
 //! Invariants
 //! - A keyspace has at most one number.
-//! - None exists until all nodes have [`Feature::Redis`](crate::wire::Feature::Redis).
 
 use std::sync::Arc;
 
@@ -86,7 +85,7 @@ impl IfAbsent {
 }
 
 impl Edit {
-    /// Whether the edit needs [`Feature::Redis`](crate::wire::Feature::Redis).
+    /// Whether the edit changes the Redis databases.
     pub fn changes_databases(&self) -> bool {
         matches!(self, Self::Internal(InternalEdit::Database(_)))
     }

@@ -6,8 +6,6 @@
 //! - A *retiring* node is removed as soon as it holds no data.
 //! - A *shrinking* datacenter has fewer nodes with nonzero capacity than some keyspace has replicas there. It keeps the owner
 //!   tables of those replication factors, with the departing nodes in them, until every keyspace has switched to a lower factor.
-//!
-//! Invariant: nothing here exists until all nodes have [`Feature::Changes`](crate::wire::Feature::Changes).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +21,7 @@ use crate::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 /// The maximum number of unacknowledged losses kept. A further one replaces the oldest.
 const LOSSES_MAX: usize = 16;
 
-/// An edit that only nodes propose, and only when all have [`Feature::Changes`](crate::wire::Feature::Changes).
+/// An edit that only nodes propose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InternalEdit {
     /// These nodes are alive, and may become voters in this epoch.
@@ -44,12 +42,11 @@ pub enum InternalEdit {
     AcknowledgeLosses,
     /// Marks the change of node capacities in this epoch as a revert of the one before.
     MarkRevert,
-    /// Creates or revokes passwords. Needs [`Feature::Passwords`](crate::wire::Feature::Passwords), too.
+    /// Creates or revokes passwords.
     Password(PasswordEdit),
-    /// Changes the Redis databases. Needs [`Feature::Redis`](crate::wire::Feature::Redis), too.
+    /// Changes the Redis databases.
     Database(DatabaseEdit),
-    /// Changes keyspace settings other than the TTL and the record size limit. Needs
-    /// [their features](crate::wire::Feature::required_by), too.
+    /// Changes keyspace settings other than the TTL and the record size limit.  
     Settings {
         /// The keyspace.
         keyspace: KeyspaceId,

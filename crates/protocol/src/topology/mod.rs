@@ -88,7 +88,6 @@ use weight_history::Aims;
 pub use agreed::{TableEdit, TableId};
 pub use check::Addresses;
 pub use databases::{AcrossKeys, Database, DatabaseEdit, DatabaseModes, IfAbsent};
-pub(crate) use document::Part;
 pub use document::{DocumentError, difference};
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};

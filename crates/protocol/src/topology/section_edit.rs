@@ -2,8 +2,6 @@
 //!
 //! They travel as JSON in [`InternalEdit::Section`], so a new section changes neither the positional wire format nor a type that the
 //! SDK exposes.
-//!
-//! Invariant: an edit is proposed only when all nodes have its [feature](crate::wire::Feature::required_by_edit).
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;

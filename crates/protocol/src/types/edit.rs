@@ -50,9 +50,9 @@ pub enum EditAction {
     Touch(Duration),
     /// Deletes the cells of a key that shows no value, so that they can be purged.
     Sweep,
-    /// `Add` and `Touch` in one, with bounds for the sum. Only for nodes with `Feature::Version6`.
+    /// `Add` and `Touch` in one, with bounds for the sum.  
     RenewingAdd(i64, RangeInclusive<i64>, Duration),
-    /// `Fields` and `Touch` in one. Only for nodes with `Feature::Version6`.
+    /// `Fields` and `Touch` in one.  
     RenewingFields(ValueType, Vec<(Bytes, FieldEdit)>, Duration),
 }
 

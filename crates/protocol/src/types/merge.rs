@@ -21,7 +21,7 @@ use super::tallied::type_of;
 use crate::collections::sort;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, CellBody, ExpiryHistory, Lineage, Origin, Record, ValueType};
+use crate::record::{Cell, CellBody, Lineage, Origin, Record, ValueType};
 use crate::time::WallTime;
 use crate::version::Dot;
 
@@ -46,16 +46,6 @@ pub enum Update {
     Touch(WallTime),
     /// A put with the context of the record, and this expiry.
     Put(CellBody, Option<WallTime>),
-}
-
-/// The newest format of a cell's merge metadata that all nodes can read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LineageVersion {
-    /// A shorter TTL counts as a write of the value, and expired fields count as removed.
-    V1,
-    /// Expiry is distinct from writes and removals.
-    V2,
 }
 
 impl<'a> Merged<'a> {
@@ -128,13 +118,8 @@ impl<'a> Merged<'a> {
         self.record.sibling_count() > 1 && !self.record.values(now).all(|(_, cell)| is_shown(cell))
     }
 
-    /// [`update_as`](Self::update_as) in the format that every release reads.
-    pub fn update(&self, key: &Key) -> Update {
-        self.update_as(key, LineageVersion::V1)
-    }
-
     /// The update that stores `key`, which was built from [`cell`](Self::cell).
-    pub fn update_as(&self, key: &Key, version: LineageVersion) -> Update {
+    pub fn update(&self, key: &Key) -> Update {
         assert!(!self.record.is_serial(), "a serial key is written by its proposer");
         debug_assert!(!self.record.is_mergeable(), "a key with data types is written by a round");
         let Cell { expires_at, body, .. } = key.to_cell();
@@ -143,15 +128,14 @@ impl<'a> Merged<'a> {
         let before = self.cell.expires_at.unwrap_or(WallTime::MAX);
         let after = expires_at.unwrap_or(WallTime::MAX);
         // A touch (an in-place TTL extension) is lost to any write that replaces the cell. So write a copy of the value instead,
-        // if the format lets a merge distinguish that copy from a new value.
-        let touches = is_lww || version == LineageVersion::V1;
+        // unless the keyspace is `lww`, where a merge cannot distinguish that copy from a new value.
         // Skip a deletion only if no sibling holds data. Expired data counts, because another region may have renewed it.
         let is_deleted =
             |cell: &Cell| cell.body.is_deletion() && cell.body.lineage().history.expired.is_empty();
         match key.written() {
             Written::Nothing if after == before => return Update::None,
             Written::Nothing
-                if after > before && touches && !seeded_bug(Mutant::LongerTtlRewrites) =>
+                if after > before && is_lww && !seeded_bug(Mutant::LongerTtlRewrites) =>
             {
                 return Update::Touch(after);
             }
@@ -168,9 +152,6 @@ impl<'a> Merged<'a> {
         lineage.history.is_native = lineage.history.copy_of.is_some()
             && (matches!(self.cell.body, CellBody::Value(_))
                 || self.cell.body.lineage().history.is_native);
-        if version == LineageVersion::V1 {
-            lineage.history = ExpiryHistory::default();
-        }
         match lineage.history.copy_of {
             None if is_lww => Update::Put(body, expires_at),
             _ => Update::Put(body.or_lineage(&lineage), expires_at),

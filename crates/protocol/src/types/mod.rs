@@ -30,7 +30,7 @@ pub(crate) mod tests;
 
 pub use edit::{EditAction, Edited, FieldEdit, KeyEdit};
 pub use key::{Key, Stamp};
-pub use merge::{LineageVersion, Merged, Update, portable};
+pub use merge::{Merged, Update, portable};
 pub use part::{Part, RankOrder};
 pub use reply::{Item, ItemStatus, Reply, encode_replies};
 pub use request_id::{RequestHorizon, RequestId, RequestIdError};

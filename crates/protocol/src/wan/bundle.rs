@@ -13,7 +13,7 @@ use crate::frame::{Frame, FrameHeader, HEADER_BYTES};
 use crate::ids::Epoch;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
-/// The frame kind of a bundle. Only for peers with [`Feature::Wan`](crate::wire::Feature::Wan).
+/// The frame kind of a bundle.
 pub const BUNDLE_KIND: u8 = 6;
 
 /// The maximum size of a body before compression.

@@ -67,12 +67,11 @@ impl Traffic {
     pub fn of_request(request: &PeerRequest, deadline: MonoTime) -> Self {
         let keyspace = match request {
             PeerRequest::Read { keyspace, .. }
-            | PeerRequest::TracedRead { keyspace, .. }
             | PeerRequest::Repair { keyspace, .. }
             | PeerRequest::Extend { keyspace, .. }
             | PeerRequest::Propose { keyspace, .. } => *keyspace,
             PeerRequest::Range(range) => range.keyspace,
-            PeerRequest::Forward { request, .. } | PeerRequest::TracedForward { request, .. } => {
+            PeerRequest::Forward { request, .. } => {
                 KeyspaceId(xxh3_64(request.keyspace.as_str().as_bytes()))
             }
             PeerRequest::Tree(_) | PeerRequest::Handoff(_) => {

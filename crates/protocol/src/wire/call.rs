@@ -1,7 +1,7 @@
 //! Administrative calls: a method name with JSON parameters, and a JSON result.
 //!
 //! A node replies with `Call` and the result, with `Failed`, or with `Changed` and a rejection. An unknown method fails with
-//! [`ErrorCode::Unsupported`](super::ErrorCode::Unsupported), so a new method needs no feature bit.
+//! [`ErrorCode::Unsupported`](super::ErrorCode::Unsupported).
 //!
 //! Invariants
 //! - Results ignore unknown members, so a report can gain one.
@@ -10,7 +10,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Feature, Rule};
+use super::Rule;
 use crate::codec::CodecError;
 use crate::ids::Name;
 
@@ -29,8 +29,6 @@ pub trait Method: Serialize + DeserializeOwned + Send + Sync + 'static {
 
 /// A method that runs on every node. The node that receives the call authorizes it, and gathers the results.
 pub trait NodeMethod: Method<Reply = Vec<NodeReply<Self::Report>>> {
-    /// The feature that a peer needs to be called.
-    const FEATURE: Feature = Feature::Extensions;
     /// The result of one node.
     type Report: Serialize + DeserializeOwned + Send;
 }

@@ -20,7 +20,7 @@ pub struct ClusterClaim {
     /// The features of its release. They are sent in the reply message, not in this payload.
     #[serde(skip)]
     pub features: Features,
-    /// The features that a node needs to read its topology.
+    /// The version of its cluster.
     pub required: Features,
     /// Whether it lacks links to a majority of the voters.
     pub is_isolated: bool,
@@ -62,7 +62,7 @@ impl ClusterClaim {
         Self {
             ancestry: topology.ancestry(),
             features: Features::OWN,
-            required: Features::required_by(topology),
+            required: topology.cluster_version().features(),
             is_isolated: reached <= voters.len() / 2,
             directory: Some(directory),
             founders: founders.filter_map(|member| Some(member.directory?.id)).collect(),
@@ -81,7 +81,7 @@ impl ClusterClaim {
         Ok(Self {
             ancestry,
             features,
-            required: Features::NONE,
+            required: Features::default(),
             is_isolated: false,
             directory: None,
             founders: Vec::new(),

@@ -4,7 +4,7 @@
 //!
 //! Invariants
 //! - A message without extensions has the bytes of wire format 1.
-//! - A node is sent extensions only if it has [`Feature::Extensions`], and a client only if its request accepts them.
+//! - A client is sent extensions only if its request accepts them.
 //! - Tags and error codes are never reused.
 
 use std::num::{NonZeroU32, NonZeroU64};
@@ -12,7 +12,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Envelope, ErrorCode, Feature, Features, Message};
+use super::{Envelope, ErrorCode, Message};
 use crate::codec::{self, CodecError};
 use crate::frame::Frame;
 use crate::ids::{DcIndex, Epoch, NodeIndex, OperationId};
@@ -94,7 +94,7 @@ pub struct Extensions {
     pub is_renewal: bool,
     /// On a client's request: it is one half of a read-then-write operation, which admission control treats as a unit.
     pub is_step: bool,
-    /// On an acknowledgement or a vote: more operations with the same outcome. Only for nodes with [`Feature::GroupedAcks`].
+    /// On an acknowledgement or a vote: more operations with the same outcome.
     pub other_operations: Option<Box<[OperationId]>>,
     /// On an addition or edit: the session's context for the key. The edit applies to a value that includes those writes.
     pub session: Option<Box<[u8]>>,
@@ -313,22 +313,9 @@ fn put_encoded<T: Serialize>(
 }
 
 impl<M: Message> Extended<M> {
-    /// The form of `message` that a node with `features` can decode. For a node without extensions, the trace context is embedded
-    /// where a variant allows that, and other extensions are dropped.
-    ///
-    /// # Panics
-    /// If that would drop a critical extension.
-    #[inline]
-    pub fn for_receiver(message: M, extensions: Extensions, features: Features) -> Self {
-        if features.has(Feature::Extensions) {
-            return Self { message, extensions };
-        }
-        assert!(!extensions.has_critical(), "the sender checks the receiver's features first");
-        let message = match extensions.trace {
-            Some(trace) if features.has(Feature::Traces) => message.embed_trace(trace),
-            _ => message,
-        };
-        message.into()
+    /// `message` with `extensions`.
+    pub fn new(message: M, extensions: Extensions) -> Self {
+        Self { message, extensions }
     }
 
     /// Borrows the message.

@@ -1,14 +1,13 @@
 //! The first message on a peer link, and the rule for whether two nodes may exchange anything else.
 //!
-//! It is sent as a call without a reply. Releases up to 0.1.1 answer it with an error, and announce their features in their
-//! introduction instead.
+//! It is sent as a call without a reply. Releases up to 0.1.1 send none, and answer it with an error.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Call, Features, PeerRequest, to_json};
 use crate::ids::{Epoch, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::topology::{Ancestry, Topology};
+use crate::topology::{Ancestry, ClusterVersion, Topology};
 
 /// A node's cluster and release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,9 +15,9 @@ use crate::topology::{Ancestry, Topology};
 pub struct Hello {
     /// Identifies its topology.
     pub ancestry: Ancestry,
-    /// The features of its release.
+    /// The cluster version that its release supports.
     pub features: Features,
-    /// The features that the members of its cluster need.
+    /// The version of its cluster.
     pub required: Features,
     /// Its index in its topology. A name gets a new index when it is removed and added again.
     pub index: Option<NodeIndex>,
@@ -53,7 +52,7 @@ pub enum Growth {
 pub enum Incompatible {
     /// They belong to different clusters with the same name.
     OtherCluster,
-    /// The peer cannot read this node's topology.
+    /// The peer lacks the version of this cluster, or [`ClusterVersion::PEER_MIN`].
     PeerTooOld,
     /// This node cannot read the peer's topology.
     SelfTooOld,
@@ -65,19 +64,19 @@ impl Hello {
 
     /// The message of a node with `topology` and `features`.
     pub fn new(topology: &Topology, features: Features) -> Self {
-        let (ancestry, required) = (topology.ancestry(), Features::required_by(topology));
+        let (ancestry, required) = (topology.ancestry(), topology.cluster_version().features());
         let has_grown = topology.node_indices().any(|node| topology.member(node).added.is_some());
         let growth = if has_grown { Growth::Grown } else { Growth::None };
-        Self { ancestry, required, growth, ..Self::of_older_release(ancestry.epoch, features) }
+        Self { ancestry, features, required, growth, ..Self::unsent(ancestry.epoch) }
     }
 
-    /// A substitute hello for a peer whose release sends none.
-    pub fn of_older_release(epoch: Epoch, features: Features) -> Self {
+    /// All that is known of a peer at `epoch` whose release sends no hello.
+    pub fn unsent(epoch: Epoch) -> Self {
         let ancestry = Ancestry { epoch, id: None };
         Self {
             ancestry,
-            features,
-            required: Features::NONE,
+            features: Features::default(),
+            required: Features::default(),
             index: None,
             is_founding: false,
             growth: Growth::None,
@@ -100,12 +99,14 @@ impl Hello {
     /// Checks that the sender may work with `peer`.
     ///
     /// # Errors
-    /// The nodes belong to different clusters, or one lacks a required feature. The cluster is compared first, so that the
+    /// The nodes belong to different clusters, or one is too old. The cluster is compared first, so that the
     /// requirements of another cluster cannot take a node out of service.
     pub fn check(&self, peer: &Self) -> Result<(), Incompatible> {
+        let is_recent = peer.features.includes(self.required)
+            && peer.features.includes(ClusterVersion::PEER_MIN.features());
         if self.ancestry.conflicts_with(peer.ancestry) && !seeded_bug(Mutant::ClusterIdIgnored) {
             Err(Incompatible::OtherCluster)
-        } else if !peer.features.includes(self.required) && !seeded_bug(Mutant::OldPeerAdmitted) {
+        } else if !is_recent && !seeded_bug(Mutant::OldPeerAdmitted) {
             Err(Incompatible::PeerTooOld)
         } else if !self.features.includes(peer.required) {
             Err(Incompatible::SelfTooOld)

@@ -10,7 +10,7 @@
 //!                       node → node     PeerNotice (no reply)
 //! ```
 //!
-//! The five enums are frozen. The protocol grows through [`Extensions`] and [`methods`], which need [`Feature::Extensions`].
+//! The five enums are frozen. The protocol grows through [`Extensions`] and [`methods`].
 //!
 //! Invariants
 //! - No message identifies its sender: identity comes from the certificate.
@@ -48,7 +48,7 @@ pub use claim::{ClusterClaim, ClusterMismatch};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};
 pub use extensions::{Extended, Extensions, WanGossip};
 pub use hello::{Growth, Hello, Incompatible};
-pub use introduction::{Feature, Features, Introduction};
+pub use introduction::{Features, Introduction};
 // A glob export is safe here: `released` is frozen, so it gains no items that could become public by accident.
 pub use released::*;
 pub use view_update::ViewUpdate;
@@ -114,15 +114,9 @@ pub trait Message: Serialize + DeserializeOwned {
         extensions::decode(meta)
     }
 
-    /// Separates the trace context from a variant that embeds one.
+    /// Takes the trace context out of a serial request, which has a field for it.
     fn extract_trace(self) -> (Self, Option<TraceContext>) {
         (self, None)
-    }
-
-    /// Converts to the variant that embeds `trace`, if there is one.
-    #[must_use]
-    fn embed_trace(self, _trace: TraceContext) -> Self {
-        self
     }
 }
 
@@ -161,8 +155,8 @@ pub fn from_frame<M: Message>(frame: &Frame) -> Result<M, CodecError> {
     Ok(decode_meta::<M>(frame)?.refuse_critical()?.message)
 }
 
-/// Decodes a message with its extensions, and converts a `Traced…` variant to the plain one. The caller takes the critical extensions
-/// that it implements, and then calls [`Extended::refuse_critical`].
+/// Decodes a message with its extensions. The caller takes the critical extensions that it implements, and then calls
+/// [`Extended::refuse_critical`].
 ///
 /// # Errors
 /// [`CodecError`] if the meta part is not such a message, or has an unknown critical extension.

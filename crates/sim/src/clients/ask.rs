@@ -99,16 +99,13 @@ impl Client {
         }
         self.requests += 1;
         let trace = TraceContext::begin(TraceId(self.requests.into()));
-        let request = match request {
-            Request::Get(get) if self.is_traced => &Request::TracedGet(trace, get.clone()),
-            Request::Put(put) if self.is_traced => &Request::TracedPut(trace, put.clone()),
-            _ => request,
-        };
+        let is_traced = self.is_traced && matches!(request, Request::Get(_) | Request::Put(_));
         let envelope =
             Envelope { request: self.requests, epoch: Epoch(1), budget: Some(self.deadline) };
         let patience = self.env.mono().after(self.deadline + GRACE);
         let mut request: Extended<&Request> = Extended::from(request);
         request.extensions = extensions;
+        request.extensions.trace = is_traced.then_some(trace);
         let frame: Frame = request.to_frame(payload, envelope).ok()?;
         let answered = self.env.until(patience, exchange_frame(&*link, frame));
         let answered = answered.await.flatten();

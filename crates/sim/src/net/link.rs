@@ -162,9 +162,7 @@ fn may_arrive_twice(frame: &Frame) -> bool {
         Some(Kind::PeerNotice | Kind::PeerReply) => true,
         Some(Kind::PeerRequest) => !matches!(
             wire::from_frame::<PeerRequest>(frame),
-            Ok(PeerRequest::Forward { .. }
-                | PeerRequest::TracedForward { .. }
-                | PeerRequest::Propose { .. })
+            Ok(PeerRequest::Forward { .. } | PeerRequest::Propose { .. })
         ),
         None if frame.kind == BUNDLE_KIND => Bundle::from_frame(frame.clone())
             .is_ok_and(|bundle| bundle.header.channel == Some(Channel::Background)),

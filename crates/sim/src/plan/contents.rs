@@ -83,7 +83,7 @@ impl Plan {
             (PERIODIC, knobs.periodic_ms.is_some()),
             (TINY_DISKS, knobs.disk_bytes < Knobs::plain(0).disk_bytes),
             (PURGES, knobs.purge_after_ms.is_some()),
-            (MIXED, !knobs.old_nodes.is_empty()),
+            (MIXED, knobs.is_upgrading()),
             (LARGE_CLUSTER, knobs.small_nodes_max.is_some()),
             (FULL_INDEXES, knobs.key_index_bytes.is_some()),
             (SKEWED_CLOCKS, knobs.skew_ms.iter().any(|skew| skew.unsigned_abs() > 50)),

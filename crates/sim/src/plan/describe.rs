@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::{DirectoryPart, DiskCalls, Fault, FaultKind, OldNode, Plan, Shape, Tier};
+use super::{DirectoryPart, DiskCalls, Fault, FaultKind, OldNode, Plan, Release, Shape, Tier};
 
 impl Plan {
     /// The features, and one line for each old node, load and fault.
@@ -20,6 +20,11 @@ impl Plan {
         });
         let features = format!("  features: {}", self.features().join(" "));
         std::iter::once(features)
+            .chain(
+                self.knobs
+                    .cluster_version
+                    .map(|version| format!("  starts at cluster version {version}")),
+            )
             .chain(old_nodes)
             .chain(overload)
             .chain(flood)
@@ -83,7 +88,7 @@ impl Display for Shape {
 
 impl Display for OldNode {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "  n{} runs {}", self.node, self.release)?;
+        write!(f, "  n{} runs {}", self.node, Release::Previous)?;
         self.upgrade_ms
             .map_or(Ok(()), |at_ms| write!(f, " until its first start after {}", seconds(at_ms)))?;
         self.rollback_ms

@@ -17,13 +17,15 @@ mod release;
 mod wan;
 mod witness;
 
+use atoll_protocol::topology::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
 pub use draw::features::*;
 pub use file::{FailureFile, FileError};
 pub use overload::{Bottleneck, Flood, Overload};
-pub use release::{OldNode, Release};
+pub use release::OldNode;
+pub(crate) use release::Release;
 pub use wan::WanLinks;
 
 /// A whole run.
@@ -116,9 +118,12 @@ pub struct Knobs {
     pub skew_ms: Vec<i64>,
     /// Drift of each node's clocks in parts per million.
     pub drift_ppm: Vec<i32>,
-    /// The founders that start with an older release.
+    /// The founders that start with the previous release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_nodes: Vec<OldNode>,
+    /// The version at which the cluster starts, as if an older release had written its data; `None` is the newest of its nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_version: Option<ClusterVersion>,
     /// The rate and load of the links between datacenters; `None` is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wan: Option<WanLinks>,
@@ -259,7 +264,7 @@ pub struct DataFeatures {
     pub transaction_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
-    /// The number of clients that use counters in a keyspace with data types. They need `d5bae545` or later on all nodes.
+    /// The number of clients that use counters in a keyspace with data types.  They need cluster version 5.
     pub counter_clients: u32,
     /// The number of messages that each node publishes in one burst; 0 disables the publish and subscribe workload.
     pub publish_burst: u32,

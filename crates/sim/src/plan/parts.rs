@@ -108,6 +108,7 @@ impl Knobs {
             disk_bytes: ROOMY_DISK_BYTES,
             skew_ms: vec![0; usize::from(nodes)],
             old_nodes: Vec::new(),
+            cluster_version: None,
             wan: None,
             overload: None,
             applications: false,

@@ -1,18 +1,12 @@
-//! Makes a node treat frames as its release would, and reports those that the release cannot decode (I36).
-//!
-//! An old node runs the current code with fewer features. That code would answer and send probes that the release does not have, so
-//! their message is erased: the receiver rejects it as malformed, and the sender falls back to the older protocol.
+//! Reports frames that their receiver cannot decode (I36), and a finalization that no operator has asked for (I46).
 
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::Kind;
 
 use super::Recorder;
-use crate::check::releases::{
-    DECODABLE, SDK_REQUEST_IDS, describe, has_ignored_payload, is_after_fifth, is_probe, needs_wan,
-    required_by,
-};
+use crate::check::releases::{DECODABLE, SDK_REQUEST_IDS, describe, has_extensions, is_known};
 use crate::plan::Release;
 
 /// The name of the invariant.
@@ -36,30 +30,10 @@ impl Recorder {
     }
 
     /// Checks a frame from a peer that arrives at `node`, which runs `release`.
-    pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &mut Frame) {
-        if release == Release::First {
-            // The first release has a fixed topology. Hide later epochs, which the current code would fetch.
-            frame.epoch = Epoch(1);
+    pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &Frame) {
+        if release == Release::Previous && !is_known(frame) {
+            self.report_undecodable(&format!("node {} runs {release} and", node.0), frame);
         }
-        if release < Release::Eighth && has_ignored_payload(frame) {
-            frame.payload.clear();
-        }
-        let is_erased = frame.meta.is_empty();
-        let is_known = match release {
-            Release::Current => true,
-            Release::Fourth | Release::Fifth if required_by(frame) > Release::Sixth => false,
-            Release::Fifth => !is_after_fifth(frame),
-            Release::Fourth => !needs_wan(frame) && !is_after_fifth(frame),
-            _ => false,
-        };
-        if is_known || is_erased || required_by(frame) <= release {
-            return;
-        }
-        if is_probe(frame) {
-            frame.meta.clear();
-            return self.reach("probe rejected by an older release");
-        }
-        self.report_undecodable(&format!("node {} runs {release} and", node.0), frame);
     }
 
     /// Adds a frame from a bundle to the trace.
@@ -70,15 +44,11 @@ impl Recorder {
         });
     }
 
-    /// Checks a frame that a node of `release` sends.
-    pub(super) fn send_as(&self, release: Release, frame: &mut Frame) {
-        if Kind::from_byte(frame.kind) == Some(Kind::Reply) {
-            // Of the simulated clients, only the SDK accepts extensions, so replies to the others must not contain any.
-            if frame.request < SDK_REQUEST_IDS && required_by(frame) > Release::Third {
-                self.report_undecodable("a released client", frame);
-            }
-        } else if release != Release::Current && is_probe(frame) && required_by(frame) > release {
-            frame.meta.clear();
+    /// Checks a frame that a node sends. Of the simulated clients, only the SDK accepts extensions.
+    pub(super) fn check_sent(&self, frame: &Frame) {
+        let is_reply = Kind::from_byte(frame.kind) == Some(Kind::Reply);
+        if is_reply && frame.request < SDK_REQUEST_IDS && has_extensions(frame) {
+            self.report_undecodable("a client that accepts no extensions", frame);
         }
     }
 
@@ -87,12 +57,7 @@ impl Recorder {
         let is_first =
             self.state().history.findings.iter().all(|found| found.invariant != DECODABLE);
         if is_first {
-            let detail = format!(
-                "{receiver} was sent {}, which needs {}",
-                describe(frame),
-                required_by(frame)
-            );
-            self.find(DECODABLE, detail);
+            self.find(DECODABLE, format!("{receiver} was sent {}", describe(frame)));
         }
     }
 }

@@ -176,12 +176,8 @@ impl LinkWatch {
     }
 
     pub(super) fn on_request_received(&self, request: &PeerRequest, frame: &Frame) {
-        let is_forwarded = matches!(
-            request,
-            PeerRequest::Forward { .. }
-                | PeerRequest::TracedForward { .. }
-                | PeerRequest::Propose { .. }
-        );
+        let is_forwarded =
+            matches!(request, PeerRequest::Forward { .. } | PeerRequest::Propose { .. });
         if !is_forwarded || frame.epoch <= self.watch.lock().sample.epoch {
             return;
         }
@@ -201,7 +197,7 @@ impl LinkWatch {
                 .recent_pause()
                 .filter(|paused| self.opened < *paused)
                 .map(|_| Sent::FetchAfterPause),
-            PeerRequest::Read { .. } | PeerRequest::TracedRead { .. } => {
+            PeerRequest::Read { .. } => {
                 let Sample { is_full, epoch, .. } = self.watch.lock().sample;
                 if is_full && frame.epoch > epoch {
                     self.recorder.reach("get planned with an unstored topology");
@@ -238,7 +234,7 @@ impl LinkWatch {
     pub(super) fn on_notice_received(&self, notice: &PeerNotice, frame: &Frame) {
         match notice {
             PeerNotice::Gossip(gossip) => self.on_gossip(gossip, (frame.epoch, frame.request)),
-            PeerNotice::Apply { operation, .. } | PeerNotice::TracedApply { operation, .. } => {
+            PeerNotice::Apply { operation, .. } => {
                 let watch = &mut *self.watch.lock();
                 watch.outdated.extend((frame.epoch < watch.sample.epoch).then_some(*operation));
             }

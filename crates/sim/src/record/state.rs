@@ -48,7 +48,7 @@ pub struct State {
     pub(crate) pubsub: MessageLog,
     /// What scans, feeds and backups have shown of the keyspaces whose keys are not in the history.
     pub(crate) snapshots: BTreeMap<Name, Vec<Snapshot>>,
-    /// The founders of a cluster that started with older releases, and whose upgrade must therefore stay reversible. The list is
+    /// The founders of a cluster that started during an upgrade, whose upgrade must therefore stay reversible. The list is
     /// cleared when an operator tries to finalize the upgrade.
     pub(crate) reversible: Vec<NodeIndex>,
     /// The cluster version that the initial nodes may reach without an operator.

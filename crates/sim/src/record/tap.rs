@@ -103,9 +103,7 @@ impl TapLink {
     fn on_received(&self, frame: &Frame) {
         let key = match Kind::from_byte(frame.kind) {
             Some(Kind::Request) => match wire::from_frame(frame) {
-                Ok(Request::Put(put) | Request::TracedPut(_, put)) => {
-                    self.recorder.key_named(put.keyspace.as_str(), &put.key)
-                }
+                Ok(Request::Put(put)) => self.recorder.key_named(put.keyspace.as_str(), &put.key),
                 Ok(request) => {
                     self.watch.lock().on_client_request(&request, frame);
                     self.commands.lock().on_request(frame.request, request);
@@ -116,10 +114,9 @@ impl TapLink {
             Some(Kind::PeerRequest) => match wire::from_frame(frame)
                 .inspect(|request| self.watch.lock().on_request_received(request, frame))
             {
-                Ok(
-                    PeerRequest::Forward { request, .. }
-                    | PeerRequest::TracedForward { request, .. },
-                ) => self.recorder.key_named(request.keyspace.as_str(), &request.key),
+                Ok(PeerRequest::Forward { request, .. }) => {
+                    self.recorder.key_named(request.keyspace.as_str(), &request.key)
+                }
                 Ok(PeerRequest::Topology) => {
                     let request = wire::from_extended_frame::<PeerRequest>(frame).ok();
                     let known = request.and_then(|request| request.extensions.known_topology);
@@ -264,8 +261,7 @@ impl TapLink {
     fn on_notice(&self, notice: PeerNotice, frame: &Frame) {
         self.watch.lock().on_notice_sent(&notice, frame);
         match notice {
-            PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to }
-            | PeerNotice::TracedApply { operation, coordinator, keyspace, key, relay_to, .. } => {
+            PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to } => {
                 let Some(id) = self.recorder.sight_bytes(keyspace, &key, &frame.payload) else {
                     return;
                 };
@@ -333,8 +329,8 @@ impl Link for TapLink {
         self.inner.remote()
     }
 
-    fn send(&self, mut frame: Frame) -> Result<(), SendFailure> {
-        self.recorder.send_as(self.release, &mut frame);
+    fn send(&self, frame: Frame) -> Result<(), SendFailure> {
+        self.recorder.check_sent(&frame);
         self.on_sent(&frame);
         self.inner.send(frame.clone())?;
         if self.protocol() == Protocol::Peer {
@@ -372,7 +368,7 @@ impl Link for TapLink {
                 return None;
             };
             if self.protocol() == Protocol::Peer {
-                self.recorder.receive_as(self.node, self.release, &mut frame);
+                self.recorder.receive_as(self.node, self.release, &frame);
             }
             self.on_received(&frame);
             self.damage_piece(&mut frame);

@@ -15,7 +15,6 @@ use super::visitor::READ_DEADLINE;
 use crate::clients;
 use crate::exec::{ClockSetting, Owner, ProcessId};
 use crate::net::Dial;
-use crate::plan::Release;
 use crate::world::World;
 
 /// The attempts in the final checks before a node counts as unresponsive.
@@ -55,8 +54,7 @@ impl Admin {
             + workload.data.quota_values
             + workload.data.resident_pause_ms
             == 0
-            && !world.plan().has_churn()
-            && world.plan().knobs.all_run_at_least(Release::Sixth);
+            && !world.plan().has_churn();
         Some((
             Self { env, dial, prng, link: None, requests: 0, sees_all, budget: READ_DEADLINE },
             owner,

@@ -15,6 +15,7 @@ use atoll_node::store::replica::StoredKey;
 use atoll_protocol::change::Reason;
 use atoll_protocol::ids::{KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::topology::{KeyspaceEdit, KeyspaceSettings};
 use atoll_protocol::wire::methods::{AlterKeyspace, GetKeyspaceSettings};
 use atoll_protocol::wire::{Call, Reply, Request, from_json};
@@ -27,7 +28,6 @@ use super::passwords::Rotation;
 use super::recreation::Recreation;
 use super::visitor::PATIENCE;
 use crate::check::keyspaces::Deposit;
-use crate::plan::Release;
 use crate::record::Recorder;
 use crate::world::World;
 
@@ -83,8 +83,6 @@ struct Alterer {
     admin: Admin,
     recorder: Recorder,
     nodes: usize,
-    /// Whether all nodes support extended settings from the start.
-    sets_comments: bool,
     kept: Keyspace,
     erased: Keyspace,
     limit: Possible<u32>,
@@ -106,7 +104,6 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         admin,
         recorder: world.recorder.clone(),
         nodes: world.members().len(),
-        sets_comments: world.plan().knobs.all_run_at_least(Release::Sixth),
         kept: define("altered")?,
         erased: define("erased")?,
         limit: Possible::new(LIMITS[0]),
@@ -116,7 +113,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         holdings: BTreeMap::new(),
     };
     let recreates =
-        count > 1 && count % 2 == 1 && world.plan().knobs.all_run_at_least(Release::Tenth);
+        count > 1 && count % 2 == 1 && world.plan().knobs.founding_version() >= ClusterVersion::V5;
     let mut recreation = define("recreated").filter(|_| recreates).map(|definition| Recreation {
         definition,
         recorder: world.recorder.clone(),
@@ -147,9 +144,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         alterer.check_erased().await;
         alterer.check_kept().await;
         alterer.passwords.check(&mut alterer.admin, alterer.nodes, &alterer.recorder).await;
-        if alterer.sets_comments {
-            alterer.check_comments().await;
-        }
+        alterer.check_comments().await;
         *shared.lock() = Stage::Checked;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
@@ -226,12 +221,9 @@ impl Alterer {
         }
     }
 
-    /// Builds a request that sets the keyspace's record size limit. With `sets_comments`, it atomically sets the matching comment.
+    /// Builds a request that sets the keyspace's record size limit, and atomically the matching comment.
     fn set_limit(&self, limit: u32) -> Request {
         let keyspace = self.kept.name.clone();
-        if !self.sets_comments {
-            return Request::ChangeKeyspace { keyspace, edit: KeyspaceEdit::RecordBytesMax(limit) };
-        }
         let mut alter = AlterKeyspace::new(keyspace, KeyspaceSettings::default());
         alter.settings.record_bytes_max = Some(limit);
         alter.settings.comment = Some(comment_for(limit).unwrap_or_default().to_owned());

@@ -226,11 +226,7 @@ impl Admin {
             _ => None,
         });
         let named: Vec<Name> = named.collect();
-        let request = if edits.iter().any(Edit::scales) {
-            Request::EditTopologyWithScaling(edits)
-        } else {
-            Request::EditTopology(edits)
-        };
+        let request = Request::EditTopologyWithScaling(edits);
         match self.ask(node, &request, Bytes::new()).await {
             Some((Reply::Topology, document)) => {
                 let topology = Topology::from_document(&document).map_err(|_| Applied::Unknown)?;

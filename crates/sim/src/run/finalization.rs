@@ -9,20 +9,20 @@ use super::admin::Admin;
 use super::epochs::RETRY_DELAY;
 use super::recovery::{Operator, wait_for};
 use super::visitor::await_connected;
-use crate::plan::{Plan, Release};
+use crate::plan::Plan;
 use crate::record::Recorder;
 use crate::world::World;
 
 /// Whether the operator may finalize the upgrade while faults are active. That requires that no older release can come back,
 /// either through a rollback or on a lost machine that returns.
 pub(super) fn may_finalize_under_faults(plan: &Plan) -> bool {
-    plan.workload.lost_machines == 0
+    (plan.workload.lost_machines == 0 || plan.knobs.old_nodes.is_empty())
         && plan.knobs.old_nodes.iter().all(|old| old.rollback_ms.is_none())
 }
 
-/// Tries to finalize a healed cluster that had older releases. That must succeed if all nodes support the latest cluster version.
+/// Tries to finalize a healed cluster that started during an upgrade. That must succeed if all nodes support the latest cluster version.
 pub(super) fn finish_upgrade(world: &mut World) {
-    if world.plan().knobs.old_nodes.is_empty() {
+    if !world.plan().knobs.is_upgrading() {
         return;
     }
     let is_upgraded = world.is_upgraded();
@@ -47,7 +47,7 @@ pub(super) fn reach_version(world: &mut World, version: ClusterVersion) {
         return;
     }
     world.recorder.reach("upgrade completed for a check");
-    world.upgrade_older_than(Release::Current);
+    world.upgrade_all();
     world.heal();
     if await_connected(world) {
         finish_upgrade(world);

@@ -1,6 +1,6 @@
-//! An administrator who tries to use new features while some nodes run older releases.
+//! An administrator who changes the cluster during an upgrade, and then finalizes it.
 //!
-//! The cluster may accept or refuse each request. Either way, no node may be sent what it cannot decode (I36).
+//! No node may be sent what it cannot decode (I36).
 
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ use crate::world::World;
 /// Attempts to use each feature in a run.
 const ATTEMPTS: u32 = 4;
 
-/// Starts the administrator if the plan has old nodes. Its requests are spread over `span`.
+/// Starts the administrator if the plan starts during an upgrade. Its requests are spread over `span`.
 pub(super) fn try_new_features(world: &World, span: Duration) {
     // Also skip plans with an incident, which needs a cluster without other administrators.
-    if world.plan().knobs.old_nodes.is_empty() || world.plan().workload.incident.is_some() {
+    if !world.plan().knobs.is_upgrading() || world.plan().workload.incident.is_some() {
         return;
     }
     let Some((mut admin, owner)) = Admin::new(world) else { return };

@@ -19,7 +19,6 @@ use super::incidents::{begin_incident, end_incident};
 use super::recovery::{Doing, check_health};
 use crate::clients::{self, Client, Control, Draw};
 use crate::history::{Final, Key, KeyId, Outcome};
-use crate::plan::Release;
 use crate::world::World;
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
@@ -90,8 +89,6 @@ pub(super) fn execute(world: &mut World) {
     let resting = world.tasks();
     let steady = start_steady(world);
     let done = &safety(world, &keys);
-    // Upgrade nodes of the first release, which lacks the scans and topology changes that the following checks need.
-    world.upgrade_older_than(Release::Second);
     if !end_incident(world, &done.incident) {
         return;
     }
@@ -156,13 +153,10 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let founding = if world.plan().shape.nodes() == 1 { FOUNDING_WAIT } else { Duration::ZERO };
     let settled = world.exec.now().after(Duration::from_secs(2) + founding);
     world.run_until(settled, |_| false);
-    // Wait for the first committed topology change before any upgrade. Until then, a cluster founded by release `297eb6ba` or
-    // later cannot be told from a new one.
-    if (ClusterVersion::V2..ClusterVersion::LATEST).contains(&world.plan().knobs.founding_version())
-    {
-        let is_founded = |world: &World| {
-            world.topologies().iter().all(|topology| topology.cluster_id().is_some())
-        };
+    // Wait for the first committed topology change before any upgrade. Until then, the cluster cannot be told from a new one.
+    if world.plan().knobs.is_upgrading() {
+        let is_founded =
+            |world: &World| world.topologies().iter().all(|topology| topology.has_known_voters());
         world.run_until(settled.after(WARM_UP), is_founded).then_some(())?;
     }
     let view = view.lock().take()?;
@@ -244,7 +238,7 @@ pub(super) fn start_clients(world: &World, keys: &[KeyId]) -> (Control, Draw) {
         let Some((mut client, _)) = new_client(world, deadline) else { continue };
         client.sloppy_per_mille = workload.sloppy_per_mille;
         client.pipelined_gets = workload.data.pipelined_gets;
-        client.is_traced = number.is_multiple_of(2) && !world.plan().knobs.old_nodes.is_empty();
+        client.is_traced = number.is_multiple_of(2) && world.plan().knobs.is_upgrading();
         if number < workload.sessions {
             client.begin_session();
         }

@@ -10,7 +10,7 @@ use super::rest::{HEALING, HEALING_STEP};
 use super::visitor::{READ_DEADLINE, new_client};
 use crate::check::available::has_time;
 use crate::net::WAN_QUEUE;
-use crate::plan::{Plan, Release, WanLinks};
+use crate::plan::{Plan, WanLinks};
 use crate::record::HINTS_POLLED;
 use crate::world::World;
 
@@ -88,9 +88,7 @@ fn congested_from(plan: &Plan, links: &WanLinks) -> Option<u64> {
     let workload = &plan.workload;
     let queued_round_trip = Duration::from_millis(plan.shape.rtt_ms) + 2 * WAN_QUEUE;
     let deadline = Duration::from_millis(workload.deadline_ms).min(READ_DEADLINE);
-    // With older releases, which have no flow control, the links count as congested from the start.
-    let has_room = plan.knobs.all_run_at_least(Release::Sixth)
-        && plan.knobs.flood.is_none()
+    let has_room = plan.knobs.flood.is_none()
         && workload.value_bytes <= SMALL_VALUE_BYTES
         && has_time(deadline, queued_round_trip);
     if has_room { links.slow_ms.clone().next() } else { Some(0) }
@@ -105,9 +103,7 @@ pub(super) fn check_drains(world: &mut World, load: &Load) {
     // A lost machine that returns after its removal never connects.
     let is_back =
         if world.plan().workload.lost_machines > 0 { World::all_up } else { World::is_connected };
-    // Skip the check if any node started with an older release, because those have no flow control.
-    while world.plan().knobs.all_run_at_least(Release::Sixth)
-        && !(is_back(world) && world.hinted_by_members() == 0 && world.reported_lag() < DRAINED_LAG)
+    while !(is_back(world) && world.hinted_by_members() == 0 && world.reported_lag() < DRAINED_LAG)
     {
         if world.exec.now() >= end {
             let detail = format!(

@@ -68,6 +68,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no follow-up puts", |plan| plan.workload.mix.follow = 0),
         ("no read-modify-writes", |plan| plan.workload.mix.modify = 0),
         ("no reads", |plan| plan.workload.mix.get = 0),
+        ("the latest cluster version", |plan| plan.knobs.cluster_version = None),
     ];
     for (what, change) in changes {
         search.try_change(what, &change);

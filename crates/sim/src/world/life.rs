@@ -26,7 +26,7 @@ const ADDED_AGAIN: &str = "added to the cluster again";
 impl World {
     /// Starts every node within a second.
     pub fn boot_all(&mut self) {
-        if !self.plan.knobs.old_nodes.is_empty() {
+        if self.plan.knobs.is_upgrading() {
             self.recorder.state().founding_version = Some(self.plan.knobs.founding_version());
             self.recorder.state().reversible = self.topology.node_indices().collect();
         }

@@ -67,8 +67,6 @@ pub(super) struct Member {
     pub(super) release: Release,
     /// The release that the node will run after its next start.
     pub(super) installed: Release,
-    /// Features that are disabled at the node's next start.
-    pub(super) withheld: Features,
 }
 
 /// A second process with the identity of a node.
@@ -99,12 +97,11 @@ impl Member {
             copy: DiskCopy::None,
             release: Release::Current,
             installed: Release::Current,
-            withheld: Features::NONE,
         }
     }
 
     pub(super) fn features(&self) -> Features {
-        Features(self.release.features().0 & !self.withheld.0)
+        self.release.cluster_version().features()
     }
 
     pub(super) fn is_up(&self) -> bool {

@@ -173,7 +173,7 @@ impl World {
             let process = exec.add_process(clock, prng("process"));
             let disk = SimDisk::new(prng("disk"), plan.knobs.disk_bytes);
             let old = plan.knobs.old_nodes.iter().find(|old| usize::from(old.node) == number);
-            let release = old.map_or(Release::Current, |old| old.release);
+            let release = old.map_or(Release::Current, |_| Release::Previous);
             Member { release, installed: release, ..Member::new(process, own, disk) }
         });
         let commands = Arc::default();

@@ -12,7 +12,7 @@ use atoll_prng::Prng;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Feature, SuspicionState};
+use atoll_protocol::wire::SuspicionState;
 use parking_lot::Mutex;
 
 use super::World;
@@ -191,8 +191,6 @@ impl World {
         self.recorder.state().pubsub.subscribers.push(subscription);
         let open = self.channels.open.clone();
         open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: false });
-        // Check for missed messages (I56) only if there are no old nodes, because older releases skip a batch that arrives late.
-        let is_judged = self.plan.knobs.old_nodes.is_empty();
         let run = async move {
             let listen = async {
                 let start = client.exec.now();
@@ -202,7 +200,7 @@ impl World {
                     client.recorder.state().pubsub.subscribers.get_mut(index)
                 {
                     subscription.judged_from =
-                        (is_judged && now.since(start) < SLOW_SUBSCRIPTION).then_some(now);
+                        (now.since(start) < SLOW_SUBSCRIPTION).then_some(now);
                 }
                 open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: true });
                 client.receive(&subscriber, index).await;
@@ -221,10 +219,7 @@ impl World {
     }
 
     fn channel_client(&self, number: usize) -> Option<Client> {
-        let member = self
-            .nodes
-            .get(number)
-            .filter(|member| member.release.features().has(Feature::PubSub))?;
+        let member = self.nodes.get(number)?;
         let (owner, node) = member.life.as_ref().filter(|(_, node)| !node.is_removed())?;
         let host = node.gateway_host();
         Some(Client {

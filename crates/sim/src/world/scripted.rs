@@ -138,7 +138,6 @@ impl Peer {
                 PeerReply::Introduced { introduction, verdict: Verdict::Unknown }
             }
             PeerRequest::Probe => PeerReply::Noted,
-            PeerRequest::Features => PeerReply::Features(Vec::new()),
             _ => return None,
         };
         self.send(id, &reply)

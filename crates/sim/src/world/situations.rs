@@ -11,7 +11,6 @@ use atoll_protocol::topology::Topology;
 
 use super::World;
 use super::member::Member;
-use crate::plan::Release;
 use crate::record::Sample;
 
 /// Clocks agree if they differ by less than this: more than any drift, and less than a correction.
@@ -29,9 +28,6 @@ impl World {
             self.recorder.note_sample(member.own.0, sample(member, node, &topology));
             if self.exec.is_paused(member.process) {
                 self.recorder.note_paused(member.own.0);
-            }
-            if member.release == Release::First && topology.voters() == [member.own.0] {
-                self.recorder.reach("first release is the only voter");
             }
             if member.damaged_files > 0 && topology.factor_changes().next().is_some() {
                 self.recorder.reach("factors change during a salvage");

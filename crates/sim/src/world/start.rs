@@ -27,7 +27,7 @@ use super::scripts::BoundedAddition;
 use super::{World, shape};
 use crate::disk::SimDisk;
 use crate::exec::Owner;
-use crate::plan::{Audit, FaultKind, Healers, Knobs, Plan, Release};
+use crate::plan::{Audit, FaultKind, Healers, Knobs, Plan};
 use crate::record::TapTransport;
 
 /// The write rate limit of background work. A unit of work is a few hundred KiB, so pauses last milliseconds.
@@ -60,11 +60,7 @@ impl World {
         let data = self.open_data(own.0, disk, env)?;
         let is_first_start = !self.recorder.state().history.incarnations.contains_key(&own.0);
         let founders = self.plan.shape.nodes();
-        if is_first_start
-            && founders > 1
-            && own.0.0 < founders
-            && member.release >= Release::Seventh
-        {
+        if is_first_start && founders > 1 && own.0.0 < founders {
             data.meta.store_first_start(FirstStart::NewCluster)?;
         }
         let (identity, _) = shape::identity_of(&self.topology, own.0).expect("a node of the plan");
@@ -158,6 +154,8 @@ impl World {
 /// The sizes at which the plan's nodes switch code paths.
 pub(super) fn thresholds(plan @ Plan { knobs, seed, .. }: &Plan) -> Thresholds {
     let mut thresholds = Thresholds::DEFAULT;
+    thresholds.founding_version_max =
+        knobs.cluster_version.unwrap_or(thresholds.founding_version_max);
     if let Some(nodes) = knobs.small_nodes_max {
         thresholds.small_nodes_max = nodes.into();
         // One or two silent peers are then enough to abridge gossip.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::wire::Features;
 
 use super::{Command, World};
 use crate::plan::Release;
@@ -12,10 +11,9 @@ impl World {
     /// Schedules the installations of the plan, counting from now.
     pub(super) fn schedule_upgrades(&self) {
         for old in &self.plan.knobs.old_nodes {
-            for (at_ms, release) in [
-                (old.upgrade_ms, Release::Current),
-                (old.rollback_ms, old.release.max(Release::Sixth)),
-            ] {
+            for (at_ms, release) in
+                [(old.upgrade_ms, Release::Current), (old.rollback_ms, Release::Previous)]
+            {
                 let Some(at_ms) = at_ms else { continue };
                 self.later(
                     Duration::from_millis(at_ms),
@@ -28,13 +26,6 @@ impl World {
     pub(crate) fn install(&mut self, number: usize, release: Release) {
         if let Some(member) = self.nodes.get_mut(number) {
             member.installed = release;
-        }
-    }
-
-    /// Disables `features` from a node's next start, to model the current release in a cluster that runs a future release.
-    pub(crate) fn withhold(&mut self, number: usize, features: Features) {
-        if let Some(member) = self.nodes.get_mut(number) {
-            member.withheld = features;
         }
     }
 
@@ -63,10 +54,10 @@ impl World {
         }
     }
 
-    /// Upgrades and restarts the nodes that run a release older than `oldest`.
-    pub(crate) fn upgrade_older_than(&mut self, oldest: Release) {
+    /// Upgrades and restarts the nodes that run an older release.
+    pub(crate) fn upgrade_all(&mut self) {
         for number in 0..self.nodes.len() {
-            if self.nodes.get(number).is_some_and(|member| member.release < oldest) {
+            if self.nodes.get(number).is_some_and(|member| member.release < Release::Current) {
                 self.install(number, Release::Current);
                 self.stop(number);
             }

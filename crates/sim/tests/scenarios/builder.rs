@@ -6,10 +6,11 @@
 use std::ops::{Range, RangeInclusive};
 
 use atoll_protocol::quorum::Level;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_sim::check::{account, permitted_losses};
 use atoll_sim::history::{History, Op, OpKind, Outcome};
 use atoll_sim::plan::{
-    DcShape, Fault, FaultKind, Incident, Knobs, Mix, OldNode, Plan, Release, Shape, Tier, Workload,
+    DcShape, Fault, FaultKind, Incident, Knobs, Mix, OldNode, Plan, Shape, Tier, Workload,
 };
 use atoll_sim::run::{Drill, Report, Trace, run, run_drill};
 
@@ -208,9 +209,15 @@ impl Scenario {
         self
     }
 
-    /// `node` runs `release`, and is upgraded with a clean restart at `upgrade_ms`.
-    pub(crate) fn old_node(mut self, node: u16, release: Release, upgrade_ms: Option<u64>) -> Self {
-        self.plan.knobs.old_nodes.push(OldNode::new(node, release, upgrade_ms));
+    /// The cluster starts at this cluster version.
+    pub(crate) fn at_version(mut self, version: u32) -> Self {
+        self.plan.knobs.cluster_version = Some(ClusterVersion(version));
+        self
+    }
+
+    /// `node` runs the previous release, and is upgraded with a clean restart at `upgrade_ms`.
+    pub(crate) fn old_node(mut self, node: u16, upgrade_ms: Option<u64>) -> Self {
+        self.plan.knobs.old_nodes.push(OldNode { node, upgrade_ms, rollback_ms: None });
         match upgrade_ms {
             Some(at_ms) => self.at(at_ms, FaultKind::Stop { node }),
             None => self,

@@ -29,6 +29,7 @@ fn quiet(seed: u64) -> Plan {
             second_faults: None,
             small_nodes_max: None,
             old_nodes: Vec::new(),
+            cluster_version: None,
             wan: None,
             overload: None,
             applications: false,

@@ -1,6 +1,5 @@
 //! Counters that every datacenter can write (I65 to I69).
 
-use atoll_sim::plan::Release;
 use atoll_sim::run::Drill;
 
 use crate::builder::{SavedPlan, Scenario};
@@ -50,8 +49,8 @@ fn tallies_stay_small_through_restarts_and_moves() {
 
 #[test]
 #[ignore = "slow"]
-fn a_mixed_cluster_refuses_the_setting() {
-    Scenario::nodes(3).old_node(2, Release::Ninth, None).seeds(1..=1).drill(Drill::EarlyDataTypes);
+fn version_4_refuses_a_merged_keyspace() {
+    Scenario::nodes(3).at_version(4).seeds(1..=1).drill(Drill::EarlyDataTypes);
 }
 
 #[test]
@@ -85,7 +84,7 @@ fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
 /// In this plan, a node starts from a restored disk during a partition, and receives `ZINCRBY`.
 #[test]
 #[ignore = "slow"]
-fn a_node_accepts_additions_before_it_knows_the_releases_of_its_peers() {
+fn a_node_accepts_additions_before_it_has_met_its_peers() {
     SavedPlan::load(include_str!("unmet_peers.json")).reproduces([
         "older copy restored",
         "Redis write on a replaced disk before all peers were met",

@@ -1,6 +1,6 @@
 //! Outages that clients must not notice, and incidents that an operator must get out of.
 
-use atoll_sim::plan::{DirectoryPart, FaultKind, Incident, Release};
+use atoll_sim::plan::{DirectoryPart, FaultKind, Incident};
 
 use crate::builder::Scenario;
 use crate::trouble::kill;
@@ -70,13 +70,12 @@ fn an_emptied_founder_rejoins() {
         .nothing_was_lost();
 }
 
-/// The new node has never connected to the initial node that is down, and must learn its features from the other nodes.
-/// The cluster is upgraded but not finalized, so its version implies none.
+/// The new node has never connected to the initial node that is down.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_joins_while_a_founder_is_down_answers_scans() {
     Scenario::nodes(3)
-        .old_node(0, Release::Sixth, Some(500))
+        .at_version(1)
         .a_node_joins_late()
         .during(12_000..30_000, kill(2))
         .seeds(1..=2)

@@ -1,6 +1,5 @@
 //! Reinstalled founders, releases that are too old, and growth to three datacenters (I46 to I49).
 
-use atoll_sim::plan::Release;
 use atoll_sim::run::Drill;
 
 use crate::builder::{SavedPlan, Scenario};
@@ -25,6 +24,14 @@ fn an_emptied_node_with_an_old_release_is_refused() {
 }
 
 #[test]
+fn empty_founders_wait_for_a_peer_that_is_too_old() {
+    cluster(3)
+        .at_version(6)
+        .drill(Drill::EmptyFoundersBesideOldRelease)
+        .all_had(&["node upgraded"]);
+}
+
+#[test]
 fn a_node_that_cannot_read_the_topology_serves_no_client() {
     cluster(3).drill(Drill::UnreadableTopology);
 }
@@ -32,10 +39,7 @@ fn a_node_that_cannot_read_the_topology_serves_no_client() {
 #[test]
 #[ignore = "slow"]
 fn voters_spread_over_three_datacenters_once_finalized() {
-    cluster(2)
-        .old_node(1, Release::Sixth, None)
-        .drill(Drill::FirstDatacenterLost)
-        .all_had(&["upgrade finalized"]);
+    cluster(2).at_version(1).drill(Drill::FirstDatacenterLost).all_had(&["upgrade finalized"]);
     cluster(2).drill(Drill::FirstDatacenterLost);
 }
 

@@ -1,6 +1,6 @@
 //! Publish and subscribe across datacenters.
 
-use atoll_sim::plan::{FaultKind, Release, WanLinks};
+use atoll_sim::plan::{FaultKind, WanLinks};
 
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill};
@@ -83,17 +83,11 @@ fn messages_wait_for_a_slow_link_and_cross_once() {
 
 #[test]
 #[ignore = "slow"]
-fn an_older_node_is_left_out_until_it_is_upgraded() {
+fn messages_arrive_during_a_rolling_upgrade() {
     two_datacenters()
-        .old_node(0, Release::Fifth, None)
-        .old_node(2, Release::Fifth, Some(3_000))
+        .old_node(0, None)
+        .old_node(2, Some(3_000))
         .run()
         .all_had(&["node upgraded"])
         .all_had(&DELIVERED);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_node_that_cannot_relay_subscriptions_gets_them_directly() {
-    two_datacenters().old_node(2, Release::Sixth, None).run().all_had(&DELIVERED);
 }

@@ -297,14 +297,6 @@ fn hints_that_expire_after_a_move_count_as_lag() {
         .reproduces(["missed write followed up after a move"]);
 }
 
-/// A simulated node of the first release began epoch 2 as the only voter (I36).
-#[test]
-#[ignore = "slow"]
-fn the_first_release_decides_no_topology() {
-    SavedPlan::load(include_str!("topology_requested_from_first_release.json"))
-        .reproduces(["first release is the only voter"]);
-}
-
 /// A node that reached six new nodes, and none of the old ones, kept coordinating writes (I39).
 #[test]
 #[ignore = "slow"]

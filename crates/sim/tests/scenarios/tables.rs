@@ -1,6 +1,5 @@
 //! Keyspaces with more than three replicas, around moves and finalization (I50).
 
-use atoll_sim::plan::Release;
 use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
@@ -18,8 +17,8 @@ fn a_new_factor_needs_the_voters() {
 #[test]
 #[ignore = "slow"]
 fn finalization_keeps_the_table_of_a_keyspace_that_only_an_isolated_node_knows() {
-    (0..5)
-        .fold(cluster(), |cluster, node| cluster.old_node(node, Release::Seventh, None))
+    cluster()
+        .at_version(2)
         .drill(Drill::KeyspaceDuringFinalization)
         .all_had(&["keyspace created without the voters"]);
 }

@@ -12,7 +12,6 @@ use atoll_protocol::wire::Introduction;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::Clocks;
-use crate::cluster::features::is_absent;
 use crate::cluster::net::Peers;
 use crate::cluster::state::{Cluster, Impairment};
 use crate::mutants::{Mutant, seeded_bug};
@@ -158,7 +157,9 @@ impl ClockComparison {
     /// Whether there is no other clock to compare with.
     fn is_alone(&self) -> bool {
         let topology = &self.cluster.view().topology;
-        self.cluster.others().all(|peer| is_absent(topology, peer))
+        self.cluster
+            .others()
+            .all(|peer| topology.member(peer).never_came() || topology.is_lost(peer))
     }
 
     /// Updates the conditions for wrong clocks.

@@ -11,7 +11,6 @@ use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::Feature;
 use futures_util::future::join;
 
 use super::Membership;
@@ -27,8 +26,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 impl Membership {
     pub(super) async fn contact_removed_founders(self) {
-        let is_enabled = self.env.features().has(Feature::Finalization)
-            && !seeded_bug(Mutant::RemovedFounderNotContacted);
+        let is_enabled = !seeded_bug(Mutant::RemovedFounderNotContacted);
         let mut aliases = BTreeSet::new();
         loop {
             let topology = self.cluster.view().topology.clone();

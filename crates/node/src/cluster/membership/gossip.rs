@@ -11,12 +11,11 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wan::{Traffic, UNMET_DEMAND};
-use atoll_protocol::wire::{Envelope, Extended, Extensions, Feature, PeerNotice, WanGossip};
+use atoll_protocol::wire::{Envelope, Extended, Extensions, PeerNotice, WanGossip};
 use bytes::Bytes;
 
 use super::Membership;
 use super::abridge::{sample, witnesses};
-use crate::cluster::features::Party;
 use crate::cluster::net::{LinkId, silence_digest};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -100,11 +99,10 @@ impl Gossiper {
         wan.demands = demands;
         let mut extensions = Extensions::NONE;
         extensions.wan = (wan != WanGossip::default()).then(|| Box::new(wan));
-        extensions.is_impaired = cluster.health.is_impaired()
-            && peers.supports(Party::Cluster, Feature::Health).is_yes()
-            && !seeded_bug(Mutant::ImpairmentNotGossiped);
+        extensions.is_impaired =
+            cluster.health.is_impaired() && !seeded_bug(Mutant::ImpairmentNotGossiped);
         let gossip = view.gossip(*boot, silent.to_vec());
-        let full = Extended::for_receiver(gossip, extensions, cluster.features.common());
+        let full = Extended::new(gossip, extensions);
         let mut abridged = Extended::from(view.gossip(*boot, Vec::new()));
         abridged.extensions = full.extensions.clone();
         abridged.extensions.silence_digest = Some(silence_digest(silent));
@@ -173,8 +171,7 @@ impl Worker for Gossiper {
         self.rests_until =
             env.mono().after(env.thresholds().batching_pause(topology.node_indices().count()));
         for peer in topology.node_indices().filter(|&peer| peer != cluster.own()) {
-            let is_abridged = witnesses.as_ref().is_some_and(|all| !all.contains(&peer))
-                && peers.supports(Party::Link(peer), Feature::LargeClusters).is_yes();
+            let is_abridged = witnesses.as_ref().is_some_and(|all| !all.contains(&peer));
             let (local, remote) =
                 if is_abridged { (&local_abridged, &remote_abridged) } else { (&local, &remote) };
             let notice = if !peers.has_receipts(peer) {

@@ -21,7 +21,7 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{PeerProgress, Traffic};
-use atoll_protocol::wire::{Envelope, Extended, Feature, Features, PeerNotice};
+use atoll_protocol::wire::{Envelope, Extended, Features, PeerNotice};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -33,7 +33,6 @@ use super::latency::ReadLatency;
 use super::rpc::{Calls, LinkId};
 use super::wan::Wan;
 use super::{Link, LinkClose, SendFailure};
-use crate::cluster::features::{FeatureTable, Party, Support};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::runtime::per_node::PerNode;
@@ -51,7 +50,6 @@ pub struct Peers {
     /// The number of peer links that were accepted or dialled.
     links_opened: AtomicU64,
     pub(super) calls: Calls,
-    features: Arc<FeatureTable>,
     pub(crate) wan: Wan,
     pub(super) slots: PerNode<Slot>,
     /// Returns this node's storage sequence number, which every notice carries.
@@ -99,8 +97,6 @@ pub(super) struct OpenLink {
     pub(super) id: LinkId,
     pub(super) link: Arc<dyn Link>,
     pub(super) boot: Option<u64>,
-    /// The peer's features, once it has sent its handshake message.
-    features: Option<Features>,
     pub(super) trial: Trial,
     pub(super) adopted: MonoTime,
     /// When a frame last arrived on this link while its certificate was outdated (`renewal`).
@@ -191,16 +187,9 @@ impl Peers {
             latest_epoch,
             links_opened: AtomicU64::new(0),
             calls,
-            features: Arc::default(),
             slots,
             sequence: Box::new(sequence),
         }
-    }
-
-    /// Shares the cluster's table of features.
-    pub(crate) fn with_features(self, features: Arc<FeatureTable>) -> Self {
-        features.set_own(self.env.features());
-        Self { features, ..self }
     }
 
     /// Smoothed round-trip time to `peer`, if it is connected.
@@ -277,8 +266,7 @@ impl Peers {
     }
 
     /// The envelope for a notice. Notices get no reply, so the request ID field carries the sender's storage sequence number
-    /// instead. Peers thereby learn the sequence number behind every acknowledged or minted write. Nodes built from commit
-    /// `3dc9da8` ignore it.
+    /// instead. Peers thereby learn the sequence number behind every acknowledged or minted write.
     pub fn envelope_of_notice(&self) -> Envelope {
         Envelope { request: (self.sequence)(), epoch: self.epoch(), budget: None }
     }
@@ -317,14 +305,13 @@ impl Peers {
         if state.links.is_empty() {
             state.since = self.env.mono();
             state.was_connected = WasConnected::Once;
-            self.features.on_connected(peer);
         }
         state.was_tried = true;
         let is_known = state.links.iter().any(|open| open.boot.is_some() && !open.link.is_closed());
         let trial = if is_known { Trial::Open } else { Trial::Over };
         let adopted = self.env.mono();
         let position = state.links.partition_point(|open| open.id < id);
-        let open = OpenLink { id, link, boot: None, features: None, trial, adopted, used: None };
+        let open = OpenLink { id, link, boot: None, trial, adopted, used: None };
         state.links.insert(position, open);
         drop(state);
         slot.changed.notify_waiters();
@@ -346,23 +333,6 @@ impl Peers {
         greeting
     }
 
-    /// Records the features that `peer` has announced in its handshake on `link`.
-    pub(crate) fn learn_features(&self, peer: NodeIndex, link: LinkId, features: Features) {
-        let mut state = self.slots[peer].state.write();
-        if let Some(open) = state.links.iter_mut().find(|open| open.id == link) {
-            open.features = Some(features);
-        }
-    }
-
-    /// Whether `party` supports `feature`. `cluster::features` has the rules.
-    pub(crate) fn supports(&self, party: Party, feature: Feature) -> Support {
-        let announced = match party {
-            Party::Link(peer) | Party::Node(peer) => self.with_newest(peer, |open| open.features),
-            Party::Cluster => None,
-        };
-        self.features.answer(party, announced.flatten(), feature)
-    }
-
     /// Forgets a broken link and fails the calls on it.
     pub fn drop_link(&self, peer: NodeIndex, id: LinkId, why: &str) -> AfterDrop {
         let slot = &self.slots[peer];
@@ -380,7 +350,6 @@ impl Peers {
         let after = if state.links.is_empty() {
             state.since = self.env.mono();
             self.wan.announcements.forget(peer);
-            self.features.on_disconnected(peer);
             AfterDrop::Disconnected
         } else if (is_unused && !seeded_bug(Mutant::UnusedLinkFailsPuts))
             || state.has_replaced(id, self.env.mono())

@@ -49,8 +49,6 @@ pub enum CallError {
 pub(crate) enum InvokeError {
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("its release does not support this request")]
-    Unsupported,
     #[error("{0}")]
     Failed(Failure),
     #[error("it answered something else")]

@@ -19,7 +19,6 @@ use atoll_protocol::topology::Topology;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::features::FeatureTable;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
 
@@ -64,7 +63,6 @@ pub struct Cluster {
     change: Mutex<()>,
     /// Whether the stored keyspaces may differ from the published ones. Written under `change`.
     in_doubt: AtomicBool,
-    pub(crate) features: Arc<FeatureTable>,
     seals: Seals,
     /// The epoch in which this node was removed, according to a peer; 0 if none has reported a removal.
     removed_in: AtomicU64,
@@ -90,8 +88,6 @@ impl Cluster {
         let documents = Documents::default();
         documents.remember(&view.load());
         let (change, in_doubt) = (Mutex::new(()), AtomicBool::default());
-        let features = Arc::<FeatureTable>::default();
-        features.set_members(own, view.load().topology.clone());
         Self {
             own,
             own_dc,
@@ -105,7 +101,6 @@ impl Cluster {
             unstored: ArcSwapOption::empty(),
             change,
             in_doubt,
-            features,
             seals,
             removed_in: AtomicU64::default(),
             unreadable: AtomicU64::default(),
@@ -380,7 +375,6 @@ impl Cluster {
     }
 
     fn replace_view(&self, view: &Arc<View>) {
-        self.features.set_members(self.own, view.topology.clone());
         let before = self.view.swap(view.clone());
         if before.placement_version() != view.placement_version() {
             self.replaced.lock().push(before);

@@ -167,11 +167,6 @@ impl View {
         &self.encoded.document
     }
 
-    /// Whether the topology is too large for older releases, although the upgrade is not finalized.
-    pub(crate) fn prevents_rollback(&self) -> bool {
-        self.topology.prevents_rollback(self.document().len())
-    }
-
     /// The cached [`Topology::digest`] of this view's topology.
     pub fn topology_digest(&self) -> u64 {
         self.encoded.digest

@@ -2,8 +2,7 @@
 //!
 //! 1. The command is planned for the current topology. Nodes that it declares lost must not answer (`probe.rs`).
 //! 2. The voters decide on the whole plan, and only if the topology is still that one. Otherwise it is planned again.
-//! 3. The first live voter takes the steps that follow once data has moved (`finish.rs`). So does a repeated command, which is how a
-//!    cluster with older releases gets there.
+//! 3. The first live voter takes the steps that follow once data has moved (`finish.rs`). So does a repeated command.
 //!
 //! Invariant: a command that is rejected has changed nothing.
 
@@ -16,7 +15,7 @@ use atoll_protocol::change::{self, Change, Plan, Reason, Rejection, Removal};
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
-use atoll_protocol::wire::{ChangeReport, Feature};
+use atoll_protocol::wire::ChangeReport;
 
 use crate::cluster::state::View;
 use crate::control::topology::{ChangeError, Epochs};
@@ -90,11 +89,10 @@ impl Changes {
         let mut silent: Vec<NodeIndex> = Vec::new();
         loop {
             let view = cluster.view();
-            let mut plan = plan(&view)?;
+            let plan = plan(&view)?;
             if plan.edits.is_empty() {
                 return Ok((plan, view.topology.clone()));
             }
-            self.check_releases(&mut plan)?;
             if plan.lost.iter().any(|node| !silent.contains(node)) {
                 self.check_silent(&view, &plan.lost, deadline).await?;
                 silent = plan.lost;
@@ -105,25 +103,6 @@ impl Changes {
                 Err(ChangeError::Overtaken) if env.mono() < deadline => {}
                 Err(error) => return Err(error),
             }
-        }
-    }
-
-    /// Checks that all nodes support `plan`, and drops optional edits that older releases do not.
-    fn check_releases(&self, plan: &mut Plan) -> Result<(), Rejection> {
-        let needed = [
-            (plan.edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),
-            (plan.edits.iter().any(Edit::changes_passwords), Feature::Passwords),
-            (plan.edits.iter().any(Edit::changes_databases), Feature::Redis),
-            (plan.edits.iter().any(Edit::scales), Feature::Scaling),
-            (plan.edits.iter().any(Edit::moves_data), Feature::Moves),
-            (true, Feature::Epochs),
-        ];
-        for (_, feature) in needed.into_iter().filter(|(is_needed, _)| *is_needed) {
-            self.deps.cluster.features.require(feature, &plan.edits)?;
-        }
-        match self.deps.cluster.features.require(Feature::Changes, &plan.edits) {
-            Err(rejection) if !plan.restrict_to_released() => Err(rejection.into()),
-            _ => Ok(()),
         }
     }
 

@@ -6,11 +6,10 @@ use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Feature, PeerReply, PeerRequest};
+use atoll_protocol::wire::{PeerReply, PeerRequest};
 use futures_util::future::join;
 
 use super::{Changes, names};
-use crate::cluster::features::Party;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -66,10 +65,7 @@ impl Changes {
     ) -> bool {
         let Deps { env, cluster, peers, .. } = &self.deps;
         let can_probe = |other: &NodeIndex| {
-            *other != cluster.own()
-                && !lost.contains(other)
-                && self.deps.lives(*other)
-                && peers.supports(Party::Node(*other), Feature::Changes).is_yes()
+            *other != cluster.own() && !lost.contains(other) && self.deps.lives(*other)
         };
         let mut witnesses: Vec<NodeIndex> =
             view.topology.node_indices().filter(can_probe).collect();

@@ -132,8 +132,8 @@ impl Moves {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        let Inner { deps, repair, receiving, .. } = &*self.inner;
-        let (transfer, progress) = (Transfer::fastest(&deps.peers, from), &receiving.progress);
+        let Inner { repair, receiving, .. } = &*self.inner;
+        let (transfer, progress) = (Transfer::Bulk, &receiving.progress);
         repair.catch_up_by(CatchUp { peer: from, transfer, urgency, progress }, trees).await
     }
 

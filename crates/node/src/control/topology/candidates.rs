@@ -6,11 +6,9 @@ use std::time::Duration;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::DirectoryVersion;
-use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Epochs;
-use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
 use crate::runtime::join::join_all;
@@ -27,7 +25,6 @@ pub(crate) struct MayVote {
 
 impl PeerMethod for MayVote {
     const NAME: &'static str = "topology.may_vote";
-    const FEATURE: Feature = Feature::Version6;
     type Reply = bool;
 }
 
@@ -41,7 +38,7 @@ impl Epochs {
             && !conditions.has(ConditionKind::DiskStalled)
     }
 
-    /// The `candidates` that do not confirm that they could vote. For an older release, its last report counts.
+    /// The `candidates` that do not confirm that they could vote.
     pub(super) async fn unable_to_vote(
         &self,
         candidates: &[(NodeIndex, DirectoryVersion)],
@@ -52,10 +49,8 @@ impl Epochs {
             let question = MayVote { directory };
             let is_able = if node == cluster.own() {
                 self.could_vote(&question)
-            } else if peers.supports(Party::Node(node), MayVote::FEATURE).is_yes() {
-                matches!(peers.invoke(node, &question, deadline).await, Ok(true))
             } else {
-                self.inner.directory.serves(node)
+                matches!(peers.invoke(node, &question, deadline).await, Ok(true))
             };
             (!is_able).then_some(node)
         });

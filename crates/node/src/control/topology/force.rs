@@ -49,8 +49,7 @@ impl Epochs {
         if let Some(accepted) = self.accepted_by_others_than(lost, &newest, deadline).await
             && let Ok(decided) = env.blocking(move || before.after_accepted(&accepted.edits)).await
         {
-            let gone: Vec<_> = lost.iter().map(|node| Edit::Lose { node: node.clone() }).collect();
-            newest = Arc::new(self.check_decided(decided, &gone).await?);
+            newest = Arc::new(decided);
         }
         let directories = self.inner.directory.directories();
         let mut left = directories.clone();

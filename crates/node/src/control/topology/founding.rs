@@ -4,42 +4,58 @@
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::{ClusterVersion, Edit, SectionEdit, Topology};
+use atoll_protocol::wire::Features;
+use atoll_protocol::wire::Invalid;
 use atoll_protocol::wire::methods::UpgradeStatus;
-use atoll_protocol::wire::{Feature, Features};
 
 use super::tables::keep_only;
 use super::{Epochs, Inner};
-use crate::cluster::features::{Party, Support};
+use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Epochs {
     /// Whether this node and all peers that it has heard of are founding the cluster.
     pub(crate) fn is_founding(&self, topology: &Topology) -> bool {
         let Inner { deps, directory, hellos, .. } = &*self.inner;
-        if seeded_bug(Mutant::FirstDecisionFinalizes) {
-            return deps.cluster.features.require(Feature::Finalization, &[]).is_ok();
-        }
-        let is_new = |node| match hellos.lock().get(&node).copied() {
-            Some(hello) => hello.is_founding,
-            None => deps.peers.supports(Party::Node(node), Feature::Finalization) != Support::No,
-        };
-        deps.env.features().has(Feature::Finalization)
-            && directory.is_founding()
-            && topology.node_indices().filter(|node| *node != deps.cluster.own()).all(is_new)
+        let is_new = |node| hellos.lock().get(&node).is_none_or(|hello| hello.is_founding);
+        let mut others = topology.node_indices().filter(|node| *node != deps.cluster.own());
+        (directory.is_founding() && others.all(is_new))
+            || seeded_bug(Mutant::FirstDecisionFinalizes)
     }
 
-    /// The edits that finalize a new cluster, at the newest version that all known founders support.
+    /// The version of a new cluster: the newest that all known founders support.
+    pub(crate) fn founding_version(&self) -> ClusterVersion {
+        let Inner { deps: Deps { env, .. }, hellos, .. } = &*self.inner;
+        let own = env.features().cluster_version().min(env.thresholds().founding_version_max);
+        hellos.lock().values().map(|hello| hello.features.cluster_version()).fold(own, Ord::min)
+    }
+
+    /// The edits that finalize a new cluster.
     pub(super) fn founding_edits(&self) -> Vec<Edit> {
-        let Inner { deps, hellos, .. } = &*self.inner;
-        let mut features: Vec<_> = hellos.lock().values().map(|hello| hello.features).collect();
-        features.extend(deps.cluster.features.known().into_iter().map(|(_, features)| features));
-        let common = features.into_iter().fold(deps.env.features(), Features::common);
-        let version = common.cluster_version().max(ClusterVersion::V2);
-        let mut edits = vec![SectionEdit::Finalize { version }.to_edit()];
+        let (version, mut edits) = (self.founding_version(), Vec::new());
+        if version >= ClusterVersion::V2 {
+            edits.push(SectionEdit::Finalize { version }.to_edit());
+        }
         if version >= ClusterVersion::V3 {
-            edits.extend(keep_only(deps.cluster.view().tables_in_use().clone()));
+            edits.extend(keep_only(self.inner.deps.cluster.view().tables_in_use().clone()));
         }
         edits
+    }
+
+    /// Checks that the cluster has `version`, which `operation` needs, or is new and gets it with its first decision.
+    pub(crate) fn require_version(
+        &self,
+        topology: &Topology,
+        version: ClusterVersion,
+        operation: &str,
+    ) -> Result<(), Invalid> {
+        let is_new = || !topology.has_known_voters() && self.is_founding(topology);
+        match topology.require_version(version, operation) {
+            Err(refusal) if !is_new() || self.founding_version() < version => {
+                Err(Invalid::Keyspace { detail: refusal.to_string() })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether all voters have sent a hello since this node started. Until then, one of them may not be new.
@@ -53,10 +69,7 @@ impl Epochs {
         let member = |node| Some((topology.node(node)?.name.clone(), self.supported_version(node)));
         let mut status = UpgradeStatus::new(topology, topology.node_indices().filter_map(member));
         status.is_founding = self.is_founding(topology);
-        let deps = &self.inner.deps;
-        status.latest = deps.env.features().cluster_version().max(ClusterVersion::V2);
-        status.rollback_blocker = (deps.cluster.view().prevents_rollback() && !status.is_finalized())
-            .then(|| "a change that had blocked the cluster has made the topology too large for older releases".to_owned());
+        status.latest = self.inner.deps.env.features().cluster_version();
         status
     }
 

@@ -9,8 +9,8 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::topology::{Edit, Refusal, SectionEdit, TableEdit, TableId, Topology};
-use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::methods::GetTablesInUse;
 
 use super::{ChangeError, Epochs};
@@ -94,7 +94,7 @@ impl Epochs {
         // The first decision of a new cluster drops unused tables without asking the members, so rely only on those that it
         // keeps.
         let is_founding = topology.epoch() == Epoch(1)
-            && self.inner.deps.env.features().has(Feature::LargeClusters)
+            && self.founding_version() >= ClusterVersion::V3
             && self.is_founding(topology);
         let is_open = |table: &TableId| {
             if is_founding {

@@ -112,13 +112,9 @@ impl Directory {
         {
             self.await_change(RETRY_DELAY).await;
         }
-        let transfer = |node| match self.inner.others.standing(node) {
-            ServingState::Serving if deps.lives(node) => {
-                Transfer::fastest(&self.inner.deps.peers, node)
-            }
-            _ => Transfer::Records,
-        };
-        self.inner.repair.refill(transfer, progress).await;
+        let is_source =
+            |node| self.inner.others.standing(node) == ServingState::Serving && deps.lives(node);
+        self.inner.repair.refill(is_source, progress).await;
     }
 
     async fn begin_filling(&self) {
@@ -171,8 +167,8 @@ impl Directory {
             // Start each peer at a different partition, so that they do not all send the same records.
             let first = trees.len() * position / nodes;
             trees.rotate_left(first);
-            let transfer = Transfer::fastest(&self.inner.deps.peers, node);
-            let job = CatchUp { peer: node, transfer, urgency: Urgency::Paced, progress };
+            let job =
+                CatchUp { peer: node, transfer: Transfer::Bulk, urgency: Urgency::Paced, progress };
             self.inner.repair.catch_up_by(job, trees)
         });
         join_all(comparisons).await;

@@ -7,13 +7,15 @@
 //!    limit, however long it takes to fetch the topology.
 //! 3. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
 //!    adopts that topology, and is refilled from the other replicas. This also applies after the wait has ended.
+//! 4. A peer whose release is too old is refused, and so cannot say whether the cluster exists. A founder that has met one waits for
+//!    that peer's upgrade, or for the cluster's topology.
 //!
-//! Invariant: under [`Founding::Forbidden`], neither time nor another waiting founder ends the wait.
+//! Invariant: under [`Founding::Forbidden`] or beside a refused peer, neither time nor another waiting founder ends the wait.
 
 use std::time::Duration;
 
 use atoll_protocol::directory::{Opinion, ServingState, Verdict};
-use atoll_protocol::ids::Epoch;
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::DirectoryVersion;
 
@@ -30,6 +32,9 @@ pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
 const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is set: this node serves nothing until a member of the \
                         cluster reaches it. Check DNS and the network. If no node has data, start all founders once with --new-cluster";
+
+const PEER_TOO_OLD: &str = "this node has only its topology file, and has refused a node whose release is too old. That node may \
+                            have the cluster's data, so this one serves nothing until it is upgraded and connected";
 
 /// Whether a founder with a new data directory may create a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +56,8 @@ pub(super) enum Hold {
     Contacted,
     /// The operator has declared that the cluster exists. The node waits for a member, and then continues in this state.
     Awaiting(ServingState),
+    /// A founder has refused a peer as too old, and waits for its verdict or for the cluster's topology.
+    PeerTooOld,
     /// The topology is being replaced by that of the cluster.
     Rejoining,
 }
@@ -76,7 +83,7 @@ impl Hold {
         match self {
             Self::None => false,
             Self::Founding(until) => now < until,
-            Self::Contacted | Self::Awaiting(_) | Self::Rejoining => true,
+            Self::Contacted | Self::Awaiting(_) | Self::PeerTooOld | Self::Rejoining => true,
         }
     }
 }
@@ -92,6 +99,15 @@ impl Directory {
             && !seeded_bug(Mutant::ReinstalledFounderTimesOut);
         if !must_wait {
             deps.replica.set_standing(standing);
+            // The refused peer's name is not stored, so wait for all founders.
+            let has_refused = *self.inner.first_start.lock() == Some(FirstStart::WithOlderRelease);
+            if has_refused && stored == ServingState::Unconfirmed && deps.peers.epoch() == Epoch(1)
+            {
+                let view = deps.cluster.view();
+                self.await_upgrade(
+                    deps.cluster.others().filter_map(|node| view.node_name(node).cloned()),
+                );
+            }
             return;
         }
         *self.inner.hold.lock() = Hold::Awaiting(standing);
@@ -101,13 +117,23 @@ impl Directory {
         }
     }
 
-    /// Ends [`Hold::Awaiting`] if the node has heard from its cluster.
+    /// Ends [`Hold::Awaiting`] or [`Hold::PeerTooOld`] if the node has heard from its cluster.
     pub(super) fn end_awaiting(&self, hold: &mut Hold) {
-        let Hold::Awaiting(standing) = *hold else { return };
+        let (standing, has_met_cluster, next) = match *hold {
+            Hold::Awaiting(standing) => {
+                (standing, self.is_remembered_by_member() || self.has_serving_peers(), Hold::None)
+            }
+            Hold::PeerTooOld => (
+                ServingState::Undecided,
+                true,
+                Hold::Founding(self.inner.started.after(FOUNDING_WAIT)),
+            ),
+            _ => return,
+        };
         let Deps { cluster, conditions, peers, replica, .. } = &self.inner.deps;
         let topology = &cluster.view().topology;
         let has_topology = topology.epoch().min(peers.epoch()) > Epoch(1);
-        let has_met_cluster = self.is_remembered_by_member() || self.has_serving_peers();
+        let has_met_cluster = has_met_cluster && self.inner.too_old.lock().is_empty();
         if !(has_topology || cluster.is_removed() || has_met_cluster) {
             return;
         }
@@ -116,7 +142,7 @@ impl Directory {
             !cluster.is_removed() && self.replaces(topology.member(cluster.own()).directory);
         conditions.clear(ConditionKind::Filling, "");
         replica.set_standing(if is_replaced { ServingState::Filling } else { standing });
-        *hold = Hold::None;
+        *hold = next;
     }
 
     /// Whether a peer knows an earlier directory of this node. A waiting founder does not count: it may have met only an empty one.
@@ -146,7 +172,7 @@ impl Directory {
 
     /// Whether the node waits for a member because it must not found a cluster.
     pub(crate) fn awaits_cluster(&self) -> bool {
-        matches!(*self.inner.hold.lock(), Hold::Awaiting(_))
+        matches!(*self.inner.hold.lock(), Hold::Awaiting(_) | Hold::PeerTooOld)
     }
 
     /// Records when the data directory was first used.
@@ -175,12 +201,38 @@ impl Directory {
             && self.inner.own.lock().directory.is_original()
     }
 
-    /// Durably records that a peer runs an older release, so the cluster no longer counts as new. By the time of the first
-    /// topology decision, that peer may be down or wiped.
-    pub(crate) async fn note_older_release(&self) {
+    /// Records that the peer `name` at `epoch` was refused as too old. Holds this node if it could found a second cluster.
+    pub(crate) async fn note_too_old(&self, name: &Name, epoch: Epoch) {
+        let Deps { peers, replica, .. } = &self.inner.deps;
+        let first_start = *self.inner.first_start.lock();
+        let is_new = first_start.is_some() && self.inner.own.lock().directory.is_original();
+        if peers.epoch() > Epoch(1)
+            || replica.standing() == ServingState::Filling
+            || !(is_new || epoch > Epoch(1))
+            || seeded_bug(Mutant::FoundsBesideOldPeer)
+        {
+            return;
+        }
+        self.await_upgrade([name.clone()]);
+        // The hold must outlast a restart, and the cluster no longer counts as new.
         let start = FirstStart::WithOlderRelease;
-        if self.is_founding() && self.has_stored(move |meta| meta.store_first_start(start)).await {
+        if is_new
+            && first_start != Some(start)
+            && self.has_stored(move |meta| meta.store_first_start(start)).await
+        {
             *self.inner.first_start.lock() = Some(start);
+        }
+    }
+
+    fn await_upgrade(&self, peers: impl IntoIterator<Item = Name>) {
+        let Deps { conditions, replica, .. } = &self.inner.deps;
+        let mut hold = self.inner.hold.lock();
+        self.inner.too_old.lock().extend(peers);
+        if matches!(*hold, Hold::None | Hold::Founding(_)) {
+            *hold = Hold::PeerTooOld;
+            replica.set_standing(ServingState::Undecided);
+            conditions.raise(ConditionKind::Filling, "", PEER_TOO_OLD);
+            self.inner.changed.notify_one();
         }
     }
 

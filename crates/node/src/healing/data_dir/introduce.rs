@@ -1,10 +1,10 @@
 //! Introduction handshake: sends the state of this node's data directory to its peers, and records their verdicts (whether it is
 //! outdated).
 
-use atoll_protocol::directory::{Opinion, Presented, Progress, ServingState, Verdict};
+use atoll_protocol::directory::{Opinion, Presented, Progress, Verdict};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Introduction, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Introduction, PeerReply, PeerRequest};
 
 use super::{Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
@@ -19,18 +19,14 @@ impl Directory {
             let asked = self.inner.deps.env.mono();
             let deadline = asked.after(REPLY_TIMEOUT);
             match self.inner.deps.peers.invoke(to.peer, &request, deadline).on(to).await {
-                Ok((reply, _)) => {
-                    self.take_reply(to.peer, asked, reply).await;
-                    let reported = self.negotiation().ask_new_peer(to.peer).await;
-                    return self.store_reported(reported).await;
-                }
+                Ok((reply, _)) => return self.take_reply(to.peer, asked, reply),
                 Err(CallError::Deadline) => {}
                 Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
             }
         }
     }
 
-    /// This node's features, data directory state and clock reading.
+    /// This node's release, data directory state and clock reading.
     pub fn introduction(&self) -> Introduction {
         let deps = &self.inner.deps;
         let Own { directory, origin, .. } = *self.inner.own.lock();
@@ -47,29 +43,22 @@ impl Directory {
         Introduction { features: deps.env.features(), directory: presented, wall }
     }
 
-    async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
-        match reply {
-            PeerReply::Introduced { introduction, verdict } => {
-                // Record the clock before the peer's verdict on our data directory, because the verdict may let this node start
-                // serving.
-                self.inner.clock.note_reply(from, &introduction, asked);
-                let standing = introduction.directory.standing;
-                self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
+    fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
+        let PeerReply::Introduced { introduction, verdict } = reply else { return };
+        // Record the clock before the peer's verdict on our data directory, because the verdict may let this node start
+        // serving.
+        self.inner.clock.note_reply(from, &introduction, asked);
+        let standing = introduction.directory.standing;
+        self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
+        if let Some(name) = self.inner.deps.cluster.view().node_name(from) {
+            self.inner.too_old.lock().remove(name);
+        }
 
-                if verdict == Verdict::Rival {
-                    let detail = "another process is connected to the other nodes as this one; this one is turned away. \
+        if verdict == Verdict::Rival {
+            let detail = "another process is connected to the other nodes as this one; this one is turned away. \
                                   Stop one of them, or give it a name, a certificate and an empty data directory of its own";
-                    self.inner.own.lock().claimed = Some(self.inner.deps.env.mono());
-                    self.inner.deps.conditions.raise(ConditionKind::ClaimedTwice, "", detail);
-                }
-            }
-            // The peer's release does not know this handshake, and does not track directories.
-            reply => {
-                if matches!(reply, PeerReply::Failed(Failure::Invalid(_))) {
-                    self.inner.others.forget_features(from);
-                }
-                self.inner.others.take_opinion(from, Opinion::None, ServingState::Serving);
-            }
+            self.inner.own.lock().claimed = Some(self.inner.deps.env.mono());
+            self.inner.deps.conditions.raise(ConditionKind::ClaimedTwice, "", detail);
         }
         self.inner.changed.notify_one();
     }
@@ -86,7 +75,7 @@ impl Directory {
         let deadline = asked.after(REPLY_TIMEOUT);
         // An unreachable peer gets the handshake message when it reconnects.
         if let Ok((reply, _)) = deps.peers.invoke(peer, &request, deadline).await {
-            self.take_reply(peer, asked, reply).await;
+            self.take_reply(peer, asked, reply);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Persistent peer state: the last known data directory and the supported features of every other node.
+//! Persistent peer state: the last known data directory  of every other node.
 //!
 //! Invariant: the verdict on a peer's directory is sent only after the resulting state is on disk. The exception is a full disk:
 //! the state is then kept in memory, and stored with the next update.
@@ -14,15 +14,13 @@ use parking_lot::Mutex;
 
 use super::Directory;
 use super::group_commit::GroupCommit;
-use crate::cluster::negotiation::Reported;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
-use crate::runtime::join::join_all;
 use crate::runtime::per_node::PerNode;
 use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 
-/// The known data directory and features of each peer, by node index.
+/// The known data directory of each peer, by node index.
 pub(super) struct Others {
     cluster: Arc<Cluster>,
     nodes: PerNode<Mutex<Other>>,
@@ -70,12 +68,6 @@ impl Directory {
         standing == ServingState::Serving
     }
 
-    pub(super) async fn store_reported(&self, reported: Reported) {
-        let store =
-            |(node, features)| self.inner.others.store_reported(&self.inner.deps, node, features);
-        join_all(reported.into_iter().map(store)).await;
-    }
-
     /// Whether the peer has ever sent this node its handshake message.
     pub fn has_met(&self, node: NodeIndex) -> bool {
         self.inner.others.nodes[node].lock().known.directory.is_some()
@@ -85,17 +77,7 @@ impl Directory {
 impl Others {
     /// Initializes the state of each node in the topology from `stored`.
     pub(super) fn new(cluster: &Arc<Cluster>, mut stored: BTreeMap<Name, KnownNode>) -> Self {
-        let (mut announced, mut reported) = (Vec::new(), Vec::new());
-        stored.retain(|name, known| {
-            let Some((node, _)) = cluster.view().topology.node_by_name(name) else { return false };
-            match known.directory {
-                Some(_) => announced.push((node, known.features)),
-                None => reported.push((node, known.features)),
-            }
-            true
-        });
-        cluster.features.load_announced(announced);
-        cluster.features.report(&reported);
+        stored.retain(|name, _| cluster.view().topology.node_by_name(name).is_some());
         let (nodes, of) = (cluster.view().topology.nodes().len(), cluster.clone());
         let other = move |index| {
             let view = of.view();
@@ -103,7 +85,8 @@ impl Others {
             let known = name.as_ref().and_then(|name| stored.get(name)).copied();
             Mutex::new(Other {
                 name,
-                known: known.unwrap_or(KnownNode { directory: None, features: Features::NONE }),
+                known: known
+                    .unwrap_or(KnownNode { directory: None, features: Features::default() }),
                 opinion: Opinion::Expected,
                 standing: ServingState::Serving,
                 has_met: false,
@@ -165,33 +148,12 @@ impl Others {
         self.others().filter_map(directory).collect()
     }
 
-    /// Stores the reported features of `node`, unless it has announced them itself.
-    async fn store_reported(&self, deps: &Deps, node: NodeIndex, features: Features) {
-        let _alone = self.judging[node].lock().await;
-        let entry = {
-            let mut other = self.nodes[node].lock();
-            let Some(name) = other.name.clone() else { return };
-            if other.known.directory.is_some() || other.known.features == features {
-                return;
-            }
-            other.known.features = features;
-            (name, other.known)
-        };
-        self.persist(deps, entry).await;
-    }
-
     async fn persist(&self, deps: &Deps, entry: (Name, KnownNode)) {
         let meta = deps.meta.clone();
         let write = |group: Vec<(Name, KnownNode)>| async move {
             store(deps, deps.env.blocking(move || meta.store_known_nodes(&group)).await);
         };
         self.commits.commit(entry, write).await;
-    }
-
-    /// Records that the peer runs the first release, possibly after a downgrade.
-    pub(super) fn forget_features(&self, of: NodeIndex) {
-        self.nodes[of].lock().known.features = Features::NONE;
-        self.cluster.features.announce(of, Features::NONE);
     }
 
     /// Checks the directory that `from` presents against the stored state, and persists the new state.
@@ -233,7 +195,6 @@ impl Others {
         {
             self.persist(deps, (name, known)).await;
         }
-        deps.cluster.features.announce(from.peer, theirs.features);
         deps.peers.reset_sequence(from, presented.progress.sequence);
         let mut other = other.lock();
         other.known = known;

@@ -26,7 +26,7 @@ mod group_commit;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,12 +36,11 @@ use atoll_protocol::feed::{Position, StartHistory};
 use atoll_protocol::ids::{Epoch, Incarnation, Name, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{Feature, Introduction};
+use atoll_protocol::wire::Introduction;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::cluster::clocks::{ClockComparison, Clocks};
-use crate::cluster::negotiation::Negotiation;
 use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
@@ -96,11 +95,12 @@ struct Inner {
     history: StartHistory,
     /// While this hold is active, the node serves no reads, even if its peers have confirmed its directory (`founding.rs`).
     hold: Mutex<Hold>,
+    /// The peers that were refused as too old, and have sent no verdict since.
+    too_old: Mutex<BTreeSet<Name>>,
     first_start: Mutex<Option<FirstStart>>,
     first_use: Mutex<Option<WallTime>>,
     own: Mutex<Own>,
     others: Others,
-    negotiation: Negotiation,
     clock: ClockComparison,
     /// Notified when a peer's verdict on this node's data directory arrives, or a peer's state changes.
     changed: Notify,
@@ -188,16 +188,11 @@ impl Directory {
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::new(base(deps.env.machine_wall(), started));
         let Deps { env, cluster, peers, conditions, .. } = deps.clone();
-        let negotiation = Negotiation::new(env.clone(), cluster.clone(), peers.clone());
         let clock = ClockComparison { env, cluster, peers, conditions, clocks };
         let first_start =
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
-        // Releases without the feature do not maintain the start history.
-        let history = if deps.env.features().has(Feature::FeedHistory) {
-            deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()))
-        } else {
-            StartHistory::default()
-        };
+        let history =
+            deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
         let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start));
         let inner = Inner {
             deps,
@@ -208,9 +203,10 @@ impl Directory {
             hold,
             first_start: Mutex::new(first_start),
             first_use: Mutex::default(),
+            too_old: Mutex::default(),
             own,
             others,
-            negotiation,
+
             clock,
             changed,
         };
@@ -227,7 +223,7 @@ impl Directory {
         this
     }
 
-    /// Starts the worker that acts on the peers' checks of the data directory, and the clock and feature watchers.
+    /// Starts the worker that acts on the peers' checks of the data directory, and the clock watcher.
     pub fn start(&self) {
         let Deps { env, workers, tasks, .. } = &self.inner.deps;
         let now = env.mono();
@@ -237,14 +233,6 @@ impl Directory {
         tasks.spawn_until_stopped("clock", async move {
             this.inner.clock.watch(|peer| this.introduce_again_to(peer)).await;
         });
-        let this = self.clone();
-        tasks.spawn_until_stopped("features", async move {
-            this.negotiation().watch(|reported| this.store_reported(reported)).await;
-        });
-    }
-
-    pub(crate) fn negotiation(&self) -> &Negotiation {
-        &self.inner.negotiation
     }
 
     /// Checks a peer's data directory, persists the result and returns the verdict. The caller must have ruled out a duplicate
@@ -318,7 +306,7 @@ impl Directory {
         let has_ended = match *hold {
             Hold::Founding(_) => cluster_exists,
             Hold::Contacted => cluster_exists || deps.cluster.is_removed(),
-            Hold::None | Hold::Awaiting(_) | Hold::Rejoining => false,
+            Hold::None | Hold::Awaiting(_) | Hold::PeerTooOld | Hold::Rejoining => false,
         };
         if has_ended {
             *hold = Hold::None;

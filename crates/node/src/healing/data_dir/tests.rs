@@ -3,12 +3,11 @@
 use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
 use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit, SectionEdit};
-use atoll_protocol::wire::{Feature, Features};
+use atoll_protocol::wire::Features;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::cluster::features::{Party, Support};
 use crate::cluster::net::Peers;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::cluster::state::Cluster;

@@ -9,12 +9,11 @@ use std::time::Duration;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::{Feature, HintsWaiting};
+use atoll_protocol::wire::HintsWaiting;
 use serde::{Deserialize, Serialize};
 
 use super::Handoff;
 use super::deliver::OVERDUE;
-use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 
 /// The pause between polls: about one round trip between regions.
@@ -44,21 +43,16 @@ pub(crate) struct Undelivered {
 
 impl PeerMethod for GetUndelivered {
     const NAME: &'static str = "hints.barrier";
-    const FEATURE: Feature = Feature::Wan;
     type Reply = Undelivered;
 }
 
 impl Handoff {
-    /// Waits until `holder` has delivered the writes that it has now, and returns the targets that still lack some. If the
-    /// cluster has older releases, it does not wait, and returns all targets for which `holder` has hints.
+    /// Waits until `holder` has delivered the writes that it has now, and returns the targets that still lack some.
     pub(crate) async fn barrier(
         &self,
         holder: NodeIndex,
         timeout: Duration,
     ) -> Result<Vec<HintsWaiting>, String> {
-        if !self.inner.peers.supports(Party::Cluster, Feature::Wan).is_yes() {
-            return self.waiting_at(holder, timeout).await;
-        }
         let mut last = self.undelivered_at(holder, None, timeout).await?;
         let mut idle = Duration::ZERO;
         while !last.oldest.is_empty() && idle < IDLE_MAX {

@@ -115,7 +115,7 @@ impl Deliverer {
             };
             Some((shipment.boxed(), Some(last)))
         });
-        let depth_max = if handoff.uses_relays(*target) { PAGES_PER_TARGET } else { 1 };
+        let depth_max = if handoff.is_remote(*target) { PAGES_PER_TARGET } else { 1 };
         let mut results = pages.take(PAGES_PER_PASS).buffer_unordered(depth_max).boxed();
         let mut depth = PAGES_MIN;
         let mut worst = None;

@@ -9,11 +9,9 @@ use std::time::Duration;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Handoff;
-use crate::cluster::features::{Party, Support};
 use crate::cluster::net::PeerMethod;
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, Orphans};
@@ -42,7 +40,6 @@ pub(crate) struct OrphanRepair {
 
 impl PeerMethod for RepairOrphans {
     const NAME: &'static str = "repair.orphans";
-    const FEATURE: Feature = Feature::Version6;
     type Reply = OrphanRepair;
 }
 
@@ -87,11 +84,6 @@ impl Handoff {
         let inner = &self.inner;
         if owner == inner.cluster.own() {
             return self.repair_orphans(&request);
-        }
-        let support = inner.peers.supports(Party::Node(owner), RepairOrphans::FEATURE);
-        if !support.is_yes() {
-            // An older release repairs the partitions in its next cycle, and cannot report that.
-            return OrphanRepair { ticket: None, is_done: support == Support::No };
         }
         let call = inner.peers.invoke(owner, &request, inner.env.mono().after(REPLY_TIMEOUT));
         call.await.unwrap_or(OrphanRepair { ticket: None, is_done: false })

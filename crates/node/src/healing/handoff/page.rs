@@ -67,7 +67,7 @@ impl Handoff {
                     // An empty record means that the key's new owner supplies it, so its size is estimated.
                     bytes += if record.is_empty() { RECORDS_BYTES_MAX / 16 } else { record.len() };
                     let keyspace =
-                        StoredKey::keyspace_in(key.as_bytes()).filter(|_| self.uses_relays(target));
+                        StoredKey::keyspace_in(key.as_bytes()).filter(|_| self.is_remote(target));
                     let group = page
                         .groups
                         .entry((Route { relay, targets: claim.targets.clone() }, keyspace))
@@ -140,7 +140,7 @@ impl Handoff {
             Some(record) if record.len() >= PIECE_BYTES_MIN => return Err(HintEnd::Expired),
             Some(_) => self.relays(target, key, &claim.hinted),
             None if is_owner
-                || !self.uses_relays(target)
+                || !self.is_remote(target)
                 || owners.iter().all(|node| self.is_remote(*node)) =>
             {
                 return Err(HintEnd::Superseded);

@@ -72,7 +72,7 @@ impl Handoff {
             match record {
                 None if is_own
                     || !self.replicates(self.inner.cluster.own(), key)
-                        && !self.uses_relays(owner) => {}
+                        && !self.is_remote(owner) => {}
                 None => self.miss_at(owner, key, *since),
                 Some(record) if !self.has_kept(owner, &claim.hint, record.clone()).await => {
                     return false;

@@ -13,10 +13,8 @@
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::Liveness;
-use atoll_protocol::wire::Feature;
 
 use super::Handoff;
-use crate::cluster::features::Party;
 use crate::store::replica::StoredKey;
 
 impl Handoff {
@@ -27,7 +25,7 @@ impl Handoff {
         key: &StoredKey,
         hinted: &[NodeIndex],
     ) -> Vec<NodeIndex> {
-        if !self.uses_relays(target) {
+        if !self.is_remote(target) {
             return Some(target).filter(|_| self.is_alive(target)).into_iter().collect::<Vec<_>>();
         }
         let mut relays = self.owners(key);
@@ -47,7 +45,7 @@ impl Handoff {
 
     /// The other replicas of `key` in the datacenter of `target`, if one delivery can serve them all.
     pub(super) fn neighbours(&self, target: NodeIndex, key: &StoredKey) -> Vec<NodeIndex> {
-        if !self.uses_relays(target) {
+        if !self.is_remote(target) {
             return Vec::new();
         }
         let there = self.dc_of(target);
@@ -61,14 +59,10 @@ impl Handoff {
     pub(super) fn is_reachable(&self, target: NodeIndex) -> bool {
         let view = self.inner.cluster.view();
         self.is_alive(target)
-            || self.uses_relays(target)
+            || self.is_remote(target)
                 && self.inner.peers.has_relay(target, |relay| {
                     view.topology.has(relay) && view.topology.holds_data(relay)
                 })
-    }
-
-    pub(super) fn uses_relays(&self, target: NodeIndex) -> bool {
-        self.is_remote(target) && self.inner.peers.supports(Party::Cluster, Feature::Wan).is_yes()
     }
 
     pub(super) fn is_alive(&self, node: NodeIndex) -> bool {

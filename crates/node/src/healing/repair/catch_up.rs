@@ -186,8 +186,8 @@ impl Initiator {
         result
     }
 
-    /// Repairs `tree` in both directions if the peer can store records. An older release does not say that its disk is full, and
-    /// a failing disk is not full, so a failed attempt is followed by one that only fetches.
+    /// Repairs `tree` in both directions if the peer can store records. A failing disk is not full, so a failed attempt is
+    /// followed by one that only fetches.
     async fn repair_or_pull(
         &self,
         peer: NodeIndex,

@@ -14,7 +14,7 @@ pub(super) enum RepairError {
     /// The connection is gone.
     #[error("the connection was lost")]
     Gone,
-    /// The peer refuses the request as invalid, as an older release does with a request that it does not know.
+    /// The peer refuses the request as invalid.
     #[error("{0}")]
     Refused(String),
     /// Any other failure, with a description.

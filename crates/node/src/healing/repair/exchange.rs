@@ -90,10 +90,8 @@ impl Initiator {
         let (roots, equal): (Vec<_>, Vec<_>) = pairs.partition(|(_, (our, their))| our != their);
         let names = |pairs: &[(Partition, Roots)]| pairs.iter().map(|(tree, _)| *tree).collect();
         let (differing, equal) = (names(&roots), names(&equal));
-        let intake = Intake {
-            ours: Accepts::of(&self.local.replica, &self.peers, peer),
-            theirs: Accepts::decode(&payload),
-        };
+        let intake =
+            Intake { ours: Accepts::of(&self.local.replica), theirs: Accepts::decode(&payload) };
         Ok(Compared { differing, equal, frontiers_differ, roots, intake })
     }
 

@@ -288,13 +288,13 @@ impl Repair {
         self.initiator.local.started_empty.get_or_init(|| self.initiator.env.mono());
     }
 
-    /// Bulk-copies the ranges in which this node lacks most keys, from owners that support bulk `transfer`.
+    /// Bulk-copies the ranges in which this node lacks most keys, from the owners for which `is_source` holds.
     pub(crate) async fn refill(
         &self,
-        transfer: impl Fn(NodeIndex) -> Transfer,
+        is_source: impl Fn(NodeIndex) -> bool,
         progress: &CopyProgress,
     ) {
-        self.initiator.refill(transfer, progress).await;
+        self.initiator.refill(is_source, progress).await;
     }
 
     /// Fetches the records in `ranges` from all other replicas that are not declared lost, and joins them locally.

@@ -10,9 +10,6 @@
 //! 3. Where both stamps are valid, each side adopts the frontiers that the other read in step 1. Later frontiers may cover records
 //!    that came from a third node since.
 //!
-//! A peer of release `4bece52` or older has no stamps. It is asked again for its frontiers instead, which it forgets before a drop and
-//! does not list under an old group.
-//!
 //! Invariant: a replica adopts a frontier only if it has seen every record that the peer held when the peer read that frontier.
 
 use std::collections::BTreeSet;
@@ -23,12 +20,11 @@ use atoll_protocol::ids::{Incarnation, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{Feature, KnownFrontier, RepairReply, RepairRequest};
+use atoll_protocol::wire::{KnownFrontier, RepairReply, RepairRequest};
 use bytes::Bytes;
 
 use super::error::{RepairError, unexpected};
 use super::state::{Initiator, LocalReplica};
-use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::StoredPartial;
 use crate::store::replica::Frontiers;
@@ -42,8 +38,8 @@ const PARTIAL_BYTES_MAX: usize = 8 << 20;
 /// A multiplier that spreads a small count over all 64 bits: 2⁶⁴ divided by the golden ratio (Fibonacci hashing).
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A value by which a node can later check that its trees still cover the same records. It has the type `Incarnation`, because it
-/// is sent in the message field in which older releases send their incarnation.
+/// A value by which a node can later check that its trees still cover the same records. It has the type of the message field
+/// that carries it.
 pub(super) type Stamp = Incarnation;
 
 /// The state of both sides before a comparison.
@@ -54,7 +50,6 @@ pub(super) struct Scope {
     theirs: Opening,
     /// The peer's partial frontiers. They pass only to the node that starts the comparison.
     partial: Vec<StoredPartial>,
-    checked_by: Check,
 }
 
 /// The state of one side before a comparison.
@@ -62,13 +57,6 @@ pub(super) struct Opening {
     pub(super) stamp: Stamp,
     pub(super) keyspaces: Vec<KeyspaceId>,
     pub(super) frontiers: Vec<KnownFrontier>,
-}
-
-/// How the peer's side is checked after the comparison.
-#[derive(Clone, Copy)]
-enum Check {
-    Stamp,
-    Frontiers,
 }
 
 impl Scope {
@@ -106,32 +94,21 @@ impl Initiator {
     ) -> Result<Scope, RepairError> {
         let ours = self.local.opening(group, &partitions);
         let request = RepairRequest::Open { sets: group, partitions: partitions.clone() };
-        let mut partial = Vec::new();
-        let (theirs, checked_by) = match self.ask(peer, request, Bytes::new()).await {
-            Ok((RepairReply::Opened { stamp, keyspaces, frontiers }, payload)) => {
-                if !payload.is_empty() && !seeded_bug(Mutant::PartialFrontierNotPassed) {
-                    partial = decode_payload(&payload).map_err(|_| unexpected())?;
-                }
-                (Opening { stamp, keyspaces, frontiers }, Check::Stamp)
-            }
-            Err(RepairError::Refused(_)) => {
-                let request = RepairRequest::Roots { sets: group, partitions: Vec::new() };
-                let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
-                let RepairReply::Roots { incarnation: stamp, .. } = reply else {
-                    return Err(unexpected());
-                };
-                let frontiers =
-                    self.swap_frontiers(peer, group, (partitions, Vec::new()), stamp).await?;
-                (Opening { stamp, keyspaces: ours.keyspaces.clone(), frontiers }, Check::Frontiers)
-            }
-            Ok(_) => return Err(unexpected()),
-            Err(trouble) => return Err(trouble),
+        let (RepairReply::Opened { stamp, keyspaces, frontiers }, payload) =
+            self.ask(peer, request, Bytes::new()).await?
+        else {
+            return Err(unexpected());
         };
+        let theirs = Opening { stamp, keyspaces, frontiers };
+        let mut partial = Vec::new();
+        if !payload.is_empty() && !seeded_bug(Mutant::PartialFrontierNotPassed) {
+            partial = decode_payload(&payload).map_err(|_| unexpected())?;
+        }
         let is_same_group = !ours.keyspaces.is_empty() && ours.keyspaces == theirs.keyspaces;
         if !is_same_group && !seeded_bug(Mutant::ChangedScopeCounts) {
             return Err(RepairError::Busy);
         }
-        Ok(Scope { peer, group, ours, theirs, partial, checked_by })
+        Ok(Scope { peer, group, ours, theirs, partial })
     }
 
     /// The peer's frontiers of the `wanted` keyspaces, including those that did not fit in the opening of `scope`, which must be of
@@ -149,12 +126,6 @@ impl Initiator {
             all.extend(page.into_iter().filter(|known| wanted.remove(&known.keyspace)));
             if wanted.is_empty() || bytes <= FRONTIERS_BYTES_MAX / 2 {
                 return Ok(all);
-            }
-            if !self.peers.supports(Party::Node(scope.peer), Feature::Version6).is_yes() {
-                let name = self.cluster.view().label(scope.peer);
-                return Err(RepairError::Failed(format!(
-                    "node {name} cannot list all its purge frontiers; upgrade it"
-                )));
             }
             let request = RepairRequest::Open { sets: scope.group, partitions: vec![partition] };
             let selected: Bytes = wanted.iter().flat_map(|id| id.0.to_le_bytes()).collect();
@@ -179,12 +150,21 @@ impl Initiator {
             return Ok(equal);
         }
         let mut valid = self.confirmed(&scope, equal).await?;
-        let Scope { peer, group, mut ours, mut theirs, mut partial, .. } = scope;
+        let Scope { peer, group, mut ours, mut theirs, mut partial } = scope;
         valid.retain(|partition| self.local.is_valid(ours.stamp, *partition));
         ours.frontiers.retain(|known| valid.contains(&known.partition));
         theirs.frontiers.retain(|known| valid.contains(&known.partition));
         if !ours.frontiers.is_empty() {
-            self.swap_frontiers(peer, group, (Vec::new(), ours.frontiers), theirs.stamp).await?;
+            let request = RepairRequest::Frontiers {
+                sets: group,
+                partitions: Vec::new(),
+                frontiers: ours.frontiers,
+                incarnation: theirs.stamp,
+            };
+            let (RepairReply::Frontiers(_), _) = self.ask(peer, request, Bytes::new()).await?
+            else {
+                return Err(unexpected());
+            };
         }
         self.local.take_frontiers(group, theirs.frontiers, ours.stamp).await?;
         partial.retain(|((id, partition), _)| {
@@ -201,50 +181,19 @@ impl Initiator {
         Ok(valid)
     }
 
-    /// The subset of `partitions` for which the peer's stamp or frontiers are still valid. A stamp becomes invalid when records
+    /// The subset of `partitions` for which the peer's stamp is still valid. A stamp becomes invalid when records
     /// are lost, dropped or regrouped.
     pub(super) async fn confirmed(
         &self,
         scope: &Scope,
         mut partitions: Vec<Partition>,
     ) -> Result<Vec<Partition>, RepairError> {
-        let (peer, stamp, asked) = (scope.peer, scope.theirs.stamp, partitions.clone());
-        match scope.checked_by {
-            Check::Stamp => {
-                let request = RepairRequest::Confirm { partitions: asked, stamp };
-                let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
-                let RepairReply::Confirmed(valid) = reply else { return Err(unexpected()) };
-                partitions.retain(|partition| valid.contains(partition));
-            }
-            Check::Frontiers => {
-                let now =
-                    self.swap_frontiers(peer, scope.group, (asked, Vec::new()), stamp).await?;
-                let place = |known: &KnownFrontier| (known.partition, known.keyspace);
-                let earlier = scope.theirs.frontiers.iter();
-                for gone in earlier
-                    .filter(|known| !now.iter().any(|current| place(current) == place(known)))
-                {
-                    partitions.retain(|partition| *partition != gone.partition);
-                }
-            }
-        }
-        Ok(partitions)
-    }
-
-    /// Gives the peer frontiers to adopt, and returns its own in some partitions.
-    async fn swap_frontiers(
-        &self,
-        peer: NodeIndex,
-        group: PlacementGroup,
-        (partitions, frontiers): (Vec<Partition>, Vec<KnownFrontier>),
-        stamp: Stamp,
-    ) -> Result<Vec<KnownFrontier>, RepairError> {
         let request =
-            RepairRequest::Frontiers { sets: group, partitions, frontiers, incarnation: stamp };
-        match self.ask(peer, request, Bytes::new()).await?.0 {
-            RepairReply::Frontiers(theirs) => Ok(theirs),
-            _ => Err(unexpected()),
-        }
+            RepairRequest::Confirm { partitions: partitions.clone(), stamp: scope.theirs.stamp };
+        let (reply, _) = self.ask(scope.peer, request, Bytes::new()).await?;
+        let RepairReply::Confirmed(valid) = reply else { return Err(unexpected()) };
+        partitions.retain(|partition| valid.contains(partition));
+        Ok(partitions)
     }
 }
 

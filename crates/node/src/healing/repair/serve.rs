@@ -46,7 +46,7 @@ impl Responder {
         let reply = match request {
             RepairRequest::Roots { sets: group, partitions } => {
                 let reply = self.answer_roots(from, group, partitions).await?;
-                return Ok((reply, Accepts::of(&self.local.replica, &self.peers, from).encode()));
+                return Ok((reply, Accepts::of(&self.local.replica).encode()));
             }
             RepairRequest::Leaves { sets: group, partition } => {
                 self.leaves(group, partition).await?

@@ -1,6 +1,6 @@
 //! Anti-entropy with a replica whose disk is full.
 //!
-//! 1. A full node says so in its reply to `Roots` and in its `Fetch` requests. Both nodes need [`Feature::Quotas`].
+//! 1. A full node says so in its reply to `Roots` and in its `Fetch` requests.
 //! 2. It then receives only deletions of keys that it holds. It still supplies all its own records.
 //! 3. Such a partial repair is repeated only if a root has changed, and at most once per [`PARTIAL_INTERVAL`].
 //!
@@ -12,11 +12,9 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Feature;
 use bytes::Bytes;
 
 use super::owned::MerkleTreeId;
-use crate::cluster::features::Party;
 use crate::cluster::net::Peers;
 use crate::store::replica::Replica;
 
@@ -50,13 +48,9 @@ pub(super) type Roots = (u64, u64);
 pub(super) struct PartialRepairs(BTreeMap<MerkleTreeId, (MonoTime, Option<(Intake, Roots)>)>);
 
 impl Accepts {
-    /// Which records `replica` asks `peer` to send: only deletions if its disk is full, unless the peer's release cannot filter.
-    pub(super) fn of(replica: &Replica, peers: &Peers, peer: NodeIndex) -> Self {
-        if replica.is_refusing() && peers.supports(Party::Link(peer), Feature::Quotas).is_yes() {
-            Self::Deletions
-        } else {
-            Self::Everything
-        }
+    /// Which records `replica` asks a peer to send: only deletions if its disk is full.
+    pub(super) fn of(replica: &Replica) -> Self {
+        if replica.is_refusing() { Self::Deletions } else { Self::Everything }
     }
 
     pub(super) fn decode(payload: &[u8]) -> Self {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::PasswordHash;
-use atoll_protocol::wire::{Effect, Feature, Method, NodeMethod, NodeReply, Rule};
+use atoll_protocol::wire::{Effect, Method, NodeMethod, NodeReply, Rule};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,6 @@ use tokio::sync::Semaphore;
 
 use super::console_links::ConsoleLinks;
 use super::parts::ServiceParts;
-use crate::cluster::features::Party;
 use crate::cluster::net::OnNode;
 
 use sessions::Sessions;
@@ -75,7 +74,6 @@ impl Method for UseToken {
 }
 
 impl NodeMethod for UseToken {
-    const FEATURE: Feature = Feature::Policy;
     type Report = Found;
 }
 
@@ -168,12 +166,10 @@ impl ConsoleLogins {
         self.ask(node, request).await
     }
 
-    /// Whether `node` is connected and supports token lookups. The index may come from an unverified token.
+    /// Whether `node` is connected . The index may come from an unverified token.
     fn can_ask(&self, node: NodeIndex) -> bool {
         let deps = &self.parts.deps;
-        deps.cluster.view().topology.node(node).is_some()
-            && deps.peers.newest_link(node).is_some()
-            && deps.peers.supports(Party::Node(node), Feature::Policy).is_yes()
+        deps.cluster.view().topology.node(node).is_some() && deps.peers.newest_link(node).is_some()
     }
 
     async fn ask(&self, node: NodeIndex, request: UseToken) -> Result<Found, String> {

@@ -14,12 +14,11 @@ use atoll_protocol::put::PutInput;
 use atoll_protocol::record::Record;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wan::{Class, Scope, Traffic};
-use atoll_protocol::wire::{Extended, Feature, PeerNotice};
+use atoll_protocol::wire::{Extended, Extensions, PeerNotice};
 use bytes::Bytes;
 
 use super::driver::Run;
 use super::running_put::{CopyAttempt, PutOperation, RunningPut};
-use crate::cluster::features::Party;
 use crate::request::delta::{self, Chain, SentRecord};
 use crate::store::replica::DELTA_BASE_BYTES_MIN;
 use crate::telemetry::counters::Counter;
@@ -49,7 +48,7 @@ impl RunningPut {
             key: target.key.clone(),
             relay_to,
         };
-        let mut notice = self.coordinator.traced(apply, trace);
+        let mut notice = Extended::new(apply, Extensions::traced(trace));
         if !inner.peers.has_receipts(to) {
             self.send(run, to, &notice, self.own_mint().bytes.clone(), Class::Request);
             return;
@@ -150,9 +149,7 @@ impl RunningPut {
     /// replicas agree on the stored record, which serves as the base.
     fn is_kept_as_base(&self) -> bool {
         let minted = self.own_mint();
-        minted.bytes.len() >= DELTA_BASE_BYTES_MIN
-            && !minted.record.is_serial()
-            && self.coordinator.inner.peers.supports(Party::Cluster, Feature::SenderBases).is_yes()
+        minted.bytes.len() >= DELTA_BASE_BYTES_MIN && !minted.record.is_serial()
     }
 
     /// The delta for the relay `to`; `None` if it gets the whole record.
@@ -179,7 +176,7 @@ impl RunningPut {
         {
             return Some(delta);
         }
-        if is_paused || !inner.peers.supports(Party::Cluster, Feature::Wan).is_yes() {
+        if is_paused {
             return None;
         }
         let encode = || delta::encode(&replaced.encode(), &minted.bytes);

@@ -228,19 +228,6 @@ impl Coordinator {
         self.inner.cluster.admits(target.keyspace.id, target.partition, target.planned())
     }
 
-    /// `message` with its trace context, in a form that every node decodes.
-    pub(crate) fn traced<M: Message>(
-        &self,
-        message: M,
-        trace: Option<TraceContext>,
-    ) -> Extended<M> {
-        Extended::for_receiver(
-            message,
-            Extensions::traced(trace),
-            self.inner.cluster.features.common(),
-        )
-    }
-
     /// The replicas of `target` in read order: this node first, then by datacenter distance, and within a datacenter by estimated
     /// read cost. Impaired replicas come last.
     fn nearest_first(&self, target: &Target, now: MonoTime) -> Vec<ReplicaSlot> {

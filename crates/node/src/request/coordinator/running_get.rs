@@ -22,7 +22,8 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wan::Class;
-use atoll_protocol::wire::{Failure, Feature, Known, PeerReply, PeerRequest};
+use atoll_protocol::wire::Extensions;
+use atoll_protocol::wire::{Failure, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -34,7 +35,6 @@ use super::replan::Attempt;
 use super::report::Subject;
 use super::request::{Get, GetAnswer};
 use super::timeline::{CallKind, CallOutcome};
-use crate::cluster::features::Party;
 use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
 use crate::runtime::read_memory::{RecordCharge, SMALL_BYTES};
 use crate::store::replica::{ReadSource, ReplicaError};
@@ -264,14 +264,13 @@ impl RunningGet {
         let Get { target, deadline, .. } = &self.operation;
         let (keyspace, key) = (target.keyspace.id, target.key.clone());
         let trace = run.timeline.ask(what, to, None);
-        let mut request =
-            self.coordinator.traced(PeerRequest::Read { keyspace, key, known }, trace);
-        request.extensions.stored_digest = stored_digest
-            .filter(|_| inner.peers.supports(Party::Cluster, Feature::ReadBatches).is_yes());
+        let request = PeerRequest::Read { keyspace, key, known };
+        let mut extensions = Extensions::traced(trace);
+        extensions.stored_digest = stored_digest;
         run.state.replacements.get_or_insert_with(|| inner.operations.replacements());
         let (this, since) = (self.clone(), run.timeline.now);
-        let call = inner.peers.invoke(to, &request.message, *deadline);
-        let call = call.planned(target.planned()).extensions(&request.extensions);
+        let call = inner.peers.invoke(to, &request, *deadline);
+        let call = call.planned(target.planned()).extensions(&extensions);
         let begun = inner.peers.begin_extended_read(call, move |reply| this.take_answer(to, reply));
         match begun {
             Ok(call) => {

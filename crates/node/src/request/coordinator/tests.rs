@@ -13,7 +13,7 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Feature, Features, Kind, Pace, PeerNotice, PeerReply, PeerRequest, QuorumKind, Wanted,
+    self, Features, Kind, Pace, PeerNotice, PeerReply, PeerRequest, QuorumKind, Wanted,
 };
 use atoll_storage::Options;
 use bytes::Bytes;

@@ -7,13 +7,12 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wan::{Class, Scope, Traffic};
-use atoll_protocol::wire::{ErrorCode, Extended, Feature, PeerNotice, PeerReply, PeerRequest};
+use atoll_protocol::wire::{ErrorCode, Extended, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::driver::Run;
 use super::request::Get;
 use super::running_get::RunningGet;
-use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::delta;
 use crate::telemetry::counters::Counter;
@@ -27,10 +26,7 @@ impl RunningGet {
         let inner = &self.coordinator.inner;
         let base = run.machine.unextended()?;
         let record = run.machine.joined();
-        if !inner.peers.has_receipts(to)
-            || !inner.peers.supports(Party::Cluster, Feature::Wan).is_yes()
-            || record.encoded_len() > PIECE_BYTES_MAX
-        {
+        if !inner.peers.has_receipts(to) || record.encoded_len() > PIECE_BYTES_MAX {
             return None;
         }
         let class = if run.is_answered() { Class::Replication } else { Class::Request };

@@ -7,7 +7,7 @@ use atoll_protocol::record::Cell;
 use atoll_protocol::redis::{NoScripts, Operation, Step};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::IfAbsent;
-use atoll_protocol::types::{Key, Kind, LineageVersion, Merged, Rules, Update};
+use atoll_protocol::types::{Key, Kind, Merged, Rules, Update};
 use atoll_protocol::version::{Dot, Timestamp};
 
 use super::bases::{BYTES_MAX, RECORDS_MAX, SENT_AGE_MAX};
@@ -37,7 +37,7 @@ fn set_fields(record: &mut Record, region: u16, counter: u64, fields: impl Itera
     let merged = Merged::new(record, now);
     let mut hash = Key::new(&merged.cell, rules, now);
     hash.run(&[Operation::Single(Step::Command(words))], rules, &NoScripts);
-    let Update::Put(body, expires_at) = merged.update_as(&hash, LineageVersion::V2) else {
+    let Update::Put(body, expires_at) = merged.update(&hash) else {
         panic!("the fields are not written");
     };
     let context = record.context(0);

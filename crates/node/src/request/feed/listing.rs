@@ -12,14 +12,13 @@ use atoll_protocol::feed::{Continuity, Cursor, CursorError};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quorum::Shortfall;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Feature};
+use atoll_protocol::wire::Failure;
 use futures_util::StreamExt;
 use futures_util::future::{OptionFuture, join};
 use futures_util::stream::FuturesUnordered;
 
 use super::Feeds;
 use super::plan::Plan;
-use crate::cluster::features::Party;
 use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::Coordinator;
@@ -111,9 +110,7 @@ impl Feeds<'_> {
             since: cursor.position(node),
             keys_max: plan.feed.states_max,
         };
-        let seen = cursor
-            .latest(node)
-            .filter(|_| self.deps.peers.supports(Party::Node(node), Feature::FeedHistory).is_yes());
+        let seen = cursor.latest(node);
         let check = |boot: u64| async move {
             let Some(seen) = seen.filter(|seen| seen.progress.boot != boot) else {
                 return Some(Continuity::Intact);

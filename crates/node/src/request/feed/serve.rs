@@ -5,7 +5,7 @@ use atoll_protocol::feed::Position;
 use atoll_protocol::feed::peer::{self, Answer, List, Query};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Feature, PeerReply};
+use atoll_protocol::wire::{Failure, PeerReply};
 use bytes::Bytes;
 
 use super::Feeds;
@@ -19,7 +19,6 @@ pub(crate) struct AskReplica {}
 
 impl PeerMethod for AskReplica {
     const NAME: &'static str = peer::METHOD;
-    const FEATURE: Feature = Feature::Feeds;
     type Reply = Answer;
 
     fn encode_reply(answer: Answer) -> (PeerReply, Bytes) {

@@ -6,13 +6,11 @@ use std::time::Duration;
 use atoll_protocol::feed::Cursor;
 use atoll_protocol::feed::peer::Query;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Feature;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::plan::Plan;
 use super::{Feed, Feeds};
-use crate::cluster::features::Party;
 use crate::runtime::join::join_all;
 
 /// The polling interval for a live node that cannot be waited on: it has failed, or has a write that the last pass could not cover.
@@ -61,10 +59,7 @@ impl Feeds<'_> {
         let Ok(plan) = Plan::new(feed, self.deps.cluster.view(), feed.deadline) else { return };
         let deadline = self.patience(&plan);
         let nodes = plan.nodes.iter().copied();
-        let nodes = nodes.filter(|node| {
-            self.deps.lives(*node)
-                && self.deps.peers.supports(Party::Node(*node), Feature::FeedHistory).is_yes()
-        });
+        let nodes = nodes.filter(|node| self.deps.lives(*node));
         join_all(nodes.map(|node| self.ask(node, Query::EndWait(id), plan.epoch(), deadline)))
             .await;
     }

@@ -10,7 +10,7 @@ use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::pubsub::{Announcement, Destination, InterestUpdate, RelayedInterest};
-use atoll_protocol::wire::{Feature, Features, Method};
+use atoll_protocol::wire::{Features, Method};
 
 use super::relay::{traffic_of, transfer_time};
 use super::{Peer, PubSub, State};
@@ -25,21 +25,16 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(20), CONFIRM_TIMEOUT);
 
 impl PeerMethod for InterestUpdate {
     const NAME: &'static str = <Self as Method>::NAME;
-    const FEATURE: Feature = Feature::PubSub;
     type Reply = <Self as Method>::Reply;
 }
 
 impl PubSub {
     /// Handles the handshake message of the process `boot` of a peer. It comes on every new connection, and is repeated
     /// periodically.
-    pub(crate) fn on_introduced(self: &Arc<Self>, from: &PeerLink, boot: u64, features: Features) {
+    pub(crate) fn on_introduced(self: &Arc<Self>, from: &PeerLink, boot: u64) {
         let node = from.peer;
-        let features = features.common(self.deps.env.features());
         let dc = self.deps.cluster.view().topology.node(node).map(|member| member.dc);
         self.update(|state| {
-            if !features.has(Feature::PubSub) {
-                return state.forget(node);
-            }
             state.interest.on_connected(node, boot);
             let before = state.peers.insert(node, Peer { link: from.id, boot });
             if before.is_some_and(|peer| peer.boot != boot) {
@@ -48,10 +43,9 @@ impl PubSub {
                 }
             }
             if before.is_none_or(|peer| peer.link != from.id) {
-                let group = dc.filter(|_| features.has(Feature::LargeClusters));
                 let is_skipped = seeded_bug(Mutant::PubSubInterestNotResent);
                 let version = if is_skipped { 0 } else { state.registry.version };
-                state.audience.on_connected(node, group, version);
+                state.audience.on_connected(node, dc, version);
             }
             self.start_announcing(state, [Destination::Node(node)]);
         });

@@ -2,17 +2,15 @@
 //!
 //! Invariant: the time that a batch spends on a slow link to another datacenter does not count against it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::pubsub::{Batch, Outcome, RetainedBatch};
+use atoll_protocol::pubsub::{Batch, Outcome};
 use atoll_protocol::wan::{Class, PROBE_INTERVAL, Scope, Traffic};
-use atoll_protocol::wire::{Feature, Method};
+use atoll_protocol::wire::Method;
 use bytes::Bytes;
 
 use super::{Peer, PubSub, State};
-use crate::cluster::features::Party;
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
 
 /// The pause before a batch is offered again to a full connection.
@@ -24,18 +22,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How often a call checks its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What the publisher's node does with a batch that is not confirmed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnLoss {
-    /// The node resends the batch, so recipients never skip it.
-    Resend,
-    /// The node may run an older release, which drops the batch.
-    Skip,
-}
-
 impl PeerMethod for Batch {
     const NAME: &'static str = <Self as Method>::NAME;
-    const FEATURE: Feature = Feature::PubSub;
     type Reply = <Self as Method>::Reply;
 
     fn traffic(&self) -> Option<Traffic> {
@@ -43,25 +31,9 @@ impl PeerMethod for Batch {
     }
 }
 
-impl PeerMethod for RetainedBatch {
-    const NAME: &'static str = <Self as Method>::NAME;
-    const FEATURE: Feature = Feature::PubSubResend;
-    type Reply = <Self as Method>::Reply;
-
-    fn traffic(&self) -> Option<Traffic> {
-        self.batch.traffic()
-    }
-}
-
 impl PubSub {
     /// Calls `to`. The first poll queues the frame, or returns [`Outcome::NotSent`].
-    pub(super) async fn send_batch(
-        &self,
-        to: NodeIndex,
-        batch: &Batch,
-        payload: Bytes,
-        on_loss: OnLoss,
-    ) -> Outcome {
+    pub(super) async fn send_batch(&self, to: NodeIndex, batch: &Batch, payload: Bytes) -> Outcome {
         let Some(peer) = self.reachable(&self.state.lock(), to) else { return Outcome::Failed };
         // A restarted peer could redeliver batches that its previous process did not confirm. They are discarded when its
         // handshake message arrives.
@@ -70,20 +42,7 @@ impl PubSub {
         }
         let peers = &self.deps.peers;
         let deadline = self.deps.env.mono().after(CALL_TIMEOUT);
-        let missed = if on_loss == OnLoss::Resend
-            && peers.supports(Party::Node(to), Feature::PubSubResend).is_yes()
-        {
-            peers.invoke(to, &RetainedBatch::new(batch.clone()), deadline).payload(payload).await
-        } else {
-            // If an older release is the only recipient, take any answer as a confirmation. It also answers `false` to a
-            // duplicate, so resending would never end.
-            let is_final = on_loss == OnLoss::Resend && batch.nodes().eq([to]);
-            let missed = |is_confirmed: bool| {
-                BTreeSet::from_iter(batch.nodes().filter(|_| !is_confirmed && !is_final))
-            };
-            peers.invoke(to, batch, deadline).payload(payload).await.map(missed)
-        };
-        match missed {
+        match peers.invoke(to, batch, deadline).payload(payload).await {
             Ok(missed) => Outcome::Answered(missed),
             Err(InvokeError::Call(CallError::NotSent)) => Outcome::NotSent,
             Err(_) => Outcome::Failed,

@@ -1,6 +1,6 @@
 //! Delivers a batch to this node's subscribers, and relays it to the other recipients of this datacenter.
 //!
-//! Invariant: a batch that can be resent is skipped only after the publisher's node has given it up.
+//! Invariant: a batch is skipped only after the publisher's node has given it up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use atoll_protocol::pubsub::{Batch, Outcome, Publication, Recipient};
 use bytes::Bytes;
 
 use super::PubSub;
-use super::calls::{OnLoss, RETRY_PAUSE};
+use super::calls::RETRY_PAUSE;
 use super::relay::{LOCAL_SPEEDUP, transfer_time};
 use crate::runtime::join::join_all;
 
@@ -22,21 +22,16 @@ pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a relay waits for a recipient that is silent: three probes.
 const RECIPIENT_SILENCE_MAX: Duration = Duration::from_millis(250);
 
-/// The delivery timeout of a batch that will not be resent, as in older releases. A recipient waits half as long for the
-/// preceding batch, and then skips it.
-const SKIP_TIMEOUT: Duration = Duration::from_secs(10);
-
 impl PubSub {
     /// Delivers and relays a peer's batch. Returns the recipients that have not confirmed it.
     pub(crate) async fn on_batch(
         self: &Arc<Self>,
         batch: &Batch,
         payload: &Bytes,
-        on_loss: OnLoss,
     ) -> BTreeSet<NodeIndex> {
         let bytes = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         if let Ok(_memory) = self.receiving.try_acquire_many(bytes) {
-            return self.distribute(batch, payload, on_loss).await;
+            return self.distribute(batch, payload).await;
         }
         // The memory limit is reached. Still deliver the batch locally if it is next in order: the buffered batches may be
         // waiting for it.
@@ -56,40 +51,31 @@ impl PubSub {
         self: &Arc<Self>,
         batch: &Batch,
         payload: &Bytes,
-        on_loss: OnLoss,
     ) -> BTreeSet<NodeIndex> {
         let env = &self.deps.env;
-        let deadline = env.mono().after(match on_loss {
-            OnLoss::Resend => DELIVERY_TIMEOUT + transfer_time(payload.len()) / LOCAL_SPEEDUP,
-            OnLoss::Skip => SKIP_TIMEOUT,
-        });
+        let deadline =
+            env.mono().after(DELIVERY_TIMEOUT + transfer_time(payload.len()) / LOCAL_SPEEDUP);
         let copies = batch.recipients.iter().copied().map(|recipient| async move {
             let node = recipient.node;
             let is_confirmed = if node != self.deps.cluster.own() {
                 tokio::select! {
                     biased;
-                    is_confirmed = self.forward(batch, recipient, payload, on_loss) => is_confirmed,
-                    () = self.silent(node, RECIPIENT_SILENCE_MAX), if on_loss == OnLoss::Resend => false,
+                    is_confirmed = self.forward(batch, recipient, payload) => is_confirmed,
+                    () = self.silent(node, RECIPIENT_SILENCE_MAX) => false,
                     () = env.sleep_until(deadline) => false,
                 }
             } else {
-                self.deliver(batch, recipient, payload, on_loss).await
+                self.deliver(batch, recipient, payload).await
             };
             (!is_confirmed).then_some(node)
         });
         join_all(copies).await.into_iter().flatten().collect()
     }
 
-    async fn forward(
-        &self,
-        batch: &Batch,
-        to: Recipient,
-        payload: &Bytes,
-        on_loss: OnLoss,
-    ) -> bool {
+    async fn forward(&self, batch: &Batch, to: Recipient, payload: &Bytes) -> bool {
         let copy = batch.only_for(to);
         loop {
-            match self.send_batch(to.node, &copy, payload.clone(), on_loss).await {
+            match self.send_batch(to.node, &copy, payload.clone()).await {
                 Outcome::NotSent => self.deps.env.sleep(RETRY_PAUSE).await,
                 outcome => return outcome == Outcome::Answered(BTreeSet::new()),
             }
@@ -97,30 +83,20 @@ impl PubSub {
     }
 
     /// Accepts `batch` after its predecessor. Returns false if it must be sent again.
-    async fn deliver(
-        self: &Arc<Self>,
-        batch: &Batch,
-        own: Recipient,
-        payload: &Bytes,
-        on_loss: OnLoss,
-    ) -> bool {
+    async fn deliver(self: &Arc<Self>, batch: &Batch, own: Recipient, payload: &Bytes) -> bool {
         let env = &self.deps.env;
-        let deadline = env.mono().after(match on_loss {
-            OnLoss::Resend => DELIVERY_TIMEOUT,
-            OnLoss::Skip => SKIP_TIMEOUT / 2,
-        });
+        let deadline = env.mono().after(DELIVERY_TIMEOUT);
         if !self.is_due(batch, own) {
             // Wake the waiting batches: this one may have reported that the predecessor of one of them was given up.
             self.advanced.notify_waiters();
         }
         loop {
             let advanced = self.advanced.notified();
-            let is_late = env.mono() >= deadline;
-            if self.is_due(batch, own) || (is_late && on_loss == OnLoss::Skip) {
+            if self.is_due(batch, own) {
                 self.accept(batch, payload);
                 return true;
             }
-            if is_late {
+            if env.mono() >= deadline {
                 return false;
             }
             env.until(deadline, advanced).await;

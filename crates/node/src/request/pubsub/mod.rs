@@ -2,7 +2,6 @@
 //!
 //! Invariants
 //! - Until some client subscribes, nothing is sent, and no task or timer exists.
-//! - A peer is called only after it has announced `Feature::PubSub`. Relayed interest also needs `Feature::LargeClusters`.
 //! - A subscriber gets no message once this node's topology has revoked its grant.
 
 mod subscriber;
@@ -30,7 +29,6 @@ use super::grants::right_to;
 use crate::cluster::net::{LinkId, QUIET_AFTER};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-pub(super) use calls::OnLoss;
 use registry::Registry;
 
 pub(super) use registry::Owner;

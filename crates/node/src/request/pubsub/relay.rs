@@ -11,7 +11,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::pubsub::{Counts, RelayedInterest};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{Class, Scope, Traffic};
-use atoll_protocol::wire::{Feature, Method};
+use atoll_protocol::wire::Method;
 use bytes::Bytes;
 
 use super::PubSub;
@@ -29,7 +29,6 @@ pub(super) const LOCAL_SPEEDUP: u32 = 32;
 
 impl PeerMethod for RelayedInterest {
     const NAME: &'static str = <Self as Method>::NAME;
-    const FEATURE: Feature = Feature::LargeClusters;
     type Reply = <Self as Method>::Reply;
 }
 

@@ -17,14 +17,13 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::pubsub::{
     BATCHES_IN_FLIGHT_MAX, Origin, Outcome, Publication, Sender, Transmission, matching,
 };
-use atoll_protocol::wire::{Failure, Feature};
+use atoll_protocol::wire::Failure;
 use futures_util::FutureExt;
 
-use super::calls::{OnLoss, RETRY_PAUSE};
+use super::calls::RETRY_PAUSE;
 use super::delivery::DELIVERY_TIMEOUT;
 use super::relay::transfer_time;
 use super::{PubSub, Route, State};
-use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::overloaded;
 
@@ -128,9 +127,7 @@ impl PubSub {
         let now = self.deps.env.mono();
         let best = nodes.iter().copied().min_by_key(|node| {
             let peer = self.reachable(state, *node);
-            let is_older =
-                !self.deps.peers.supports(Party::Node(*node), Feature::PubSubResend).is_yes();
-            (peer.is_none(), self.deps.peers.is_impaired(*node, now), is_older)
+            (peer.is_none(), self.deps.peers.is_impaired(*node, now))
         });
         best.expect("a batch has a recipient")
     }
@@ -160,11 +157,11 @@ impl PubSub {
     async fn transmit(self: Arc<Self>, sent: Transmission) -> Outcome {
         let Transmission { to, is_relayed, batch, payload, window_bytes, .. } = sent;
         if to == self.deps.cluster.own() {
-            return Outcome::Answered(self.distribute(&batch, &payload, OnLoss::Resend).await);
+            return Outcome::Answered(self.distribute(&batch, &payload).await);
         }
         tokio::select! {
             biased;
-            outcome = self.send_batch(to, &batch, payload, OnLoss::Resend) => outcome,
+            outcome = self.send_batch(to, &batch, payload) => outcome,
             () = self.overdue(to, REPLY_TIMEOUT + transfer_time(window_bytes)) => Outcome::Failed,
             () = self.silent(to, RELAY_SILENCE_MAX), if is_relayed => Outcome::Failed,
         }

@@ -5,16 +5,15 @@ use std::collections::BTreeSet;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::{HINT_TARGETS_MAX, shorten_hints, shorten_status};
-use atoll_protocol::wire::{Feature, HintsCommand, PeerReply, PeerRequest};
+use atoll_protocol::wire::{HintsCommand, PeerReply, PeerRequest};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Reports;
-use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 use crate::cluster::state::View;
 
-/// A request for a report with truncated lists, sent only to peers with `Feature::LargeClusters`. They answer with the same
+/// A request for a report with truncated lists. It is answered with the same
 /// `PeerReply` variant as for the full report, not with JSON.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -29,7 +28,6 @@ pub(crate) enum ShortReport {
 
 impl PeerMethod for ShortReport {
     const NAME: &'static str = "node.short_report";
-    const FEATURE: Feature = Feature::LargeClusters;
     type Reply = PeerReply;
 
     fn encode_reply(reply: PeerReply) -> (PeerReply, Bytes) {
@@ -42,7 +40,7 @@ impl PeerMethod for ShortReport {
 }
 
 impl Reports {
-    /// Asks `node` for the `short` report if there is one that it supports, or else for the `full` one.
+    /// Asks `node` for the `short` report if there is one , or else for the `full` one.
     pub(super) async fn short_or_full(
         &self,
         node: NodeIndex,
@@ -51,7 +49,7 @@ impl Reports {
         deadline: MonoTime,
     ) -> Result<PeerReply, String> {
         let peers = &self.parts.deps.peers;
-        match short.filter(|_| peers.supports(Party::Node(node), ShortReport::FEATURE).is_yes()) {
+        match short {
             Some(short) => Ok(peers.invoke(node, short, deadline).await?),
             None => peers.invoke(node, full, deadline).read(Some).await,
         }

@@ -5,10 +5,9 @@ use std::time::Duration;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::report::SummaryAnswer;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{DcLinks, Feature, NodeSummary, PeerReply, PeerRequest};
+use atoll_protocol::wire::{DcLinks, NodeSummary, PeerReply, PeerRequest};
 
 use super::Reports;
-use crate::cluster::features::{Party, Support};
 use crate::runtime::join::join_all;
 
 impl Reports {
@@ -30,15 +29,11 @@ impl Reports {
         if node == deps.cluster.own() {
             return SummaryAnswer::Summary(self.own_summary());
         }
-        match deps.lives(node).then(|| deps.peers.supports(Party::Node(node), Feature::Console)) {
-            Some(Support::Yes) => {
-                let reply = deps.peers.invoke(node, &PeerRequest::Summary, deadline).await;
-                if let Ok((PeerReply::Summary(summary), _)) = reply {
-                    return SummaryAnswer::Summary(summary);
-                }
-            }
-            Some(Support::No) => return SummaryAnswer::Unsupported,
-            Some(Support::Unknown) | None => {}
+        if deps.lives(node)
+            && let Ok((PeerReply::Summary(summary), _)) =
+                deps.peers.invoke(node, &PeerRequest::Summary, deadline).await
+        {
+            return SummaryAnswer::Summary(summary);
         }
         if deps.lives(node) {
             return SummaryAnswer::Silent;

@@ -39,7 +39,7 @@ impl BucketDigests {
         Self(digests)
     }
 
-    /// Decodes the digests; `None` for the empty payload of an older node.
+    /// Decodes the digests; `None` for an empty payload.
     pub(super) fn decode(payload: &[u8]) -> Option<Self> {
         let (digests, rest) = payload.as_chunks();
         (digests.len() == usize::from(BUCKETS) && rest.is_empty())

@@ -2,7 +2,7 @@
 //!
 //! 1. The node that creates a keyspace sends its definition to all live peers.
 //! 2. Gossip carries a digest of the definitions. A node that sees a different digest starts an exchange with a few of the peers
-//!    that have it. They send only the buckets of names that differ (`keyspace_digests.rs`); an older node gets and sends all.
+//!    that have it. They send only the buckets of names that differ (`keyspace_digests.rs`).
 //! 3. Equal definitions of one name are one keyspace. Of different ones the earliest keeps the name, and each also has a name of its own.
 //! 4. If a full disk leaves it unknown whether a change was stored, a task retries until the metadata can be read again.
 //!
@@ -18,14 +18,13 @@ use atoll_protocol::keyspace::{KeyspaceChange, KeyspaceMap};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::ServiceParts;
 use super::keyspace_digests::{BucketDigests, RecentExchanges};
 use super::params::BUDGET_DEFAULT;
-use crate::cluster::features::Party;
 use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
@@ -92,8 +91,7 @@ impl KeyspaceSync {
     ) -> (PeerReply, Bytes) {
         let (ours, payload) =
             match (self.merge_keyspaces(theirs).await, BucketDigests::decode(payload)) {
-                // The peer's definitions could not be stored, so send none back. A peer that runs commit `3dc9da8` would discard
-                // its own in favour of ours.
+                // The peer's definitions could not be stored, so send none back.
                 (None, _) => (KeyspaceMap::default(), Bytes::new()),
                 (Some(view), None) => (view.keyspaces.clone(), Bytes::new()),
                 (Some(view), Some(theirs)) => {
@@ -241,9 +239,6 @@ impl KeyspaceSync {
     }
 
     /// Synchronizes keyspace definitions with `peer`, which probably lacks `new`.
-    ///
-    /// A node of commit `3dc9da8` discards a definition that loses a name conflict to one that it receives. While such nodes may
-    /// exist, an empty map is sent first to fetch the peer's definitions.
     async fn exchange_keyspaces(
         self: &Arc<Self>,
         peer: NodeIndex,
@@ -251,24 +246,15 @@ impl KeyspaceSync {
         deadline: MonoTime,
     ) -> Option<()> {
         let cluster = &self.parts.deps.cluster;
-        if self.parts.deps.peers.supports(Party::Node(peer), Feature::LargeClusters).is_yes() {
-            let ours = self.digests(&cluster.view()).encode();
-            let theirs = self.send_keyspaces(peer, new.clone(), ours, deadline).await?;
-            // A peer that was just downgraded replies without digests, and gets the full exchange below.
-            if let Some(theirs) = BucketDigests::decode(&theirs) {
-                let view = cluster.view();
-                let ours = self.digests(&view);
-                let lacking = ours.differing(&view.keyspaces, &theirs);
-                if !lacking.is_empty() {
-                    self.send_keyspaces(peer, lacking, ours.encode(), deadline).await?;
-                }
-                return Some(());
-            }
-        } else if !self.parts.deps.peers.supports(Party::Cluster, Feature::Introductions).is_yes() {
-            self.send_keyspaces(peer, KeyspaceMap::default(), Bytes::new(), deadline).await?;
+        let ours = self.digests(&cluster.view()).encode();
+        let theirs = self.send_keyspaces(peer, new.clone(), ours, deadline).await?;
+        let (theirs, view) = (BucketDigests::decode(&theirs)?, cluster.view());
+        let ours = self.digests(&view);
+        let lacking = ours.differing(&view.keyspaces, &theirs);
+        if !lacking.is_empty() {
+            self.send_keyspaces(peer, lacking, ours.encode(), deadline).await?;
         }
-        let ours = cluster.view().keyspaces.clone();
-        self.send_keyspaces(peer, ours, Bytes::new(), deadline).await.map(drop)
+        Some(())
     }
 
     /// Sends `keyspaces` to `peer`, and merges those in its reply. Returns the payload of the reply.

@@ -17,7 +17,7 @@ use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::types::Part;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::large::{ReplySpace, pack, unpack};
-use atoll_protocol::wire::{self, ClusterClaim, Envelope, Extended, Failure, Feature, Reply};
+use atoll_protocol::wire::{self, ClusterClaim, Envelope, Extended, Failure, Reply};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -141,9 +141,6 @@ impl ReplyTo {
     pub(super) fn greet(self) {
         let ServiceParts { deps, directory, .. } = &*self.context.parts;
         let features = deps.env.features();
-        if !features.has(Feature::Finalization) {
-            return self.send(&Reply::Features(features), Bytes::new());
-        }
         let reaches = |node| node == deps.cluster.own() || deps.peers.is_connected(node);
         let claim = ClusterClaim::new(&deps.cluster.view().topology, directory.own().id, reaches);
         match claim.encode() {

@@ -8,12 +8,10 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quota::{Collector, SizeCursor, SizeUpdate};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::local::LocalSizes;
-use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 use crate::request::parts::ServiceParts;
 use crate::runtime::join::join_all;
@@ -27,7 +25,7 @@ const PERIOD_PER_NODE: Duration = Duration::from_millis(10);
 /// How long the collector waits for a node. Other nodes wait twice as long for the collector.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks a peer with `Feature::Quotas` for the keyspace sizes that have changed since a cursor.
+/// Asks a peer  for the keyspace sizes that have changed since a cursor.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PollSizes {
@@ -46,7 +44,6 @@ pub(crate) struct Exchange {
 
 impl PeerMethod for PollSizes {
     const NAME: &'static str = "node.sizes";
-    const FEATURE: Feature = Feature::Quotas;
     type Reply = Option<SizeUpdate>;
 }
 
@@ -93,15 +90,11 @@ impl Exchange {
         None
     }
 
-    /// The live nodes that measure sizes. The first one collects the results of all.
+    /// The live nodes. The first one collects the results of all.
     fn participants(&self) -> Vec<NodeIndex> {
         let deps = &self.parts.deps;
         let view = deps.cluster.view();
-        let measures = |node: &NodeIndex| {
-            *node == deps.cluster.own()
-                || (deps.lives(*node)
-                    && deps.peers.supports(Party::Node(*node), Feature::Quotas).is_yes())
-        };
+        let measures = |node: &NodeIndex| *node == deps.cluster.own() || deps.lives(*node);
         view.topology.node_indices().filter(measures).collect()
     }
 

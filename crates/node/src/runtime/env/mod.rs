@@ -77,7 +77,7 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn memory(&self) -> Memory {
         Memory::default()
     }
-    /// The protocol features that the node announces and uses. The simulator reduces them to model an older release.
+    /// The cluster version that the node announces. The simulator lowers it to model an older release.
     fn features(&self) -> Features {
         Features::OWN
     }
@@ -258,7 +258,7 @@ impl Env {
         self.backend.open_files()
     }
 
-    /// The protocol features that this node announces and uses.
+    /// The cluster version that this node announces.
     pub fn features(&self) -> Features {
         self.backend.features()
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{ClusterVersion, Topology};
 
 /// The longest batching pause: half of the failure detector's check interval.
 const PAUSE_MILLIS_MAX: usize = 250;
@@ -22,6 +22,8 @@ pub struct Thresholds {
     pub key_index_bytes_max: usize,
     /// The minimum duration of a scrub cycle, so that a small store is not read constantly.
     pub scrub_cycle_min: Duration,
+    /// The highest cluster version at which a new cluster starts.
+    pub founding_version_max: ClusterVersion,
 }
 
 impl Thresholds {
@@ -33,6 +35,7 @@ impl Thresholds {
         // Enough for about 30,000 short keys.
         key_index_bytes_max: 4 << 20,
         scrub_cycle_min: Duration::from_mins(10),
+        founding_version_max: ClusterVersion::LATEST,
     };
 
     /// Whether the cluster has more than `small_nodes_max` members.

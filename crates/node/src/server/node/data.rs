@@ -15,7 +15,6 @@ use atoll_protocol::feed::SyncMode;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::Feature;
 use atoll_storage::{Disk, Durability, Engine, Options};
 
 use super::error::StartError;
@@ -100,10 +99,7 @@ impl Data {
         let topology = match meta.topology()? {
             Some(stored) => Arc::new(stored),
             None => {
-                if claim.topology.epoch() == Epoch(1)
-                    && env.features().has(Feature::Finalization)
-                    && meta.first_start()?.is_none()
-                {
+                if claim.topology.epoch() == Epoch(1) && meta.first_start()?.is_none() {
                     meta.store_first_start(FirstStart::FromFile)?;
                 }
                 meta.store_topology(&claim.topology)?;

@@ -12,12 +12,11 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
 use atoll_protocol::types::Kind;
 use atoll_protocol::wire::methods::{ReplicationLink, UpgradeStatus};
-use atoll_protocol::wire::{Condition, Feature, ListenerStatus};
+use atoll_protocol::wire::{Condition, ListenerStatus};
 use atoll_quic::PeerVerifier;
 use rustls_pki_types::CertificateDer;
 
 use super::{LocalConnector, Node};
-use crate::cluster::features::Party;
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
 use crate::request::service::{ConsoleLogins, RedisService, Service};
@@ -152,11 +151,6 @@ impl GatewayHost {
     /// The console links and sessions of all nodes.
     pub fn console_logins(&self) -> &ConsoleLogins {
         self.service.console_logins()
-    }
-
-    /// Whether every node reads version 2 of session tokens.
-    pub fn all_read_compact_sessions(&self) -> bool {
-        self.deps.peers.supports(Party::Cluster, Feature::Policy).is_yes()
     }
 
     /// Uses up this node's console link with this token; returns the certificate chain of the admin who created it.

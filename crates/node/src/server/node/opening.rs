@@ -9,7 +9,6 @@
 use atoll_protocol::directory::{Found, Memory, Opening, Progress};
 use atoll_protocol::feed::SyncMode;
 use atoll_protocol::ids::{DirectoryId, Incarnation};
-use atoll_protocol::wire::Feature;
 use atoll_storage::{Batch, Engine};
 
 use super::error::StartError;
@@ -40,14 +39,10 @@ pub(super) fn begin(
     let is_whole = engine.statistics().torn_bytes == 0;
     let sequence = engine.sequence();
     let (directory, opening) = identify(env, engine, meta)?;
-    if env.features().has(Feature::FeedHistory) {
-        let OwnDirectory { id, starts, sequence, .. } = directory;
-        let mut history = meta.start_history()?;
-        history.push(Progress { directory: id, starts, boot, sequence }, mode);
-        meta.store_start(&directory, &history)?;
-    } else {
-        meta.store_directory(&directory)?;
-    }
+    let OwnDirectory { id, starts, .. } = directory;
+    let mut history = meta.start_history()?;
+    history.push(Progress { directory: id, starts, boot, sequence: directory.sequence }, mode);
+    meta.store_start(&directory, &history)?;
     let fresh = Incarnation(env.random_u64());
     let mut life = meta.begin_incarnation(fresh, is_whole.then_some(sequence))?;
     let mut resumable = None;

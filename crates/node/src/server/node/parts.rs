@@ -98,10 +98,7 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
         conditions: Conditions::new(env.clone()),
         tracer: parts.tracer.clone(),
         meta: meta.clone(),
-        peers: Arc::new(
-            Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence)
-                .with_features(cluster.features.clone()),
-        ),
+        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence)),
         cluster: Arc::new(cluster),
         frontiers,
         replica,

@@ -1,6 +1,4 @@
 //! Metadata about data directories: this node's own, and the last known state of each peer's.
-//!
-//! A node built from commit `3dc9da8` ignores and preserves these entries.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +43,7 @@ pub struct OwnDirectory {
 pub struct KnownNode {
     /// The peer's data directory; `None` until the peer has reported it.
     pub directory: Option<Remembered>,
-    /// The features that the peer supports.
+    /// What the peer has announced. Only release 0.1.4 reads it, after a rollback; after a full stop it is stale.
     pub features: Features,
 }
 

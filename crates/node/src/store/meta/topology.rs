@@ -32,7 +32,7 @@ pub enum FirstStart {
     FromFile,
     /// The operator has declared that the cluster does not exist yet.
     NewCluster,
-    /// The node has since met a founder with an older release, so only an operator finalizes the cluster.
+    /// The node has since met a peer whose release was too old, so only an operator finalizes the cluster.
     WithOlderRelease,
 }
 

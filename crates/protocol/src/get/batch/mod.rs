@@ -21,7 +21,7 @@ use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::wire::Call;
 
-/// The method of the call. It needs [`Feature::ReadBatches`](crate::wire::Feature::ReadBatches).
+/// The method of the call.
 pub const METHOD: &str = "replica.read";
 
 /// The maximum number of keys in a batch. A replica looks them up in well under a millisecond.

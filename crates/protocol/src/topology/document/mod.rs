@@ -14,7 +14,6 @@
 
 pub mod difference;
 mod released;
-mod parts;
 mod sections;
 #[cfg(test)]
 mod tests;
@@ -30,8 +29,6 @@ use super::raw::{RawTopology, TopologyInvalid, broken_rule};
 use super::{Node, Topology};
 use crate::codec::CodecError;
 use crate::limits::{DCS_MAX, NODES_MAX};
-
-pub(crate) use parts::Part;
 
 /// The size of the version and the checksum.
 const HEADER_BYTES: usize = 9;

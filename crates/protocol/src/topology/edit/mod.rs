@@ -31,8 +31,7 @@ pub enum Edit {
         rack: Name,
         /// Its address, as `host:port`.
         address: String,
-        /// Relative capacity in hundredths. With 0 the node holds no data and only coordinates requests. Any other value requires
-        /// [`Feature::Moves`](crate::wire::Feature::Moves).
+        /// Relative capacity in hundredths. With 0 the node holds no data and only coordinates requests.
         capacity: u32,
     },
     /// Removes a node that holds no data.
@@ -49,8 +48,7 @@ pub enum Edit {
     },
     /// Records the current data directories of these nodes.
     Directories(Vec<(NodeIndex, DirectoryVersion)>),
-    /// Changes a node's share of the data. This and the following variants require
-    /// [`Feature::Moves`](crate::wire::Feature::Moves).
+    /// Changes a node's share of the data.
     Weigh {
         /// Its name.
         node: Name,
@@ -96,14 +94,14 @@ pub enum Edit {
         /// The epoch whose capacities to restore.
         to: Epoch,
     },
-    /// Changes a datacenter's autoscaling state. Requires [`Feature::Scaling`](crate::wire::Feature::Scaling).
+    /// Changes a datacenter's autoscaling state.
     Scale {
         /// The datacenter.
         dc: Name,
         /// The change to apply.
         edit: ScaleEdit,
     },
-    /// Changes a keyspace that exists. Only for nodes with [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces).
+    /// Changes a keyspace that exists.
     Keyspace {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -111,14 +109,14 @@ pub enum Edit {
         edit: KeyspaceEdit,
     },
     /// Plans the moves that the other edits cause with [`Handing::Scattered`]. It is an edit because every node must compute
-    /// the same epoch from the same edits. The proposer adds it, if all have [`Feature::Scatter`](crate::wire::Feature::Scatter).
+    /// the same epoch from the same edits. The proposer adds it.
     Scatter,
     /// An edit that only nodes propose. They refuse it from clients.
     Internal(InternalEdit),
 }
 
 impl Edit {
-    /// Whether the edit can move data between nodes, and therefore requires [`Feature::Moves`](crate::wire::Feature::Moves).
+    /// Whether the edit can move data between nodes.
     pub fn moves_data(&self) -> bool {
         match self {
             Self::Add { capacity, .. } => *capacity > 0,

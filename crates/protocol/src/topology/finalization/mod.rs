@@ -1,7 +1,7 @@
 //! The cluster version and the cluster ID, which finalizing an upgrade records in the topology.
 //!
-//! Feature bits say what a running process can decode, and gate messages. The cluster version gates everything that outlives a
-//! process: stored formats, cursors, tokens, and the rules for editing the topology, merging and purging. It changes only by a vote.
+//! The cluster version gates everything new that nodes store or send each other: formats, cursors, tokens, messages, and the rules for
+//! editing the topology, merging and purging. It changes only by a vote. Only senders check it: a receiver may learn of it later.
 //!
 //! Invariants
 //! - At [`ClusterVersion::V1`], every edit gives the same topology document as in release 0.1.1.
@@ -66,8 +66,12 @@ impl ClusterVersion {
     pub const V6: Self = Self(6);
     /// Partial purge frontiers, which survive the repair of a damaged file; merged keys that mark touches and drop expired contents.
     pub const V7: Self = Self(7);
+    /// Release 0.1.5.
+    pub const V8: Self = Self(8);
     /// The newest version that this build supports.
-    pub const LATEST: Self = Self::V7;
+    pub const LATEST: Self = Self::V8;
+    /// The version that a peer must support at least, whatever the version of the cluster: that of release 0.1.4.
+    pub const PEER_MIN: Self = Self::V7;
 }
 
 impl fmt::Display for ClusterVersion {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::ids::DirectoryId;
 use crate::topology::{DirectoryVersion, Edit, SectionEdit, TopologyFile};
-use crate::wire::{Feature, Features, Hello, Incompatible};
+use crate::wire::{Features, Hello, Incompatible};
 
 fn finalize(version: u32) -> Edit {
     SectionEdit::Finalize { version: ClusterVersion(version) }.to_edit()
@@ -88,14 +88,17 @@ fn peers_of_another_cluster_or_an_old_release_are_incompatible() {
     ] {
         assert_eq!([hello(a).check(&hello(b)), hello(b).check(&hello(a))], [expected; 2]);
     }
-    let old = Hello::of_older_release(Epoch(2), Features::ADDED.with(Feature::Extensions));
-    assert_eq!(hello(&pending).check(&old), Ok(()));
-    assert_eq!(hello(&finalized).check(&old), Err(Incompatible::PeerTooOld));
-    assert_eq!(old.check(&hello(&finalized)), Err(Incompatible::SelfTooOld));
-    let client = "web".parse().unwrap();
-    let limit = SectionEdit::RateLimit { client, requests_per_second: 1.try_into().ok() };
-    let limited = pending.after(&[limit.to_edit()]).unwrap();
-    assert_eq!(hello(&limited).check(&old), Err(Incompatible::PeerTooOld));
+    let latest = pending.after(&[finalize(ClusterVersion::LATEST.0)]).unwrap();
+    let running = |version: ClusterVersion| Hello::new(&pending, version.features());
+    for topology in [&pending, &finalized] {
+        assert_eq!(hello(topology).check(&running(ClusterVersion::V7)), Ok(()));
+        for old in [running(ClusterVersion::V6), Hello::unsent(Epoch(2))] {
+            assert_eq!(hello(topology).check(&old), Err(Incompatible::PeerTooOld));
+            assert!(hello(topology).required == topology.cluster_version().features());
+        }
+    }
+    assert_eq!(hello(&latest).check(&running(ClusterVersion::V7)), Err(Incompatible::PeerTooOld));
+    assert_eq!(running(ClusterVersion::V7).check(&hello(&latest)), Err(Incompatible::SelfTooOld));
 }
 
 #[test]

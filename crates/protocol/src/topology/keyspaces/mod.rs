@@ -18,8 +18,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
-use super::edit::{Edit, Refusal};
-use super::{DefaultAccess, InternalEdit, Topology};
+use super::edit::Refusal;
+use super::{DefaultAccess, Topology};
 use crate::codec;
 use crate::collections::VecMap;
 use crate::ids::{DEFAULT_KEYSPACE_ID, Epoch, KeyspaceId, Name};
@@ -76,14 +76,6 @@ impl KeyspaceEdit {
     pub fn closing() -> [Self; 2] {
         let placeholder: Name = Name::new("atoll.placeholder-for-closing").expect("a legal name");
         [Self::Grant(placeholder.clone(), Right::Read), Self::Revoke(placeholder)]
-    }
-}
-
-impl Edit {
-    /// Whether the edit changes an existing keyspace, and therefore requires
-    /// [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces).
-    pub fn changes_keyspace(&self) -> bool {
-        matches!(self, Self::Keyspace { .. } | Self::Internal(InternalEdit::Settings { .. }))
     }
 }
 

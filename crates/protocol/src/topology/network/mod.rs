@@ -1,7 +1,7 @@
 //! How nodes reach each other: the settings of links between datacenters, and the addresses used within one.
 //!
 //! Invariants
-//! - Nothing is stored until all nodes have [`Feature::Wan`](crate::wire::Feature::Wan). Defaults are never stored, so a cluster that
+//! - Defaults are never stored, so a cluster that
 //!   uses neither keeps the digest and the document of older releases.
 //! - Link settings are deleted with the last node of a datacenter, and a local address with its node.
 //! - No two nodes of a datacenter share an address. Different datacenters may use the same private range.

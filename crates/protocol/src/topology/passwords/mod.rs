@@ -89,7 +89,7 @@ impl PasswordHash {
 }
 
 impl Edit {
-    /// Whether the edit changes passwords, which needs [`Feature::Passwords`](crate::wire::Feature::Passwords) on all nodes.
+    /// Whether the edit changes passwords.
     pub fn changes_passwords(&self) -> bool {
         matches!(self, Self::Internal(InternalEdit::Password(_)))
     }

@@ -7,19 +7,12 @@ use std::sync::Arc;
 
 use super::Topology;
 use super::digest::Canonical;
-use super::edit::{Edit, Refusal};
+use super::edit::Refusal;
 use crate::codec;
 use crate::ids::Name;
 use crate::scale::{DcScaling, ScaleEdit, Scaling};
 
 pub use steps::Provided;
-
-impl Edit {
-    /// Whether this is an autoscaling edit, which requires [`Feature::Scaling`](crate::wire::Feature::Scaling).
-    pub fn scales(&self) -> bool {
-        matches!(self, Self::Scale { .. })
-    }
-}
 
 impl Topology {
     /// Adds the autoscaling state to a digest. Adds nothing if it is empty, so that the digest matches that of older releases.

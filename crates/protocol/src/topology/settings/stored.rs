@@ -25,10 +25,6 @@ impl StoredSettings {
         self.0.is_empty()
     }
 
-    pub(in crate::topology) fn values(&self) -> impl Iterator<Item = &KeyspaceSettings> {
-        self.0.values()
-    }
-
     pub(in crate::topology) fn describe(&self, canonical: &mut Canonical) {
         if !self.is_empty() {
             canonical.text(&self.encode());

@@ -117,15 +117,12 @@ fn a_quota_keeps_its_stored_form() {
 }
 
 #[test]
-fn data_types_are_permanent_and_need_their_feature() {
-    use crate::wire::{Feature, Features};
-
+fn the_kind_merged_is_permanent() {
     let plain = set(&open(RELEASED[0]), r#"{"data_types":false}"#).unwrap();
     assert_eq!(plain.extended_settings(CARTS), None);
     let typed = set(&plain, r#"{"data_types":true}"#).unwrap();
     let typed = Topology::from_document(&typed.to_document().unwrap()).unwrap();
     assert!(typed.is_merged(CARTS) && !plain.is_merged(CARTS));
-    assert!(Features::required_by(&typed).has(Feature::DataTypes));
     assert!(set(&typed, r#"{"comment":"carts"}"#).unwrap().is_merged(CARTS));
     assert!(set(&typed, r#"{"data_types":false}"#).is_err());
 }

@@ -37,12 +37,6 @@ const FLOOR_BYTES: usize = 13;
 const DIRECTORY_BYTES: usize = 16;
 
 impl Topology {
-    /// Whether a document of this length prevents a rollback although the upgrade is not finalized.
-    #[doc(hidden)]
-    pub fn prevents_rollback(&self, document_bytes: usize) -> bool {
-        self.cluster_version() < ClusterVersion::V3 && document_bytes > RELEASED_BYTES_MAX
-    }
-
     /// Applies `edits` that a voter has accepted, possibly from an older release that does not check sizes. If the result is too
     /// large even for this release, no node can have stored it, so the next epoch is returned without the edits.
     ///

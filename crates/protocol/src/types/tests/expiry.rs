@@ -116,16 +116,6 @@ fn expired_fields_take_bounded_space_for_a_bounded_time() {
     assert!(replicas.stored[0].encoded_len() < 200);
 }
 
-#[test]
-fn nothing_new_is_stored_beside_old_nodes() {
-    let mut replicas = Replicas { version: LineageVersion::V1, ..Replicas::after("sadd k a") };
-    replicas.run(0, "pexpireat k 50");
-    assert!(!replicas.shown(0).body.is_expiry_change());
-    replicas.clock = 60;
-    replicas.run(0, "sadd k b");
-    assert!(replicas.shown(0).body.lineage().history.expired.is_empty());
-}
-
 proptest! {
     /// Replica 0 renews the key and is cut off, while the others write, expire and exchange their copies.
     #[test]

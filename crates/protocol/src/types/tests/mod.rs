@@ -30,7 +30,6 @@ struct Replicas {
     frontier: PurgeFrontier,
     /// The time in milliseconds, which also serves as the counter of the last dot.
     clock: u64,
-    version: LineageVersion,
     /// The version in which keys with data types are written.
     cluster: ClusterVersion,
 }
@@ -64,7 +63,6 @@ impl Replicas {
             stored: [Conflict::Siblings; 3].map(Record::empty),
             frontier: PurgeFrontier::default(),
             clock: 0,
-            version: LineageVersion::V2,
             cluster: ClusterVersion::LATEST,
         }
     }
@@ -87,7 +85,7 @@ impl Replicas {
         let merged = Merged::new(&self.stored[replica], at(self.clock));
         let mut key = Key::new(&merged.cell, AVAILABLE, at(self.clock));
         key.run(&lines.split(';').map(command).collect::<Vec<_>>(), AVAILABLE, &NoScripts);
-        (merged.update_as(&key, self.version), self.stored[replica].context(0))
+        (merged.update(&key), self.stored[replica].context(0))
     }
 
     fn store(&mut self, replica: usize, update: Update, context: &Context) {

@@ -217,9 +217,3 @@ fn a_second_key_is_refused() {
         assert!(run(SERIAL, &[script(line, Right::Write)]).0.contains("undeclared"), "{line}");
     }
 }
-
-#[test]
-fn old_nodes_get_only_their_commands() {
-    assert!(transaction("get k; zrangebyscore k 0 1").check_for_old_nodes().is_ok());
-    assert!(transaction("get k; getrange k 0 1").check_for_old_nodes().is_err());
-}

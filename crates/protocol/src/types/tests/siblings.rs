@@ -4,10 +4,8 @@ use super::*;
 
 #[test]
 fn a_longer_life_does_not_undo_a_deletion() {
-    for (line, until) in [("persist k", WallTime::MAX), ("getex k pxat 90", at(90))] {
+    for line in ["persist k", "getex k pxat 90"] {
         let mut replicas = Replicas::after("set k v pxat 50");
-        replicas.version = LineageVersion::V1;
-        assert_eq!(replicas.prepare(0, line).0, Update::Touch(until));
         replicas.run(0, line);
         replicas.run(1, "del k");
         replicas.assert_converges_to("none");

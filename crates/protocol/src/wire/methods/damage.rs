@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
-use crate::wire::{Effect, Feature, Method, NodeMethod, NodeReply, Rule};
+use crate::wire::{Effect, Method, NodeMethod, NodeReply, Rule};
 
 /// Gives up the damaged data that a node reports as having no other replica. The node replies with the affected keyspaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,5 @@ impl Method for AcceptLoss {
 }
 
 impl NodeMethod for AcceptLoss {
-    const FEATURE: Feature = Feature::Version6;
     type Report = BTreeSet<Name>;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
-use crate::wire::{Effect, Feature, Method, NodeMethod, NodeReply, Rule};
+use crate::wire::{Effect, Method, NodeMethod, NodeReply, Rule};
 
 /// Reports every node's replication to each other datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +80,5 @@ impl Method for GetReplication {
 }
 
 impl NodeMethod for GetReplication {
-    const FEATURE: Feature = Feature::Wan;
     type Report = Vec<ReplicationLink>;
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::Epoch;
 use crate::topology::TableId;
-use crate::wire::{Effect, Feature, Method, NodeMethod, NodeReply, Rule};
+use crate::wire::{Effect, Method, NodeMethod, NodeReply, Rule};
 
 /// Reports the placement tables that each node's keyspaces use; `None` from a node that cannot tell yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,5 @@ impl Method for GetTablesInUse {
 }
 
 impl NodeMethod for GetTablesInUse {
-    const FEATURE: Feature = Feature::LargeClusters;
     type Report = Option<BTreeSet<TableId>>;
 }

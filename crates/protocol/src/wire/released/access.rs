@@ -47,7 +47,7 @@ impl Request {
             |keyspace, right| Access { rule: Rule::Grant(keyspace, right), class: Class::Data };
         let unless_empty = |edits: &[Edit]| if edits.is_empty() { Rule::Anyone } else { TOPOLOGY };
         let rule = match self {
-            Self::Get(get) | Self::TracedGet(_, get) | Self::Typed(TypedRead::Get(get)) => {
+            Self::Get(get) | Self::Typed(TypedRead::Get(get)) => {
                 return data(&get.keyspace, Right::Read);
             }
             Self::Scan(scan) | Self::Typed(TypedRead::Scan(scan)) => {
@@ -56,7 +56,7 @@ impl Request {
             Self::Records(records) | Self::Typed(TypedRead::Records(records)) => {
                 return data(&records.keyspace, Right::Read);
             }
-            Self::Put(put) | Self::TracedPut(_, put) => return data(&put.keyspace, Right::Write),
+            Self::Put(put) => return data(&put.keyspace, Right::Write),
             Self::Contexts(batch) => return data(&batch.keyspace, Right::Read),
             Self::Puts(batch) => return data(&batch.keyspace, Right::Write),
             Self::Serial(serial) => return data(&serial.keyspace, Right::Write),
@@ -74,7 +74,11 @@ impl Request {
             Self::ChangeKeyspace { keyspace, .. } | Self::DropKeyspace { keyspace, .. } => {
                 Rule::Grant(keyspace, Right::Administer)
             }
-            Self::Topology
+            Self::RetiredTracedGet
+            | Self::RetiredTracedPut
+            | Self::RetiredTopology
+            | Self::RetiredChangeTopology
+            | Self::RetiredEditTopology
             | Self::Status
             | Self::Storage
             | Self::Repair(RepairCommand::Status)
@@ -88,8 +92,8 @@ impl Request {
             | Self::Keyspaces => Rule::Anyone,
             Self::Revocations { lists } if lists.is_empty() => Rule::Anyone,
             Self::Revocations { .. } => Rule::Admin("revoking certificates"),
-            Self::EditTopology(edits) | Self::EditTopologyWithScaling(edits) => unless_empty(edits),
-            Self::ChangeTopology(_) | Self::ReplaceVoters { .. } => TOPOLOGY,
+            Self::EditTopologyWithScaling(edits) => unless_empty(edits),
+            Self::ReplaceVoters { .. } => TOPOLOGY,
             Self::CreateKeyspace(_)
             | Self::CreateGroupedKeyspace(..)
             | Self::CreateSerialKeyspace(..) => Rule::Admin("creating a keyspace"),

@@ -21,7 +21,6 @@ use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::token::Grouping;
 use crate::topology::{Edit, KeyspaceEdit, PasswordHash, PasswordReport, Right, Topology};
-use crate::trace::TraceContext;
 use crate::version::{Dot, Timestamp};
 
 /// A request from a client to a node.
@@ -60,38 +59,37 @@ pub enum Request {
     Activity,
     /// The non-QUIC listeners of every node.
     Listeners,
-    /// The features that the receiver supports.
+    /// The cluster version that the receiver supports, and its cluster.
     Features,
-    /// [`Get`](Request::Get) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
-    TracedGet(TraceContext, GetRequest),
-    /// [`Put`](Request::Put) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
-    TracedPut(TraceContext, PutRequest),
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredTracedGet,
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredTracedPut,
     /// Distribute certificate revocation lists to all nodes, and report the revoked certificates.
     Revocations {
         /// Signed lists to add, as PEM, or empty. Adding needs an admin certificate.
         lists: String,
     },
-    /// The topology's nodes, in the format of releases that predate data moves.
-    Topology,
-    /// Change the topology; answered like [`Topology`](Self::Topology). Needs an admin certificate.
-    ChangeTopology(Vec<Edit>),
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredTopology,
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredChangeTopology,
     /// Replace the topology's voters by force. Needs an admin certificate.
     ReplaceVoters {
         /// Permanently lost nodes.
         lost: Vec<Name>,
     },
-    /// Apply these edits, if any, and return the topology. Edits need an admin certificate.
-    EditTopology(Vec<Edit>),
-    /// Like [`EditTopology`](Self::EditTopology), but the reply includes the autoscaling state.
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredEditTopology,
+    /// Apply these edits, if any, and return the topology with the autoscaling state. Edits need an admin certificate.
     EditTopologyWithScaling(Vec<Edit>),
     /// The autoscaling status of the datacenters.
     Scaling,
-    /// A page of the keys of a keyspace. Only for nodes with [`Feature::Scans`](super::Feature::Scans).
+    /// A page of the keys of a keyspace.
     Scan(ScanRequest),
-    /// [`CreateKeyspace`](Self::CreateKeyspace) with grouped keys. Requires [`Feature::Scans`](super::Feature::Scans).
+    /// [`CreateKeyspace`](Self::CreateKeyspace) with grouped keys.
     CreateGroupedKeyspace(KeyspaceRequest, Grouping),
-    /// List the keyspaces, including dropped ones, with their grants. This and the following variants require
-    /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    /// List the keyspaces, including dropped ones, with their grants.
     Keyspaces,
     /// Change a keyspace, or restore a dropped one with [`KeyspaceEdit::Name`]. Needs an admin certificate, or a grant to administer it.
     ChangeKeyspace {
@@ -110,9 +108,9 @@ pub enum Request {
     /// Read a key, and extend its values' TTL to at least this duration; answered like [`Get`](Self::Get). The new expiry is
     /// stored on as many replicas as the consistency level requires.
     Touch(GetRequest, Duration),
-    /// Carry out an operator's command. Only for nodes with [`Feature::Changes`](super::Feature::Changes).
+    /// Carry out an operator's command.
     Change(Change),
-    /// List the gateway passwords. Needs an admin certificate, and [`Feature::Passwords`](super::Feature::Passwords).
+    /// List the gateway passwords. Needs an admin certificate.
     Passwords,
     /// The definitions for a backup, after the node has synchronized them with its peers.
     Catalog {
@@ -133,14 +131,13 @@ pub enum Request {
     Typed(TypedRead),
     /// The Redis databases that the client has a right to.
     Databases,
-    /// The contexts that gets of these keys would return. Needs [`Feature::Bulk`](super::Feature::Bulk).
+    /// The contexts that gets of these keys would return.
     Contexts(BatchRequest<Bytes>),
-    /// Puts, whose values are the payload. Needs [`Feature::Bulk`](super::Feature::Bulk).
+    /// Puts, whose values are the payload.
     Puts(BatchRequest<BatchedPut>),
-    /// Accept the token with this hash for one login to the queried node's web console. Needs an admin certificate, and
-    /// [`Feature::Console`](super::Feature::Console).
+    /// Accept the token with this hash for one login to the queried node's web console. Needs an admin certificate.
     ConsoleLink(PasswordHash),
-    /// A call of a named method. Needs [`Feature::Extensions`](super::Feature::Extensions).
+    /// A call of a named method.
     Call(Call),
 }
 
@@ -196,11 +193,9 @@ pub enum PutBody {
     Value,
     /// A deletion mark.
     Tombstone,
-    /// The frame's payload, with an absolute expiry time that overrides `ttl`. Requires
-    /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    /// The frame's payload, with an absolute expiry time that overrides `ttl`.
     ValueUntil(WallTime),
-    /// The frame's payload with this type, and with this expiry if there is one. Only for nodes with
-    /// [`Feature::Redis`](super::Feature::Redis).
+    /// The frame's payload with this type, and with this expiry if there is one.
     Typed(ValueType, Option<WallTime>),
 }
 
@@ -278,8 +273,7 @@ pub enum Reply {
     /// The answer to [`Request::Revocations`].
     Revocations(Revocations),
     /// The topology once the changes are decided. The payload is its [document](Topology::to_document) after
-    /// [`Request::EditTopologyWithScaling`], that [without scaling](Topology::to_client_document) after [`Request::EditTopology`], and
-    /// that [of nodes alone](Topology::to_document_of_nodes) after [`Request::Topology`] and the other changes.
+    /// [`Request::EditTopologyWithScaling`], and that [of nodes alone](Topology::to_document_of_nodes) after [`Request::ReplaceVoters`].
     Topology,
     /// The status of each autoscaled datacenter, based on the nodes that responded.
     Scaling(Vec<ScalingStatus>),

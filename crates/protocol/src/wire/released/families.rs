@@ -10,7 +10,7 @@ use crate::trace::TraceContext;
 use crate::wire::{Extended, Extensions, Kind, Message, extensions};
 
 macro_rules! family {
-    ($name:ident $(, $extract:ident, $embed:ident)?) => {
+    ($name:ident $(, $serial:pat => $request:ident)?) => {
         impl Message for $name {
             const KIND: Kind = Kind::$name;
 
@@ -23,20 +23,17 @@ macro_rules! family {
             }
 
             $(
-                fn extract_trace(self) -> (Self, Option<TraceContext>) {
-                    self.$extract()
-                }
-
-                fn embed_trace(self, trace: TraceContext) -> Self {
-                    self.$embed(trace)
+                fn extract_trace(mut self) -> (Self, Option<TraceContext>) {
+                    let trace = if let $serial = &mut self { $request.trace.take() } else { None };
+                    (self, trace)
                 }
             )?
         }
     };
 }
 
-family!(Request, split_trace, join_trace);
+family!(Request, Request::Serial(request) => request);
 family!(Reply);
-family!(PeerRequest, split_trace, join_trace);
+family!(PeerRequest, PeerRequest::Propose { request, .. } => request);
 family!(PeerReply);
-family!(PeerNotice, split_trace, join_trace);
+family!(PeerNotice);

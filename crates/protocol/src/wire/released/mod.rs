@@ -5,7 +5,6 @@
 
 mod access;
 mod families;
-mod traced;
 mod activity;
 mod backup;
 mod bulk;
@@ -26,8 +25,6 @@ mod status;
 mod storage;
 mod summary;
 
-#[cfg(doc)]
-use super::Feature;
 use super::{Call, Features, Introduction};
 
 pub use crate::outcome::{Acknowledged, Failure, Invalid};

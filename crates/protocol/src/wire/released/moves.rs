@@ -1,5 +1,4 @@
-//! Messages for partition moves and replication factor changes. They require
-//! [`Feature::Moves`](super::Feature::Moves).
+//! Messages for partition moves and replication factor changes.
 //!
 //! In the *joint* phase of a move, quorums include both old and new owners. *Sealing* makes an
 //! owner reject requests that were planned before that phase.
@@ -22,7 +21,6 @@ pub enum MoveRequest {
     /// Makes the receiver reject requests for a keyspace that were planned before the given epoch, in which it became joint.
     SealKeyspace(KeyspaceId, Epoch),
     /// Asks which partitions the receiver has copied for a keyspace's replication factor change.
-    /// Requires [`Feature::CopiesNearby`](super::Feature::CopiesNearby).
     KeyspaceCopied(KeyspaceId),
 }
 

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Acknowledged, Activity, Call, Condition, Failure, Features, HandoffReply, HandoffRequest,
-    HintsCommand, HintsStatus, Introduction, ListenerStatus, MoveReply, MoveRequest, NodeStatus,
-    NodeSummary, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand,
-    RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply, SerialRequest,
+    Acknowledged, Activity, Call, Condition, Failure, HandoffReply, HandoffRequest, HintsCommand,
+    HintsStatus, Introduction, ListenerStatus, MoveReply, MoveRequest, NodeStatus, NodeSummary,
+    PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand, RepairReply,
+    RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply, SerialRequest,
     StorageStatus, TombstonesStatus,
 };
 use crate::ballot::{BallotReply, BallotRequest};
@@ -20,7 +20,6 @@ use crate::keyspace::KeyspaceMap;
 use crate::record::RecordVersion;
 use crate::serial::Vote;
 use crate::time::WallTime;
-use crate::trace::TraceContext;
 
 /// A request from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,47 +78,28 @@ pub enum PeerRequest {
     Activity,
     /// The receiver's non-QUIC listeners.
     Listeners,
-    /// A ping that measures round-trip time. Releases that do not know this request also send a reply.
+    /// A ping that measures round-trip time.
     Probe,
-    /// [`Read`](PeerRequest::Read) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
-    TracedRead {
-        /// The parent span.
-        trace: TraceContext,
-        /// Keyspace.
-        keyspace: KeyspaceId,
-        /// Key.
-        key: Bytes,
-        /// The version that the sender already has.
-        known: Option<Known>,
-    },
-    /// [`Forward`](PeerRequest::Forward) as a part of a trace. Only for nodes with
-    /// [`Feature::Traces`](super::Feature::Traces).
-    TracedForward {
-        /// The parent span.
-        trace: TraceContext,
-        /// The client's request.
-        request: PutRequest,
-        /// The datacenter that `LOCAL` means.
-        local: DcIndex,
-    },
-    /// Install these certificate revocation lists. Sent automatically only to nodes with
-    /// [`Feature::Revocations`](super::Feature::Revocations).
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredTracedRead,
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredTracedForward,
+    /// Install these certificate revocation lists.
     Revocations {
         /// The lists of the sender, PEM; empty if there are none.
         lists: String,
     },
-    /// Vote on the next epoch. Only for nodes with [`Feature::Epochs`](super::Feature::Epochs).
+    /// Vote on the next epoch.
     Ballot(BallotRequest),
-    /// The newest topology of the queried node. Only for nodes with [`Feature::Epochs`](super::Feature::Epochs).
+    /// The newest topology of the queried node.
     Topology,
-    /// A request about partition moves. Requires [`Feature::Moves`](super::Feature::Moves).
+    /// A request about partition moves.
     Moves(MoveRequest),
-    /// An autoscaling request. Requires [`Feature::Scaling`](super::Feature::Scaling).
+    /// An autoscaling request.
     Scale(ScaleRequest),
-    /// The keys of a range. Only for nodes with [`Feature::Scans`](super::Feature::Scans).
+    /// The keys of a range.
     Range(RangeRequest),
-    /// A [`Repair`](PeerRequest::Repair) that extends TTLs. Rejected if the receiver's clock is past `before`. Requires
-    /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    /// A [`Repair`](PeerRequest::Repair) that extends TTLs. Rejected if the receiver's clock is past `before`.
     Extend {
         /// Keyspace.
         keyspace: KeyspaceId,
@@ -129,13 +109,12 @@ pub enum PeerRequest {
         before: WallTime,
     },
     /// Asks the receiver to fetch the sender's topology, whose epoch is in the frame header. The reply is [`PeerReply::Noted`],
-    /// once it is stored. Only for nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    /// once it is stored.
     FetchTopology,
-    /// Asks whether the receiver can reach this third node. This and the following variants require
-    /// [`Feature::Changes`](super::Feature::Changes).
+    /// Asks whether the receiver can reach this third node.
     Reach(NodeIndex),
-    /// The features of each node, as known to the receiver.
-    Features,
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredFeatures,
     /// Propose this change of a serial key.
     Propose {
         /// The change.
@@ -145,12 +124,11 @@ pub enum PeerRequest {
         /// How often it has been forwarded.
         hops: u8,
     },
-    /// Cache the Lua script in the payload under this SHA-1, or with `None` empty the cache. Only for nodes with
-    /// [`Feature::Redis`](super::Feature::Redis).
+    /// Cache the Lua script in the payload under this SHA-1, or with `None` empty the cache.
     Script(Option<[u8; 20]>),
-    /// The summary of the queried node. Only for nodes with [`Feature::Console`](super::Feature::Console).
+    /// The summary of the queried node.
     Summary,
-    /// A call of a named method. Needs [`Feature::Extensions`](super::Feature::Extensions).
+    /// A call of a named method.
     Call(Call),
 }
 
@@ -225,8 +203,8 @@ pub enum PeerReply {
     Range(RangeReply),
     /// The answer to [`PeerRequest::Reach`].
     Reached(bool),
-    /// The answer to [`PeerRequest::Features`].
-    Features(Vec<(NodeIndex, Features)>),
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredFeatures,
     /// The answer to [`PeerRequest::Propose`]. The payload is a record if the change returns the cell.
     Decided(SerialReply),
     /// The answer to [`PeerRequest::Summary`].
@@ -287,21 +265,8 @@ pub enum PeerNotice {
         /// The request's id.
         request: u64,
     },
-    /// [`Apply`](PeerNotice::Apply) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
-    TracedApply {
-        /// The parent span.
-        trace: TraceContext,
-        /// The coordinator's id of the operation.
-        operation: OperationId,
-        /// The node that receives the acknowledgement.
-        coordinator: NodeIndex,
-        /// Keyspace.
-        keyspace: KeyspaceId,
-        /// Key.
-        key: Bytes,
-        /// The other replicas in its datacenter to which the receiver forwards the record; empty if it is not a relay.
-        relay_to: Vec<NodeIndex>,
-    },
+    /// A placeholder that keeps the numbers of the later variants.
+    RetiredTracedApply,
     /// A Paxos vote, in answer to an `Apply` of a serial key. In the prepare phase, the payload is the replica's record if that
     /// has a cell.
     Voted {
@@ -338,13 +303,15 @@ impl PeerNotice {
     /// Whether every node that it names by index exists.
     pub fn names_only(&self, exists: impl Fn(NodeIndex) -> bool) -> bool {
         match self {
-            Self::Apply { coordinator, relay_to, .. }
-            | Self::TracedApply { coordinator, relay_to, .. } => {
+            Self::Apply { coordinator, relay_to, .. } => {
                 exists(*coordinator) && relay_to.iter().all(|node| exists(*node))
             }
             Self::Hold { coordinator, owner, .. } => exists(*coordinator) && exists(*owner),
             Self::Gossip(gossip) => gossip.silent.iter().all(|node| exists(*node)),
-            Self::Applied { .. } | Self::Cancel { .. } | Self::Voted { .. } => true,
+            Self::Applied { .. }
+            | Self::Cancel { .. }
+            | Self::Voted { .. }
+            | Self::RetiredTracedApply => true,
         }
     }
 }

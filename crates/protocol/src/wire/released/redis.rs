@@ -1,4 +1,4 @@
-//! Messages of Redis databases and typed values. Only for nodes with [`Feature::Redis`](super::Feature::Redis).
+//! Messages of Redis databases and typed values.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

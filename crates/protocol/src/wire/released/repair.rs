@@ -126,8 +126,7 @@ pub enum RepairRequest {
         /// Length of each record, in the order of the keys.
         lengths: Vec<u32>,
     },
-    /// Fetches the number of keys in each leaf. This request and the next require
-    /// [`Feature::Bulk`](super::Feature::Bulk).
+    /// Fetches the number of keys in each leaf.
     KeyCounts {
         /// The placement group.
         sets: PlacementGroup,

@@ -1,5 +1,4 @@
-//! Autoscaling load and status messages. They require
-//! [`Feature::Scaling`](super::Feature::Scaling).
+//! Autoscaling load and status messages.
 
 use serde::{Deserialize, Serialize};
 

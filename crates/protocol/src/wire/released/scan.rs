@@ -1,4 +1,4 @@
-//! Scan messages. They require [`Feature::Scans`](super::Feature::Scans).
+//! Scan messages.
 //!
 //! A client sends a [`ScanRequest`] to a coordinator, which sends [`RangeRequest`]s to replicas.
 

@@ -55,7 +55,7 @@ pub(super) fn replies() -> [Reply; 3] {
 }
 
 pub(super) fn peer_replies() -> [PeerReply; 2] {
-    [PeerReply::Reached(true), PeerReply::Features(vec![(NodeIndex(1), Features::OWN)])]
+    [PeerReply::Reached(true), PeerReply::RetiredFeatures]
 }
 
 pub(super) fn repair_requests() -> [RepairRequest; 3] {

@@ -122,19 +122,10 @@ fn a_reader_that_ignores_extensions_refuses_a_critical_one() {
 }
 
 #[test]
-fn each_release_gets_a_trace_in_a_form_that_it_decodes() {
-    let put = Request::Put(put_request());
-    for (features, positional, trace) in [
-        (Features::NONE, Some(put.clone()), None),
-        (Features(0xffff), Some(Request::TracedPut(TRACE, put_request())), Some(TRACE)),
-        (Features::OWN, None, Some(TRACE)),
-    ] {
-        let sent = Extended::for_receiver(put.clone(), Extensions::traced(Some(TRACE)), features);
-        let frame = sent.as_ref().to_frame(Bytes::new(), ENVELOPE).unwrap();
-        assert_eq!(codec::decode(&frame.meta).ok(), positional);
-        let read = from_extended_frame::<Request>(&frame).unwrap();
-        assert_eq!((&read.message, read.extensions.trace), (&put, trace));
-    }
+fn a_trace_travels_as_an_extension() {
+    let sent = Extended::new(Request::Put(put_request()), Extensions::traced(Some(TRACE)));
+    let frame = sent.as_ref().to_frame(Bytes::new(), ENVELOPE).unwrap();
+    assert_eq!(from_extended_frame::<Request>(&frame).unwrap(), sent);
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(super) fn requests() -> Vec<Request> {
         Request::Keyspaces,
         Request::DropKeyspace { keyspace: keyspace(), keep: Duration::from_secs(9) },
         Request::Touch(get, Duration::from_secs(9)),
-        Request::EditTopology(topology_edits().into()),
+        Request::EditTopologyWithScaling(topology_edits().into()),
     ];
     edits().map(change).into_iter().chain(others).collect()
 }

@@ -106,10 +106,10 @@ fn requests() -> Vec<Request> {
         Request::Activity,
         Request::Listeners,
         Request::Revocations { lists: "-----BEGIN".to_owned() },
-        Request::Topology,
-        Request::ChangeTopology(epochs::edits()),
+        Request::RetiredTopology,
+        Request::RetiredChangeTopology,
         Request::ReplaceVoters { lost: vec![name("n3")] },
-        Request::EditTopology(epochs::edits()),
+        Request::RetiredEditTopology,
         Request::EditTopologyWithScaling(epochs::edits()),
         Request::Scaling,
         Request::Hints(HintsCommand::Replay),
@@ -126,7 +126,7 @@ fn requests() -> Vec<Request> {
     let set = |fault| FaultCommand::Set { nodes: vec![name("n1"), name("n2")], fault };
     let commands = links.into_iter().map(set).chain([FaultCommand::Show, FaultCommand::Heal]);
     all.extend(commands.map(Request::Fault));
-    all.extend(traces::requests());
+    all.extend([Request::Features, Request::RetiredTracedGet, Request::RetiredTracedPut]);
     all.extend(scan::requests());
     all.extend(keyspaces::requests());
     all.extend(changes::requests());
@@ -515,10 +515,14 @@ fn peer_requests() -> Vec<PeerRequest> {
     let scaling = scaling::requests().into_iter().map(PeerRequest::Scale);
     all.chain(moves)
         .chain(scaling)
-        .chain(traces::peer_requests())
+        .chain([PeerRequest::RetiredTracedRead, PeerRequest::RetiredTracedForward])
         .chain(scan::peer_requests())
         .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
-        .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features, serial::peer_request()])
+        .chain([
+            PeerRequest::Reach(NodeIndex(1)),
+            PeerRequest::RetiredFeatures,
+            serial::peer_request(),
+        ])
         .chain([redis::PEER_REQUEST, PeerRequest::Summary, PeerRequest::Call(extensions::call())])
         .collect()
 }
@@ -585,7 +589,7 @@ fn peer_notices() -> Vec<PeerNotice> {
         PeerNotice::Applied { operation, outcome: ApplyOutcome::Refused },
         PeerNotice::Cancel { request: 17 },
         PeerNotice::Voted { operation, vote: crate::serial::Vote::Granted },
-        traces::notice(),
+        PeerNotice::RetiredTracedApply,
         PeerNotice::Gossip(Gossip {
             boot: 1,
             topology: 2,

@@ -49,8 +49,6 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("term-outlives-incarnation", &[SERIAL]),
     ("retry-is-new", &[SERIAL]),
     ("lease-renewal-unnoticed", &[SERIAL]),
-    ("peer-features-assumed", &[MIXED]),
-    ("cluster-features-assumed", &[MIXED]),
     ("settings-not-stored", &[MIXED, ALTERATIONS]),
     ("segment-name-not-synced", &["kill_at_disk_call", "restart_storm", "dc_loss"]),
     ("hedge-budget-ignored", &[LOSSY_READS]),

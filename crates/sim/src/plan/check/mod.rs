@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use atoll_protocol::limits::{NODES_MAX, RECORD_BYTES_MAX_DEFAULT};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::token::Partitions;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_storage::Options;
 
 use super::{Bottleneck, Fault, FaultKind, Knobs, Overload, Plan, Shape, Workload};
@@ -205,6 +206,9 @@ impl Check {
         if let Some(wan) = &knobs.wan {
             self.range("knobs.wan.bytes_per_second", wan.bytes_per_second, 10_000..=1_000_000_000);
             self.range("knobs.wan.load_percent", wan.load_percent, 1..=90);
+        }
+        if let Some(version) = knobs.cluster_version {
+            self.range("knobs.cluster_version", version.0, 1..=ClusterVersion::LATEST.0.into());
         }
         for (index, old) in knobs.old_nodes.iter().enumerate() {
             let field = format!("knobs.old_nodes[{index}].node");

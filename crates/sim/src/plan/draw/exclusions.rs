@@ -4,10 +4,10 @@ use super::features::{
     ALTERATIONS, BACKUPS, BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL,
     DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, HINTS_ALONE, LARGE_CLUSTER,
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
-    MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS,
-    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, RESIDENCY, RESTARTS, RESTORE, RETIRED_NODES,
-    SECOND_FAULTS, SERIAL, SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE,
-    THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
+    PURGES, QUOTAS, REDIS, REGROUPING, RESIDENCY, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS,
+    SERIAL, SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS,
+    TOUCHES, WAN,
 };
 
 /// Why two features are not combined: they or their workloads contradict each other, or Atoll promises nothing for the pair.
@@ -52,8 +52,6 @@ const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
         Conflict("a copy of a data directory can vote until it is detected (decision 0018)")),
     (&[MAJORITY_LOSS], &[LOST_NODES, &[SERIAL, REDIS, PUBSUB, QUOTAS, BACKUPS, MOVES, ELASTIC, ALTERATIONS, RESIDENCY]],
         Conflict("nothing is promised for them once a majority has lost its data")),
-    (&[RESIDENCY], &[&[MIXED]],
-        Conflict("a rule needs a cluster version that older releases lack")),
     (&[PERIODIC], &[&[POWER_CUTS, DISK_ERRORS]],
         Conflict("periodic durability may lose any recent write then")),
     (&[TINY_DISKS], &[&[BACKUPS, WAN, OVERLOAD, STEADY_TRAFFIC, MANY_PARTITIONS, RETIRED_NODES]],

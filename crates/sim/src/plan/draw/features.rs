@@ -102,7 +102,7 @@ features! {
     NEW_KEYSPACES = "new_keyspaces", 200, [];
     /// One keyspace is altered, dropped and restored, another is erased, and a third may be recreated.
     ALTERATIONS = "alterations", 150, [];
-    /// Nodes run different releases, and are upgraded or rolled back when they restart.
+    /// An upgrade: nodes of the previous release are upgraded and rolled back, or the cluster starts at an old version.
     MIXED = "mixed", 200, [];
     /// A cluster of three or more nodes runs the code for more than 16.
     LARGE_CLUSTER = "large_cluster", 250, [];

@@ -1,10 +1,14 @@
-//! Plans with nodes of older releases.
+//! Plans that start during an upgrade: a rolling one from the previous release, or one with a full stop from an older release.
 
 use atoll_prng::Prng;
+use atoll_protocol::topology::ClusterVersion;
 
-use crate::plan::{DataFeatures, Fault, FaultKind, Healers, OldNode, Plan, Release};
+use crate::plan::{Fault, FaultKind, Healers, OldNode, Plan};
 
-/// Share of the founders that start with an older release. At least one always does.
+/// Share of the plans that start at an old cluster version, if the workload allows one.
+const OLD_VERSION_PER_MILLE: u32 = 600;
+
+/// Share of the founders that start with the previous release. At least one always does.
 const OLD_PER_MILLE: u32 = 600;
 
 /// Share of the old nodes that are upgraded during the faults.
@@ -16,15 +20,14 @@ const ROLLED_BACK_PER_MILLE: u32 = 400;
 impl Plan {
     pub(super) fn draw_mixed(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/mixed");
-        let mut releases = Release::OLDER.to_vec();
-        releases.retain(|release| *release >= self.oldest_release());
-        // Keep a random range of releases. If all were kept, nearly every large cluster would have a node with the oldest one,
-        // and be limited to its features. Few workloads permit the first release, so those that do prefer it.
-        if releases.first() != Some(&Release::First) || prng.per_mille(500) {
-            // No range starts at the last release. It has the cluster version of this build, so an upgrade from it changes little.
-            releases.drain(..prng.index(releases.len() - 1));
+        let versions: Vec<_> =
+            (self.version_min().0..ClusterVersion::PEER_MIN.0).map(ClusterVersion).collect();
+        if prng.per_mille(OLD_VERSION_PER_MILLE)
+            && let Some(&version) = prng.pick(&versions)
+        {
+            self.knobs.cluster_version = Some(version);
+            return;
         }
-        releases.truncate(1 + prng.index(3));
         let may_restart =
             self.knobs.healers == Healers::All && !self.has_clone() && !self.knobs.applications;
         let always_old = prng.below(self.shape.nodes().into());
@@ -32,10 +35,9 @@ impl Plan {
             if !prng.per_mille(OLD_PER_MILLE) && u64::from(node) != always_old {
                 continue;
             }
-            let Some(&release) = prng.pick(&releases) else { return };
             let is_upgraded = may_restart && prng.per_mille(UPGRADED_PER_MILLE);
             let upgrade_ms = is_upgraded.then(|| prng.below(self.safety_ms));
-            self.knobs.old_nodes.push(OldNode::new(node, release, upgrade_ms));
+            self.knobs.old_nodes.push(OldNode { node, upgrade_ms, rollback_ms: None });
             let restart = |at_ms| Fault { at_ms, for_ms: 0, kind: FaultKind::Stop { node } };
             self.faults.extend(upgrade_ms.map(restart));
         }
@@ -65,39 +67,18 @@ impl Plan {
         }
     }
 
-    /// The oldest release that supports the workload and tolerates the faults.
-    fn oldest_release(&self) -> Release {
-        let workload = &self.workload;
-        let data = workload.data;
-        if data.counter_clients > 0 {
-            return Release::Tenth;
+    /// The lowest cluster version that supports the workload.
+    fn version_min(&self) -> ClusterVersion {
+        let data = self.workload.data;
+        if data.resident_pause_ms > 0 {
+            ClusterVersion::V7
+        } else if data.counter_clients > 0 {
+            ClusterVersion::V5
+        } else if data.quota_values > 0 || self.knobs.applications {
+            ClusterVersion::V4
+        } else {
+            ClusterVersion::V1
         }
-        if data.quota_values > 0 || self.knobs.applications {
-            return Release::Ninth;
-        }
-        if data.feeds + data.publish_burst > 0 {
-            return Release::Sixth;
-        }
-        if data.serial_clients + data.redis_clients + data.backups > 0
-            || workload.incident.is_some()
-            || self.has_churn()
-        {
-            return Release::Third;
-        }
-        let changes = workload.topology_changes
-            + workload.factor_changes
-            + workload.elastic
-            + workload.lost_machines;
-        // A replaced or cloned data directory requires the second release, because the first does not detect it.
-        let replaces_disks = self.has_clone() || self.loses_data();
-        if changes > 0
-            || replaces_disks
-            || data != DataFeatures::default()
-            || self.knobs.healers != Healers::All
-        {
-            return Release::Second;
-        }
-        Release::First
     }
 
     fn has_clone(&self) -> bool {

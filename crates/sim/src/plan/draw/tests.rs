@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{faults, pairs};
-use crate::plan::{FaultKind, MIXED, Plan, Release, SERIAL, STALLS, Tier};
+use crate::plan::{FaultKind, MIXED, Plan, SERIAL, STALLS, Tier};
 
 /// The number of plans to sample. It is large enough that the proportions measured below are accurate to a few per cent.
 const SEEDS: u64 = 2_000;
@@ -87,16 +87,16 @@ fn every_plan_can_be_run_and_is_drawn_again_alike() {
 
 #[test]
 fn mixed_plans_only_add_old_nodes_and_their_restarts() {
-    let mut releases = BTreeSet::new();
+    let mut versions = BTreeSet::new();
     for plain in plans(Tier::Messages) {
-        if !is_comparable(&plain, MIXED) || !plain.knobs.old_nodes.is_empty() {
+        if !is_comparable(&plain, MIXED) || plain.knobs.is_upgrading() {
             continue;
         }
         let mut mixed = Plan::draw_with(plain.seed, Tier::Messages, &[MIXED]);
         assert_eq!(mixed.check(), Ok(()));
-        assert!(!mixed.knobs.old_nodes.is_empty());
+        versions.insert(mixed.knobs.founding_version().0);
+        mixed.knobs.cluster_version = None;
         for old in std::mem::take(&mut mixed.knobs.old_nodes) {
-            releases.insert(old.release);
             for at_ms in old.upgrade_ms.into_iter().chain(old.rollback_ms) {
                 let stop = FaultKind::Stop { node: old.node };
                 let restart = mixed
@@ -108,7 +108,7 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
         }
         assert_eq!(mixed, plain);
     }
-    assert_eq!(releases, Release::OLDER.into());
+    assert_eq!(versions, (1..=7).collect());
 }
 
 #[test]

@@ -32,11 +32,13 @@ pub enum Drill {
     ReinstalledFounder,
     /// The only founder of a grown cluster is emptied while it is isolated, and founds a second cluster.
     SecondCluster,
-    /// In a finalized cluster of three nodes, one gets an empty disk and starts with release `40105c18`, then with `297eb6ba`.
+    /// In a finalized cluster of three nodes, one gets an empty disk and starts with release `4ed2fce9`, then with `f64c48b9`.
     OldRelease,
-    /// One of three nodes returns without a feature that the topology has started to need.
+    /// Two of three founders get empty disks, while the third has the data and a release that is too old.
+    EmptyFoundersBesideOldRelease,
+    /// One of three nodes of a finalized cluster returns with the previous release.
     UnreadableTopology,
-    /// Two nodes grow to three datacenters, and the first datacenter is lost. Old nodes are upgraded in between.
+    /// Two nodes grow to three datacenters, and the first datacenter is lost.  An upgrade is finalized in between.
     FirstDatacenterLost,
     /// The first of three nodes dies, and the second is drained before gossip notices. The replication factor must be 2.
     DrainBesideDeadNode,
@@ -46,7 +48,7 @@ pub enum Drill {
     ManyNewcomers,
     /// One of five nodes is cut off from the voters and asked for a keyspace with four replicas, while the cluster grows.
     KeyspaceWithoutVoters,
-    /// Like `KeyspaceWithoutVoters`, but with five replicas. The cluster is upgraded from release `297eb6ba`, and the upgrade is
+    /// Like `KeyspaceWithoutVoters`, but with five replicas. The cluster starts at version 2, and is
     /// finalized just after the node is cut off.
     KeyspaceDuringFinalization,
     /// A cluster of any shape is rolled back to copies of its disks, while a consumer holds cursors.
@@ -79,7 +81,7 @@ pub enum Drill {
     /// A counter moves between owners, and its replicas restart once per operation in the plan. Needs the same cluster as
     /// `PartitionedCounters`.
     CounterChurn,
-    /// A cluster with an old node is asked for a keyspace with data types.
+    /// A cluster at version 4 is asked for a merged keyspace.
     EarlyDataTypes,
     /// Clients of all three nodes update one string in a merged keyspace.
     ConcurrentUpdates,
@@ -105,7 +107,8 @@ impl Drill {
             Self::ReinstalledFounder => founders::reinstall,
             Self::SecondCluster => founders::found_second_cluster,
             Self::OldRelease => releases::start_old_release,
-            Self::UnreadableTopology => releases::start_without_feature,
+            Self::UnreadableTopology => releases::roll_back_after_finalization,
+            Self::EmptyFoundersBesideOldRelease => releases::replace_machines_beside_old_release,
             Self::FirstDatacenterLost => voters::lose_first_datacenter,
             Self::DrainBesideDeadNode => voters::drain_beside_dead_node,
             Self::KeyspaceWithoutVoters => tables::create_without_voters,

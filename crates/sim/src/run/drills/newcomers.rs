@@ -38,7 +38,7 @@ pub(super) fn start_slowly(world: &mut World) -> Option<()> {
     let (absent, started) = owners.split_first()?;
     let coordinator = world.prepare_newcomer("coordinator");
     let edits = owners.iter().map(|owner| addition(owner, 100)).chain([addition(&coordinator, 0)]);
-    command(world, FOUNDER, Request::EditTopology(edits.collect()))?;
+    command(world, FOUNDER, Request::EditTopologyWithScaling(edits.collect()))?;
     let [second, third] = [1, 2].map(ProcessId);
     started.iter().for_each(|owner| cut(world, owner.process, third));
     cut(world, coordinator.process, second);
@@ -52,7 +52,7 @@ pub(super) fn start_slowly(world: &mut World) -> Option<()> {
     world.net.heal();
     pause(world);
     let give_up = Edit::Weigh { node: absent.name.clone(), capacity: 0 };
-    command(world, FOUNDER, Request::EditTopology(vec![give_up]))?;
+    command(world, FOUNDER, Request::EditTopologyWithScaling(vec![give_up]))?;
     settle(world)?;
     world.exec.kill(at_founder);
     world.exec.kill(at_newcomer);
@@ -62,7 +62,7 @@ pub(super) fn start_slowly(world: &mut World) -> Option<()> {
 pub(super) fn start_together(world: &mut World) -> Option<()> {
     let owners = world.prepare_newcomers(12);
     let edits = owners.iter().map(|owner| addition(owner, 100));
-    command(world, FOUNDER, Request::EditTopology(edits.collect()))?;
+    command(world, FOUNDER, Request::EditTopologyWithScaling(edits.collect()))?;
     let added = newest(world).epoch();
     owners.iter().for_each(|owner| world.join(owner)());
     pause(world);
@@ -79,7 +79,7 @@ pub(super) fn start_together(world: &mut World) -> Option<()> {
 pub(super) fn start_beside_full_disk(world: &mut World) -> Option<()> {
     world.schedule_faults();
     let owner = world.prepare_newcomer("owner");
-    command(world, FOUNDER, Request::EditTopology(vec![addition(&owner, 100)]))?;
+    command(world, FOUNDER, Request::EditTopologyWithScaling(vec![addition(&owner, 100)]))?;
     world.join(&owner)();
     pause(world);
     let before = (world.net.peer_links_opened(), world.recorder.topologies_sent());

@@ -1,23 +1,25 @@
-//! I48: a node whose release cannot read the topology is refused by its peers, and serves no clients.
+//! I48: a node whose release is too old is refused by its peers, and serves no clients. The refusal starts no second cluster (I47).
 
-use atoll_protocol::wire::{Feature, Features};
+use atoll_protocol::ids::Epoch;
 
 use super::steps::{
-    FOUNDER, accepts, command, get, happens, pause, require, settle, start_empty, switch_off,
+    FOUNDER, accepts, command, get, happens, newest, pause, require, settle, start_empty,
+    switch_off,
 };
 use crate::exec::ProcessId;
 use crate::plan::Release;
-use crate::run::new_features::set_comment;
+use crate::run::recovery::RECOVERABLE;
 use crate::world::World;
 
 const REFUSED: &str = "I48 a release that is too old is refused";
+const FOUNDED_ONCE: &str = "I47 empty founders beside a refused peer found no second cluster";
 const FAILS_CLOSED: &str = "I48 a node that cannot read the topology serves no client";
 
 /// The node with the old release.
 const OLD: ProcessId = ProcessId(2);
 
 pub(super) fn start_old_release(world: &mut World) -> Option<()> {
-    [Release::Sixth, Release::Seventh].into_iter().try_for_each(|old| start_release(world, old))
+    [Release::TooOld, Release::Previous].into_iter().try_for_each(|old| start_release(world, old))
 }
 
 fn start_release(world: &mut World, release: Release) -> Option<()> {
@@ -28,19 +30,44 @@ fn start_release(world: &mut World, release: Release) -> Option<()> {
     require(world, REFUSED, &format!("a member admits {release}"), |world| {
         !happens(world, |world| world.admitted_links(FOUNDER) > links)
     })?;
-    world.upgrade_older_than(Release::Current);
+    world.upgrade_all();
     settle(world)?;
     command(world, OLD, get())
 }
 
-pub(super) fn start_without_feature(world: &mut World) -> Option<()> {
+pub(super) fn roll_back_after_finalization(world: &mut World) -> Option<()> {
     switch_off(world, OLD);
-    command(world, FOUNDER, set_comment())?;
-    world.withhold(OLD.0, Features::NONE.with(Feature::Extensions));
+    world.install(OLD.0, Release::Previous);
     world.bring_back(OLD.0)();
     require(world, FAILS_CLOSED, "it answers a get", |world| !accepts(world, OLD, get()))?;
-    world.withhold(OLD.0, Features::NONE);
     world.kill_all();
     pause(world);
     command(world, OLD, get())
+}
+
+pub(super) fn replace_machines_beside_old_release(world: &mut World) -> Option<()> {
+    let (before, emptied) = (newest(world).ancestry(), [FOUNDER, ProcessId(1)]);
+    world.install(OLD.0, Release::TooOld);
+    world.stop(OLD.0);
+    emptied.into_iter().for_each(|founder| switch_off(world, founder));
+    emptied.into_iter().for_each(|founder| start_empty(world, founder));
+    let is_waiting = |world: &mut World| {
+        emptied.into_iter().all(|founder| !accepts(world, founder, get()))
+            && world
+                .topologies()
+                .iter()
+                .all(|topology| topology.epoch() == Epoch(1) || topology.ancestry().id == before.id)
+    };
+    require(world, FOUNDED_ONCE, "they serve clients", is_waiting)?;
+    // They must remember the peer while it is stopped for its upgrade.
+    switch_off(world, OLD);
+    emptied.into_iter().for_each(|founder| world.stop(founder.0));
+    require(world, FOUNDED_ONCE, "they serve clients after a restart", is_waiting)?;
+    world.install(OLD.0, Release::Current);
+    world.bring_back(OLD.0)();
+    pause(world);
+    emptied.into_iter().try_for_each(|founder| command(world, founder, get()))?;
+    require(world, RECOVERABLE, "they do not join the cluster", |world| {
+        world.topologies().iter().all(|topology| topology.ancestry().id == before.id)
+    })
 }

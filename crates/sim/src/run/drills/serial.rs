@@ -83,7 +83,7 @@ pub(super) fn move_busy_keys(world: &mut World) -> Option<()> {
     let node = newest(world).node(NodeIndex(0))?.name.clone();
     for capacity in [0, 100] {
         let weigh = Edit::Weigh { node: node.clone(), capacity };
-        command(world, FOUNDER, Request::EditTopology(vec![weigh]))?;
+        command(world, FOUNDER, Request::EditTopologyWithScaling(vec![weigh]))?;
         require(world, RECOVERABLE, "no partition moves", |world| {
             happens(world, |world| newest(world).moves().len() > 0)
         })?;

@@ -91,7 +91,7 @@ pub(super) fn get() -> Request {
 pub(super) fn addition(node: &str, dc: &str, process: ProcessId) -> Request {
     let (node, dc, address) = (name(node), name(dc), Net::address(process));
     let add = Edit::Add { node, dc: dc.clone(), rack: name("r0"), address, capacity: 100 };
-    Request::EditTopology(vec![Edit::AddDc { dc }, add])
+    Request::EditTopologyWithScaling(vec![Edit::AddDc { dc }, add])
 }
 
 /// Adds and starts a node, and waits until it has its data and could vote.

@@ -17,7 +17,6 @@ use super::steps::{
 use crate::check::keyspaces::Deposit;
 use crate::exec::ProcessId;
 use crate::net::{Effect, FaultId, Impairment, Net};
-use crate::plan::Release;
 use crate::run::recovery::{Operator, RECOVERABLE, wait_for};
 use crate::world::World;
 
@@ -44,8 +43,6 @@ pub(super) fn create_without_voters(world: &mut World) -> Option<()> {
 pub(super) fn create_during_finalization(world: &mut World) -> Option<()> {
     // Move some partitions first, so that the owners can no longer be computed from the list of nodes alone.
     grow(world, "early", "dc0")?;
-    world.upgrade_older_than(Release::Current);
-    pause(world);
     let before = newest(world);
     // Finalize right after isolating the node, during the few seconds in which the others still consider it connected.
     isolate(world);
@@ -105,14 +102,14 @@ fn isolate(world: &World) {
 /// network, resumes moves and waits for them.
 fn heal_and_grow(world: &mut World, node: &str, used: Option<u8>) -> Option<()> {
     let (before, newcomer) = (newest(world), world.prepare_newcomer(node));
-    command(world, FOUNDER, Request::EditTopology(vec![Edit::Pause]))?;
+    command(world, FOUNDER, Request::EditTopologyWithScaling(vec![Edit::Pause]))?;
     command(world, FOUNDER, addition(node, "dc0", newcomer.process))?;
     if let Some(factor) = used {
         require_owners_of(world, &before, factor)?;
     }
     world.net.heal();
     world.join(&newcomer)();
-    command(world, FOUNDER, Request::EditTopology(vec![Edit::Resume]))?;
+    command(world, FOUNDER, Request::EditTopologyWithScaling(vec![Edit::Resume]))?;
     pause(world);
     settle(world)
 }

@@ -7,7 +7,6 @@ use atoll_protocol::wire::Request;
 use super::steps::{FOUNDER, accepts, command, grow, newest, pause, require, switch_off};
 use crate::exec::ProcessId;
 use crate::history::LossKind;
-use crate::plan::Release;
 use crate::record::REVERSIBLE;
 use crate::run::finalization::finish_upgrade;
 use crate::run::new_features::set_comment;
@@ -20,16 +19,14 @@ pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {
     let before = newest(world);
     let third = grow(world, "third", "dc2")?;
     if before.cluster_id().is_none() {
-        // Check the voters directly. Simulated old nodes run the current rules, so a departure from the old release's rules would
-        // not show up as differing topology digests.
+        // Check the voters directly. All nodes run this code, so a departure from the rules of version 1 would not show up as
+        // differing topology digests.
         require(
             world,
             REVERSIBLE,
             "a fourth node changes the voters, unlike in 40105c18",
             |world| newest(world).voters() == before.voters(),
         )?;
-        world.upgrade_older_than(Release::Current);
-        pause(world);
         finish_upgrade(world);
     }
     switch_off(world, FOUNDER);
@@ -41,6 +38,10 @@ pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {
 pub(super) fn drain_beside_dead_node(world: &mut World) -> Option<()> {
     let (node, third) = (newest(world).node(NodeIndex(1))?.name.clone(), ProcessId(2));
     world.lose(FOUNDER.0, LossKind::Abandoned)();
-    command(world, third, Request::EditTopology(vec![Edit::Weigh { node, capacity: 0 }]))?;
+    command(
+        world,
+        third,
+        Request::EditTopologyWithScaling(vec![Edit::Weigh { node, capacity: 0 }]),
+    )?;
     command(world, third, set_comment())
 }

@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use super::client::{SerialClient, number};
 use super::redis::{Failed, command};
 use crate::check::fields::{Disks, Effect, INVARIANT, Operation, Reach, judge};
-use crate::plan::Release;
 use crate::run::epochs::RETRY_DELAY;
 use crate::run::rest::{HEALING, await_equal_copies};
 use crate::world::World;
@@ -33,9 +32,6 @@ pub(in crate::run) struct Collections {
     keys: usize,
     beats_per_key: usize,
     deletes_per_mille: u32,
-    /// Whether all nodes run a release that distinguishes expiry from writes and removals. Strings and TTL renewals are tested
-    /// only then.
-    is_upgraded: bool,
     next_field: AtomicU64,
     histories: Mutex<BTreeMap<usize, Vec<Operation>>>,
 }
@@ -54,7 +50,6 @@ impl Collections {
             keys: 1 + prng.index(12),
             beats_per_key: 1 + prng.index(3),
             deletes_per_mille: if prng.per_mille(400) { 50 } else { 400 },
-            is_upgraded: world.plan().knobs.all_run_at_least(Release::Sixth),
             next_field: AtomicU64::new(0),
             histories: Mutex::default(),
         }
@@ -139,7 +134,7 @@ impl Collections {
     }
 
     fn is_string(&self, key: usize) -> bool {
-        self.is_upgraded && key % 4 == 3
+        key % 4 == 3
     }
 
     fn draw(&self, prng: &mut Prng, key: usize) -> Effect {
@@ -155,7 +150,7 @@ impl Collections {
             _ if self.is_string(key) => {
                 Effect::Set(self.next_field.fetch_add(1, Ordering::Relaxed))
             }
-            6 if key % 3 == 2 && self.is_upgraded => Effect::Renew,
+            6 if key % 3 == 2 => Effect::Renew,
             1 | 2 => prng
                 .pick(&seen.unwrap_or_default().into_iter().collect::<Vec<_>>())
                 .map_or(Effect::Read, |field| Effect::Remove(*field)),

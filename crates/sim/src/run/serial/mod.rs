@@ -34,7 +34,6 @@ use super::visitor::PATIENCE;
 use crate::check::promise;
 use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
 use crate::plan::DataFeatures;
-use crate::plan::Release;
 use crate::world::World;
 use available::Collections;
 use client::{SerialClient, keyspace};
@@ -69,7 +68,8 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     if serial_clients == 0 {
         return if redis_clients == 0 { Serial::None } else { start_collections(world) };
     }
-    if world.plan().workload.data.transaction_clients > 0 && world.plan().knobs.old_nodes.is_empty()
+    if world.plan().workload.data.transaction_clients > 0
+        && world.plan().knobs.founding_version() >= ClusterVersion::V7
     {
         await_version(world, ClusterVersion::V7);
     }
@@ -89,8 +89,7 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     for number in 0..serial_clients {
         let protocol = if number < redis_clients { Protocol::Redis } else { Protocol::Native };
         let workload = workload.clone();
-        let has_sdk = (world.plan().seed % 4 + u64::from(number)).is_multiple_of(4)
-            && world.plan().knobs.all_run_at_least(Release::Sixth);
+        let has_sdk = (world.plan().seed % 4 + u64::from(number)).is_multiple_of(4);
         SerialClient::spawn(world, |mut client| {
             client.sdk = cluster
                 .clone()

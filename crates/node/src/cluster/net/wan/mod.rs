@@ -1,7 +1,6 @@
 //! Traffic to other datacenters: one [`WanPath`] to each, and what the nodes announce about them.
 //!
-//! Every frame for a peer passes [`Wan::send`]. It is sent directly within a datacenter, and to a peer that has not announced
-//! `Feature::Wan` on its connection.
+//! Every frame for a peer passes [`Wan::send`]. It is sent directly within a datacenter.
 
 mod announcements;
 mod path;

@@ -14,11 +14,10 @@ use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest};
 use atoll_quic::Revoked;
 
 use super::{Certificates, POLL_INTERVAL};
-use crate::cluster::features::Party;
 use crate::cluster::net::LinkId;
 use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
@@ -119,8 +118,7 @@ impl Worker for RevocationSender {
         let outdated = others.filter_map(|node| {
             let news = (peers.newest_link(node)?, digest);
             let is_due = self.sent.get(&node) != Some(&news);
-            (is_due && peers.supports(Party::Node(node), Feature::Revocations).is_yes())
-                .then_some((node, news))
+            is_due.then_some((node, news))
         });
         let exchanges = outdated.map(async |(node, news)| {
             self.exchange(node, lists.clone()).await.map(|()| (node, news))

@@ -30,7 +30,7 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Factors, NextFactors};
-use atoll_protocol::wire::{Feature, KeyspaceProgress, MoveReply, MoveRequest};
+use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 use parking_lot::Mutex;
 
 use super::Moves;
@@ -39,7 +39,6 @@ use super::seal::drain_time;
 use super::step_size::StepSize;
 use super::take_over::{POLL_INTERVAL, SPREAD};
 use super::transfers::Transfers;
-use crate::cluster::features::Party;
 use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::deps::Deps;
@@ -292,13 +291,9 @@ impl Moves {
         keyspace: KeyspaceId,
         left: &[&Share],
     ) -> VecMap<NodeIndex, BTreeSet<Partition>> {
-        let (own, peers) = (self.inner.deps.cluster.own(), &self.inner.deps.peers);
+        let own = self.inner.deps.cluster.own();
         let mut first: BTreeSet<NodeIndex> = left.iter().filter_map(|share| share.first).collect();
-        first.retain(|&node| {
-            node != own
-                && self.inner.deps.lives(node)
-                && peers.supports(Party::Node(node), Feature::CopiesNearby).is_yes()
-        });
+        first.retain(|&node| node != own && self.inner.deps.lives(node));
         let request = MoveRequest::KeyspaceCopied(keyspace);
         self.ask_all(
             first,

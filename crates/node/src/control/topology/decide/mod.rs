@@ -9,12 +9,11 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, InternalEdit, Refusal, Topology};
-use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Epochs;
-use crate::cluster::features::{Party, Support, Unsupported};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
@@ -181,36 +180,18 @@ fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<boo
 /// Whether `edits` go to the voters even if they change nothing in this node's topology. That topology may be outdated, and lack
 /// the very grant or password that is being revoked.
 fn always_needs_vote(edits: &[Edit]) -> bool {
-    (edits.iter().any(Edit::changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange))
+    let changes_keyspace = |edit: &Edit| {
+        matches!(edit, Edit::Keyspace { .. } | Edit::Internal(InternalEdit::Settings { .. }))
+    };
+    (edits.iter().any(changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange))
         || edits.iter().any(Edit::changes_databases)
         || edits.iter().any(|edit| matches!(edit, Edit::Internal(InternalEdit::Section { .. })))
         || (edits.iter().any(Edit::changes_passwords) && !seeded_bug(Mutant::StaleNodeSkipsRevoke))
 }
 
-/// Whether the moves caused by `edits` may use [`Edit::Scatter`]. Every node that may see the vote must support it. An unknown
-/// node without a vote is new, and makes no proposals yet.
-fn may_scatter(
-    topology: &Topology,
-    edits: &[Edit],
-    support: impl Fn(NodeIndex) -> Support,
-) -> bool {
-    let mut nodes = topology.node_indices().filter(|node| !topology.is_lost(*node));
-    edits.iter().any(Edit::moves_data)
-        && nodes.all(|node| match support(node) {
-            Support::Unknown => !topology.voters().contains(&node),
-            known => known.is_yes(),
-        })
-}
-
 fn removes_voter(topology: &Topology, edits: &[Edit]) -> bool {
     let mut voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
     voters.any(|voter| edits.contains(&Edit::Remove { node: voter.name.clone() }))
-}
-
-impl From<Unsupported> for ChangeError {
-    fn from(unsupported: Unsupported) -> Self {
-        Rejection::from(unsupported).into()
-    }
 }
 
 impl Epochs {
@@ -424,16 +405,13 @@ impl Epochs {
                 edits.extend(self.founding_edits());
             }
         }
-        let scatters = |node| self.inner.deps.peers.supports(Party::Node(node), Feature::Scatter);
-        if may_scatter(topology, &edits, scatters) {
+        if edits.iter().any(Edit::moves_data) {
             edits.push(Edit::Scatter);
         }
-        if self.inner.deps.cluster.features.require(Feature::Changes, &edits).is_ok() {
-            if topology.is_out_of_numbers(&edits) {
-                edits.push(Edit::Internal(InternalEdit::IgnoreRemoved));
-            }
-            edits.push(Edit::Internal(InternalEdit::Electorate(alive.to_vec())));
+        if topology.is_out_of_numbers(&edits) {
+            edits.push(Edit::Internal(InternalEdit::IgnoreRemoved));
         }
+        edits.push(Edit::Internal(InternalEdit::Electorate(alive.to_vec())));
         edits
     }
 
@@ -484,10 +462,7 @@ impl Epochs {
         topology: &Arc<Topology>,
         edits: Vec<Edit>,
     ) -> Result<Topology, Refusal> {
-        let next = async {
-            let next = self.after(topology, edits.clone(), Source::Accepted).await?;
-            self.check_decided(next, &edits).await
-        };
+        let next = self.after(topology, edits, Source::Accepted);
         next.await.inspect_err(|why| self.report_unapplied(Epoch(topology.epoch().0 + 1), why))
     }
 

@@ -9,11 +9,10 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::difference::{self, KnownTopology};
 use atoll_protocol::topology::{DirectoryVersion, Edit, Topology};
-use atoll_protocol::wire::{Extensions, Feature, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Extensions, PeerReply, PeerRequest};
 
 use super::decide::{ChangeError, Source, has_epoch_of};
 use super::{Epochs, renumbers};
-use crate::cluster::features::Party;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -221,10 +220,8 @@ impl Epochs {
         let (view, deadline) = (cluster.view(), env.mono().after(REPLY_TIMEOUT));
         let (epoch, base) = (view.topology.epoch(), view.document().clone());
         let mut extensions = Extensions::default();
-        if peers.supports(Party::Node(node), Feature::LargeClusters).is_yes() {
-            let known = KnownTopology::new(epoch, &base, view.keyspaces_digest());
-            extensions.known_topology = Some(Box::new(known));
-        }
+        let known = KnownTopology::new(epoch, &base, view.keyspaces_digest());
+        extensions.known_topology = Some(Box::new(known));
         let call = peers.invoke(node, &PeerRequest::Topology, deadline);
         let answer = call.planned(epoch).extensions(&extensions).await;
         let Ok((PeerReply::Topology, update)) = answer else { return None };
@@ -262,7 +259,6 @@ impl Epochs {
     fn lacks_voters(&self, topology: &Topology) -> bool {
         self.inner.deps.is_first_live_voter(topology)
             && topology.lacks_voters(&self.alive(topology))
-            && self.inner.deps.cluster.features.require(Feature::Changes, &[]).is_ok()
     }
 
     /// This node's latest stored vote.
@@ -303,17 +299,8 @@ impl Epochs {
         &self,
         topology: &Topology,
     ) -> Option<Vec<(NodeIndex, DirectoryVersion)>> {
-        let own = self.inner.deps.cluster.own();
         let directories = self.inner.directory.directories();
-        let is_ready = |&voter: &NodeIndex| {
-            let knows = if voter == own {
-                // The simulator runs older releases as this code with fewer features.
-                self.inner.deps.env.features().has(Feature::Epochs)
-            } else {
-                self.inner.deps.peers.supports(Party::Node(voter), Feature::Epochs).is_yes()
-            };
-            knows && directories.iter().any(|(node, _)| *node == voter)
-        };
+        let is_ready = |voter: &NodeIndex| directories.iter().any(|(node, _)| node == voter);
         let is_undetermined = self.is_founding(topology) && !self.have_voters_greeted(topology);
         (topology.voters().iter().all(is_ready) && !is_undetermined).then_some(directories)
     }

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{
-    self, Envelope, Feature, Features, Hello, Kind, Message, PeerReply, PeerRequest, from_json,
+    self, Envelope, Features, Hello, Kind, Message, PeerReply, PeerRequest, from_json,
 };
 use bytes::Bytes;
 
@@ -42,20 +41,10 @@ impl<'a> Exchange<'a> {
             Some(PeerRequest::Call(call)) if call.method == Hello::METHOD => {
                 from_json(&call.params).ok()
             }
-            Some(PeerRequest::Introduce(peer)) if !peer.features.has(Feature::Finalization) => {
-                Some(Hello::of_older_release(frame.epoch, peer.features))
-            }
-            // The first release sends neither handshake message (hello or introduction), so it is recognized by its error reply
-            // to our hello.
-            _ => (is_reply(frame, HELLO_ID) && ours.required == Features::NONE)
-                .then(|| Hello::of_older_release(frame.epoch, Features::NONE)),
+            // Releases up to 0.1.1 send no hello, and answer ours with an error.
+            _ => is_reply(frame, HELLO_ID).then(|| Hello::unsent(frame.epoch)),
         })
         .await
-    }
-
-    /// The epoch of the peer's next frame.
-    pub(super) async fn peer_epoch(&mut self) -> Result<Epoch, String> {
-        self.read_until(|frame| Some(frame.epoch)).await
     }
 
     /// The peer's topology document; empty if it sends an error instead.
@@ -67,7 +56,7 @@ impl<'a> Exchange<'a> {
     /// Lets the peer fetch the topology. The peer has finished when it closes the link, or sends anything else.
     pub(super) async fn offer_topology(&mut self) {
         if self.kept.is_empty() {
-            let _ = self.peer_epoch().await;
+            let _ = self.read_until(|_| Some(())).await;
         }
     }
 

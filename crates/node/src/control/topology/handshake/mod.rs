@@ -1,6 +1,6 @@
 //! The handshake on every new peer link: it decides whether the two nodes are members of the same cluster.
 //!
-//! 1. Both send a [`Hello`]. A node of another cluster, or with a release that cannot read the topology, is refused.
+//! 1. Both send a [`Hello`]. A node of another cluster, or with a release that is too old, is refused.
 //! 2. A node whose topology cannot decide the question fetches the peer's later one. It may have only its topology file, or have
 //!    been down while all nodes that it knows were replaced.
 //! 3. The peer must be a member under the index that it uses.
@@ -15,7 +15,7 @@ use std::time::Duration;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::{Feature, Features, Growth, Hello};
+use atoll_protocol::wire::{Features, Growth, Hello};
 
 use super::Epochs;
 use crate::cluster::net::{AdmittedPeer, Link};
@@ -43,6 +43,9 @@ impl Epochs {
         let identity = link.identity();
         let is_node = identity.cluster == *cluster.view().topology.cluster()
             && matches!(identity.role, Role::Node { .. });
+        if !is_node {
+            admit_peer(cluster, identity)?;
+        }
         let mut exchange = Exchange::new(&self.inner.deps, link);
         // A refused peer connects again within seconds, and then learns the size and age of this cluster.
         let ours = if conditions.has(ConditionKind::OtherCluster) {
@@ -50,19 +53,13 @@ impl Epochs {
         } else {
             self.hello()
         };
-        // The simulator runs older releases as this code with fewer features. They send no hello.
-        let theirs = match admit_peer(cluster, identity) {
-            Err(reason) if !is_node => return Err(reason),
-            _ if ours.features.has(Feature::Finalization) => exchange.greet(&ours).await?,
-            Ok(peer) => return Ok(AdmittedPeer { peer, frames: Vec::new() }),
-            Err(_) => Hello::of_older_release(exchange.peer_epoch().await?, Features::OWN),
-        };
+        let theirs = exchange.greet(&ours).await?;
         let epoch = theirs.ancestry.epoch;
         let cannot_decide = peers.epoch() == Epoch(1) || self.member(link, &theirs).is_err();
         if cannot_decide && epoch > peers.epoch() && self.hello().check(&theirs).is_ok() {
             self.learn_topology(&mut exchange, epoch).await?;
         }
-        if let Err(reason) = self.check_peer(identity, &theirs) {
+        if let Err(reason) = self.check_peer(identity, &theirs).await {
             env.sleep(REFUSAL_DELAY).await;
             return Err(reason);
         }
@@ -71,30 +68,14 @@ impl Epochs {
             exchange.offer_topology().await;
         }
         let peer = member?;
-        if !theirs.features.has(Feature::Finalization) {
-            self.inner.directory.note_older_release().await;
-        }
         self.note_admitted(peer, identity.role.name(), theirs);
         Ok(AdmittedPeer { peer, frames: exchange.kept })
-    }
-
-    /// Adopts the topology of the non-member at the other end of `link`, if that is later than this node's.
-    #[deprecated(note = "every peer link has a handshake, which does this")]
-    pub async fn learn_from_stranger(&self, link: &dyn Link) {
-        let _ = self.handshake(link).await;
     }
 
     fn hello(&self) -> Hello {
         let Deps { env, cluster, .. } = &self.inner.deps;
         let view = cluster.view();
         let mut hello = Hello::new(&view.topology, env.features());
-        // `Hello::new` sees only the topology, so add the feature that the keyspace definitions require.
-        if view.in_use.iter().any(|keyspace| keyspace.id.is_serial()) {
-            hello.required = hello.required.with(Feature::Serial);
-        }
-        if view.prevents_rollback() {
-            hello.required = hello.required.with(Feature::LargeClusters);
-        }
         let live = view.topology.voters().iter().filter(|voter| self.inner.deps.lives(**voter));
         if hello.growth == Growth::Grown && live.count() >= view.topology.votes_needed() {
             hello.growth = Growth::GrownAndLive;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
-use atoll_protocol::topology::{DocumentError, Topology};
-use atoll_protocol::wire::{Feature, Hello, Incompatible};
+use atoll_protocol::topology::{ClusterVersion, DocumentError, Topology};
+use atoll_protocol::wire::{Hello, Incompatible};
 
 use crate::cluster::net::LinkClose;
 use crate::control::topology::Epochs;
@@ -16,18 +16,26 @@ use atoll_protocol::report::ConditionKind;
 /// How long a refusal is reported. A peer that still runs is refused again within 4 s.
 const REPORTED_FOR: Duration = Duration::from_secs(10);
 
+/// The ways to upgrade a cluster from which no rolling upgrade works. With a node's name, they must fit the 256 bytes of a condition.
+const BOTH_WAYS: &str =
+    "stop all nodes, upgrade all and start them, or first upgrade all to 0.1.4 and finalize";
+
 const SELF_TOO_OLD: &str =
     "this node's release cannot read the cluster's topology, so it serves no clients; upgrade it";
 
 impl Epochs {
     /// Checks that `peer` is compatible, and raises a condition if not. Its detail starts with `node NAME` or
     /// `nodes NAME`, by which the cluster report merges the refusals of one peer.
-    pub(super) fn check_peer(&self, peer: &Identity, theirs: &Hello) -> Result<(), String> {
+    pub(super) async fn check_peer(&self, peer: &Identity, theirs: &Hello) -> Result<(), String> {
         let Deps { env, cluster, conditions, .. } = &self.inner.deps;
         let (name, checked) = (peer.role.name(), self.hello().check(theirs));
         if checked == Err(Incompatible::PeerTooOld) {
             // If the peer was removed, report that instead: it needs no upgrade, and has no other way to learn that it must stop.
-            self.admit(peer, theirs)?;
+            let admitted = self.admit(peer, theirs);
+            self.inner.directory.note_too_old(name, theirs.ancestry.epoch).await;
+            if admitted.is_err() && theirs.ancestry.epoch <= cluster.view().topology.epoch() {
+                admitted?;
+            }
         }
         let (kind, reason) = match checked {
             Ok(()) => return Ok(()),
@@ -35,12 +43,14 @@ impl Epochs {
                 self.note_unreadable(theirs.ancestry.epoch);
                 return Err(SELF_TOO_OLD.to_owned());
             }
-            Err(Incompatible::PeerTooOld) => (
-                ConditionKind::ReleaseTooOld,
-                format!(
-                    "node {name} runs a release that is too old for this cluster, and is refused; upgrade it"
-                ),
-            ),
+            Err(Incompatible::PeerTooOld) => {
+                let is_ahead = cluster.view().topology.cluster_version() < ClusterVersion::PEER_MIN;
+                let fix = if is_ahead { BOTH_WAYS } else { "upgrade it" };
+                (
+                    ConditionKind::ReleaseTooOld,
+                    format!("node {name} runs a release that is too old, and is refused; {fix}"),
+                )
+            }
             Err(_) => (
                 ConditionKind::OtherCluster,
                 format!(
@@ -91,14 +101,9 @@ impl Epochs {
             cluster.is_duplicate.store(false, Ordering::Relaxed);
         }
         let ours = self.hello();
-        for (peer, introduced) in cluster.features.known() {
-            let Some(mut theirs) = self.inner.hellos.lock().get(&peer).copied() else { continue };
-            if !theirs.features.has(Feature::Finalization) {
-                theirs.features = theirs.features.union(introduced);
-            }
-            if ours.check(&theirs).is_err() {
-                self.disconnect(peer);
-            }
+        let hellos = self.inner.hellos.lock().clone();
+        for (peer, _) in hellos.iter().filter(|(_, theirs)| ours.check(theirs).is_err()) {
+            self.disconnect(*peer);
         }
     }
 
@@ -144,7 +149,7 @@ mod tests {
 
     #[test]
     fn size_and_age_are_optional() {
-        let mut hello = Hello::of_older_release(Epoch(2), Features::OWN);
+        let mut hello = Hello::unsent(Epoch(2));
         assert!(to_json(&hello).ends_with(r#""growth":"none"}"#));
         assert_eq!(describe_cluster(&hello), "no ID, age unknown");
         for (seconds, age) in [(119, "119 s"), (120, "2 min"), (86_400, "24 h"), (300_000, "3 d")] {

@@ -17,7 +17,7 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
 use atoll_protocol::token::{Partition, Partitions, Token};
-use atoll_protocol::wire::{Feature, RepairReply, RepairRequest, decode_piece};
+use atoll_protocol::wire::{RepairReply, RepairRequest, decode_piece};
 use atoll_storage::{Packer, Unpacked, Unpacker};
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join};
@@ -28,8 +28,6 @@ use super::error::{RepairError, unexpected};
 use super::owned::MerkleTreeId;
 use super::ranges::{runs_of, tokens_of};
 use super::state::{Initiator, LocalReplica};
-use crate::cluster::features::Party;
-use crate::cluster::net::Peers;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::{Work, WorkClass};
 use crate::store::replica::{RecordIngest, StoredKey};
@@ -66,22 +64,10 @@ const MEMTABLE_BYTES_PER_KEY: u64 = 128 << 10;
 /// How missing data is fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transfer {
-    /// Records are fetched only by the Merkle tree comparison, which every release supports.
+    /// Records are fetched only by the Merkle tree comparison.
     Records,
-    /// Whole token ranges are copied before the comparison.
+    /// Whole token ranges are copied before the comparison. Within a datacenter, compressed values are sent as they are stored.
     Bulk,
-    /// Whole token ranges are copied before the comparison, and compressed values are sent as they are stored.
-    Packed,
-}
-
-impl Transfer {
-    /// The fastest transfer that `node` supports.
-    pub(crate) fn fastest(peers: &Peers, node: NodeIndex) -> Self {
-        [(Feature::PackedPieces, Self::Packed), (Feature::Bulk, Self::Bulk)]
-            .into_iter()
-            .find(|(feature, _)| peers.supports(Party::Node(node), *feature).is_yes())
-            .map_or(Self::Records, |(_, transfer)| transfer)
-    }
 }
 
 /// The state of a transfer in progress.
@@ -137,7 +123,7 @@ impl Initiator {
 
     async fn copy_claimed(
         &self,
-        CatchUp { peer, transfer, progress, .. }: CatchUp<'_>,
+        CatchUp { peer, progress, .. }: CatchUp<'_>,
         group: PlacementGroup,
         partitions: &[Partition],
     ) -> Result<bool, RepairError> {
@@ -148,7 +134,7 @@ impl Initiator {
         let (topology, own_dc) = (self.cluster.view().topology.clone(), self.cluster.own_dc());
         let is_near = topology.node(peer).is_some_and(|node| node.dc == own_dc)
             && !topology.is_cleaning(own_dc);
-        let unpacker = (is_near && transfer == Transfer::Packed).then(Unpacker::default);
+        let unpacker = is_near.then(Unpacker::default);
         let mut source = Source { peer, group, ranges, start: Bytes::new(), piece_bytes, unpacker };
         if source.ranges.is_empty() {
             return Ok(false);

@@ -42,13 +42,12 @@ impl LocalReplica {
 }
 
 impl Initiator {
-    /// Copies the ranges in which this node lacks most keys, from owners that support bulk `transfer`.
+    /// Copies the ranges in which this node lacks most keys, from the owners for which `is_source` holds.
     pub(in crate::healing::repair) async fn refill(
         &self,
-        transfer: impl Fn(NodeIndex) -> Transfer,
+        is_source: impl Fn(NodeIndex) -> bool,
         progress: &CopyProgress,
     ) {
-        let is_source = |node| transfer(node) != Transfer::Records;
         *self.local.refill_phase.lock() = RefillPhase::Bulk;
         // Copy one placement group at a time, because a transfer reserves its partitions for all groups (`claims.rs`).
         for trees in self.owned_trees().chunk_by(|left, right| left.tree.sets == right.tree.sets) {
@@ -58,7 +57,7 @@ impl Initiator {
                 for (peer, partitions) in self.assign(trees, attempt, &is_source) {
                     let job = CatchUp {
                         peer,
-                        transfer: transfer(peer),
+                        transfer: Transfer::Bulk,
                         urgency: Urgency::Paced,
                         progress,
                     };

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch};
-use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::copy::Pass;
@@ -33,7 +32,6 @@ pub(crate) struct LeaderProgress {
 
 impl PeerMethod for Lead {
     const NAME: &'static str = "repair.sync_lead";
-    const FEATURE: Feature = Feature::Feeds;
     type Reply = Result<LeaderProgress, String>;
 }
 

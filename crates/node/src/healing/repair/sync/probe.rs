@@ -5,7 +5,6 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Syncs;
@@ -33,7 +32,6 @@ pub(crate) struct Ready {
 
 impl PeerMethod for Probe {
     const NAME: &'static str = "repair.sync_probe";
-    const FEATURE: Feature = Feature::Feeds;
     type Reply = Result<Ready, String>;
 }
 

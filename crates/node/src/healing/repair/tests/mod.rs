@@ -150,7 +150,7 @@ async fn a_transfer_to_a_slow_disk_does_not_pause_its_writes() {
         let (initiator, all) = (&repairs[0].initiator, replica.partitions().iter().collect());
         let sets = initiator.owned_trees()[0].tree.sets;
         let progress = &CopyProgress::default();
-        let job = CatchUp { peer, transfer: Transfer::Packed, urgency: Urgency::Paced, progress };
+        let job = CatchUp { peer, transfer: Transfer::Bulk, urgency: Urgency::Paced, progress };
         let copying = Box::pin(initiator.copy_in_bulk(job, sets, all));
         assert!(with_peer(peers, &link, answer, copying).await.unwrap());
         assert_eq!((counters.get(Counter::RecordsIngested), progress.keys()), (ingested, 600));

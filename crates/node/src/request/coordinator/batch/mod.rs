@@ -15,10 +15,8 @@ use std::collections::BTreeMap;
 use atoll_protocol::collections::sort;
 use atoll_protocol::get::batch::{self, Held, KEYS_MAX};
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
-use atoll_protocol::wire::Feature;
 
 use super::{Answer, Coordinator, Get, GetAnswer, OperationSlot, Target};
-use crate::cluster::features::Party;
 use crate::cluster::state::PerReplica;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::{Sharded, thread_number};
@@ -90,7 +88,6 @@ impl Coordinator {
             && replicas.handovers.is_empty()
             && replicas.next.is_none()
             && get.local == self.inner.cluster.own_dc()
-            && self.inner.peers.supports(Party::Cluster, Feature::ReadBatches).is_yes()
     }
 
     fn read_unbatched(&self, Member { slot, get, answer }: Member) {

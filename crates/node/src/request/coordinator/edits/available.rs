@@ -12,15 +12,12 @@ use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operation
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::IfAbsent;
-use atoll_protocol::types::{
-    Key, Kind, LineageVersion, Merged, Reply, RequestHorizon, Round, Rules, Update,
-};
+use atoll_protocol::types::{Key, Kind, Merged, Reply, RequestHorizon, Round, Rules, Update};
 use atoll_protocol::version::{Context, Timestamp};
-use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
+use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use bytes::Bytes;
 
 use super::{Decided, Edits, KeyChange, Pending};
-use crate::cluster::features::{Party, Support};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Put, Target, answer_of};
 use crate::store::replica::Expiry;
@@ -39,8 +36,6 @@ pub(super) struct Draft {
     /// With data types, the context to acknowledge if nothing is written.
     read: Option<Context>,
 }
-
-pub(super) const RELEASES_UNKNOWN: &str = "it does not know the releases of all other nodes yet";
 
 /// What a deletion among the operations removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -129,7 +124,7 @@ impl Edits<'_> {
             let key = key.get_or_insert_with(|| Key::new(&merged.cell, rules, now));
             replies.push(key.run(&operations, rules, &NoScripts));
         }
-        let update = key.map_or(Ok(Update::None), |key| self.readable_update(&merged, &key))?;
+        let update = key.map_or(Update::None, |key| merged.update(&key));
         let update = match (deletion, &update) {
             (Deletion::OfVisible, Update::Put(..)) => {
                 merged.removal_sparing_expired(now).unwrap_or(update)
@@ -213,20 +208,6 @@ impl Edits<'_> {
             record.join(&own);
         }
         is_valid.then_some(settled)
-    }
-
-    /// The update for `key` in the newest format that all nodes read. The older format has weaker rules for expiry, so a node that
-    /// has not learned all features yet leaves such a change to another replica.
-    fn readable_update(&self, merged: &Merged<'_>, key: &Key) -> Result<Update, Failure> {
-        let support = self.peers.supports(Party::Cluster, Feature::RedisExpiry);
-        if support.is_yes() {
-            return Ok(merged.update_as(key, LineageVersion::V2));
-        }
-        let older = merged.update_as(key, LineageVersion::V1);
-        if support == Support::No || older == merged.update_as(key, LineageVersion::V2) {
-            return Ok(older);
-        }
-        Err(self.node.not_serving(RELEASES_UNKNOWN))
     }
 
     /// Executes `update` as a put or a touch. Returns the acknowledgement if it is a put.

@@ -11,11 +11,10 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, Feature, Invalid};
+use atoll_protocol::wire::{Acknowledged, Failure, Invalid};
 use bytes::Bytes;
 
 use super::{Decided, Edits, KeyChange, Preparation};
-use crate::cluster::features::Party;
 use crate::healing::purge::KeySweeper;
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::session::with_session;
@@ -83,13 +82,6 @@ impl Edits<'_> {
     }
 
     async fn touch_and_get(&self, get: Get, ttl: Duration) -> Result<GetAnswer, Failure> {
-        if get.at_least.is_some()
-            && !self.peers.supports(Party::Cluster, Feature::Version6).is_yes()
-        {
-            // An older proposer ignores the session, so run a get first. Its read repair brings the session's writes to the nearby
-            // replicas.
-            self.node.await_get(get.clone()).await?;
-        }
         let Get { level, deadline, arrival, .. } = get;
         let edit = KeyEdit::new(EditAction::Touch(ttl));
         let call = EditCall { target: get.target.clone(), edit, level, deadline, arrival };

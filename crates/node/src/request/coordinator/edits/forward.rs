@@ -11,13 +11,10 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::Action;
-use atoll_protocol::wire::{
-    Extensions, Failure, Feature, Invalid, PeerReply, PeerRequest, SerialRequest,
-};
+use atoll_protocol::wire::{Extensions, Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
 use parking_lot::Mutex;
 
 use super::{Decided, Edits, KeyChange, Pending, Preparation};
-use crate::cluster::features::{Party, Support};
 use crate::cluster::net::{CallError, ForwardAnswer, ForwardCall};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::timers::{Deadlines, OnTimer};
@@ -111,9 +108,7 @@ impl Edits<'_> {
         let (keyspace, key) = (target.keyspace.name.clone(), target.key.clone());
         let request = SerialRequest { keyspace, key, level, change, trace: arrival.trace };
         let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
-        let preparation = route.pending.preparation.clone().filter(|_| {
-            self.peers.supports(Party::Link(proposer), Feature::Version6) != Support::No
-        });
+        let preparation = route.pending.preparation.clone();
         let extensions = preparation.map_or(Extensions::NONE, Preparation::into_extensions);
         let attempt = Arc::new(Attempt { coordinator: self.node.clone(), state: Mutex::new(None) });
         let receiver: Arc<Attempt> = attempt.clone();

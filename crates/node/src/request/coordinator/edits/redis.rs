@@ -9,12 +9,10 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::transaction::Stamp;
 use atoll_protocol::types::{Key, Merged, Reply, Rules};
-use atoll_protocol::wire::{Failure, Feature};
+use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
-use super::available::RELEASES_UNKNOWN;
 use super::{Edits, KeyChange};
-use crate::cluster::features::{Party, Support};
 use crate::request::coordinator::{Answer, Coordinator, Found, Get, Scan, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -123,8 +121,6 @@ impl Coordinator {
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
             self.edits().run_without_key(call, answer);
-        } else if !self.inner.peers.supports(Party::Cluster, Feature::RedisExpiry).is_yes() {
-            self.edits().write_during_upgrade(call, answer);
         } else if call.target.keyspace.id.is_serial()
             && call.operations.iter().all(Operation::is_deletion)
         {
@@ -191,26 +187,6 @@ impl Coordinator {
 }
 
 impl Edits<'_> {
-    /// Runs a write while some nodes have an older release. Operations that those nodes do not support get an error reply, and
-    /// the others are executed.
-    fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let checks: Vec<_> = call.operations.iter().map(Operation::check_for_old_nodes).collect();
-        if checks.iter().any(Result::is_err)
-            && self.peers.supports(Party::Cluster, Feature::RedisExpiry) != Support::No
-        {
-            return answer(Err(self.node.not_serving(RELEASES_UNKNOWN)));
-        }
-        call.operations.retain(|operation| operation.check_for_old_nodes().is_ok());
-        let with_refusals = move |replies: Vec<Reply>| {
-            let mut replies = replies.into_iter();
-            checks.into_iter().filter_map(|check| check.err().or_else(|| replies.next())).collect()
-        };
-        if call.operations.is_empty() {
-            return answer(Ok(with_refusals(Vec::new())));
-        }
-        self.propose_operations(call, Box::new(|replies| answer(replies.map(with_refusals))));
-    }
-
     /// Deletes a serial key, but skips consensus if a read shows that a majority has no record of it. In that case no write has
     /// been prepared, so none can take effect later without a new round. One nearby replica is read first, so that the check
     /// costs no round trip between regions if the key exists.

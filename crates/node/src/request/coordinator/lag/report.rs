@@ -2,11 +2,9 @@
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::Liveness;
-use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::methods::ReplicationLink;
 
 use super::{LagTracker, Missing};
-use crate::cluster::features::Party;
 use crate::cluster::state::View;
 
 impl LagTracker {
@@ -19,9 +17,7 @@ impl LagTracker {
     pub(super) fn detour_to(&self, view: &View, dc: DcIndex) -> Option<DcIndex> {
         let topology = &view.topology;
         let peers = &self.peers;
-        if !self.peers.supports(Party::Cluster, Feature::Wan).is_yes()
-            || topology.nodes_in(dc).any(|node| peers.liveness(node) == Liveness::Alive)
-        {
+        if topology.nodes_in(dc).any(|node| peers.liveness(node) == Liveness::Alive) {
             return None;
         }
         let has_relay = |via| {

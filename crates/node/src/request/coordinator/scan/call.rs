@@ -64,7 +64,7 @@ impl Coordinator {
                 let records: Vec<Bytes> = lengths.map(record).collect::<Option<_>>()?;
                 Some(SpanLists::single(span.list, reply, records))
             }
-            // Any other reply is a failure. A node that was just downgraded, for example, lists only the first partition.
+            // Any other reply is a failure.
             _ => None,
         }
     }

@@ -96,11 +96,10 @@ impl Round<'_> {
             }
             match part.listers.ask(breadth, self.scan.told()) {
                 Ok(asked) => {
-                    let alone = (!self.window.is_batched).then_some(list);
                     for (node, told) in asked {
                         let spans =
                             part.runs.iter().map(|&(first, last)| Span { first, last, list, told });
-                        requests.entry((alone, node)).or_default().extend(spans);
+                        requests.entry(node).or_default().extend(spans);
                     }
                 }
                 Err(short) => {
@@ -109,7 +108,7 @@ impl Round<'_> {
             }
         }
         requests.values_mut().for_each(|spans| sort::by_key(spans, |span| span.first));
-        Ok(requests.into_iter().map(|((_, node), spans)| (node, spans)).collect())
+        Ok(requests.into_iter().collect())
     }
 
     /// The request for the partition ranges `spans`. Its limit is based on the fraction of the page that they should fill.
@@ -186,11 +185,7 @@ impl Coordinator {
             let partition = Partition(number);
             (at.partition, at.replicas) =
                 (partition, target.view.replicas(&scan.keyspace, partition));
-            let index = if window.is_batched {
-                *indices.entry(roles(&at.replicas, counts)).or_insert(parts.len())
-            } else {
-                parts.len()
-            };
+            let index = *indices.entry(roles(&at.replicas, counts)).or_insert(parts.len());
             if let Some(part) = parts.get_mut(index) {
                 match part.runs.last_mut() {
                     Some((_, last)) if last.0 + 1 == number => *last = partition,

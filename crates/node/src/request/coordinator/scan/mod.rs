@@ -36,11 +36,10 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::scan::{KeyFilter, Order};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Failure, Feature, Pace, Told, Wanted};
+use atoll_protocol::wire::{Failure, Pace, Told, Wanted};
 use bytes::Bytes;
 
 use super::{Coordinator, Target, quorum_spec};
-use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::place;
 use crate::store::replica::StoredKey;
@@ -229,11 +228,9 @@ impl Filling {
         } else {
             PARTITIONS_AT_ONCE_FAR
         };
-        if window.is_batched {
-            let examined = usize::try_from(self.page.examined).unwrap_or(usize::MAX);
-            let small = fit(BYTES_ENOUGH, self.used.bytes).min(fit(WINDOW_KEYS, examined));
-            most = most.max(small.min(WINDOW_GROWTH * self.partitions).min(WINDOW_MAX));
-        }
+        let examined = usize::try_from(self.page.examined).unwrap_or(usize::MAX);
+        let small = fit(BYTES_ENOUGH, self.used.bytes).min(fit(WINDOW_KEYS, examined));
+        most = most.max(small.min(WINDOW_GROWTH * self.partitions).min(WINDOW_MAX));
         let room = self.room();
         most.min(fit(room.items, self.used.items)).min(fit(room.bytes, self.used.bytes))
     }
@@ -332,11 +329,9 @@ impl Coordinator {
         let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
         let (mut at_once, mut rounds) = (1, 0);
         let partitions = self.inner.replica.partitions();
-        let is_batched = self.inner.peers.supports(Party::Cluster, Feature::LargeClusters).is_yes();
         while let Some(position) = filling.page.next.clone() {
             let rest: Range<Vec<u8>> = order.remainder(scan.range.clone(), position);
-            let mut window = Window::new(partitions, rest.clone(), at_once);
-            window.is_batched = is_batched;
+            let window = Window::new(partitions, rest.clone(), at_once);
             let part = match self.scan_window(scan, &window, &filling).await {
                 Ok(part) => part,
                 Err(failure) if rounds == 0 => return Err(failure),
@@ -355,8 +350,7 @@ impl Coordinator {
             rounds += 1;
             // Allow more time while the partitions are nearly empty. With slow replicas, a page would otherwise cover only one.
             let is_sparse = is_whole && filling.page.examined <= filling.partitions as u64;
-            let until =
-                if is_batched && is_sparse && rounds < GROWING_ROUNDS { latest } else { soon };
+            let until = if is_sparse && rounds < GROWING_ROUNDS { latest } else { soon };
             // Do not end an empty page after an incomplete first round, even if time is up. That round may have stopped at a key
             // of another keyspace, and successive cursors would converge on that key and reveal it.
             let is_late =

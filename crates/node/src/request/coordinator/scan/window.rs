@@ -12,8 +12,6 @@ pub(super) struct Window {
     pub(super) range: Range<Vec<u8>>,
     /// The partition numbers; never empty.
     pub(super) numbers: Range<u32>,
-    /// Whether a request may name several partitions. Older nodes list only one.
-    pub(super) is_batched: bool,
     partitions: Partitions,
 }
 
@@ -29,7 +27,7 @@ impl Window {
         let last = number(token_in(&range.end).saturating_sub(is_excluded.into()));
         let more = u32::try_from(count.saturating_sub(1)).unwrap_or(u32::MAX);
         let last = last.clamp(first, first.saturating_add(more));
-        let mut window = Self { range, numbers: first..last + 1, is_batched: false, partitions };
+        let mut window = Self { range, numbers: first..last + 1, partitions };
         window.range.end = window.end_of(Partition(last));
         window
     }

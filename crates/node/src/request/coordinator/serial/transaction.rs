@@ -23,7 +23,7 @@ use atoll_protocol::transaction::{
 };
 use atoll_protocol::types::{Reply, RequestHorizon, RequestId};
 use atoll_protocol::version::Timestamp;
-use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply};
+use atoll_protocol::wire::{Failure, Invalid, PeerReply};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,6 @@ struct Running<'a>(&'a Transactions, (KeyspaceId, RequestId));
 
 impl PeerMethod for DriveTransaction {
     const NAME: &'static str = "transaction.drive";
-    const FEATURE: Feature = Feature::Version7;
     type Reply = Result<Results, Failure>;
 
     fn encode_reply(reply: Self::Reply) -> (PeerReply, Bytes) {
@@ -208,7 +207,7 @@ impl Coordinator {
             match call.payload(transaction.payload.clone()).await {
                 Ok(Err(failure)) if is_of_one_node(&failure) => refusal = failure,
                 Ok(result) => return result,
-                Err(InvokeError::Unsupported | InvokeError::Call(CallError::NotSent)) => {}
+                Err(InvokeError::Call(CallError::NotSent)) => {}
                 Err(_) => return Err(self.unknown_outcome(target, Level::Quorum)),
             }
         }

@@ -49,7 +49,7 @@ impl AdminRequest {
             | Self::Catalog { .. }
             | Self::Features
             | Self::Cluster
-            | Self::Topology(_)
+            | Self::Topology
             | Self::Keyspaces
             | Self::Passwords
             | Self::Databases

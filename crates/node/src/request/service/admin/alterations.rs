@@ -20,9 +20,7 @@ use atoll_protocol::topology::{
     ClusterVersion, Datacenters, Edit, KeyspaceEdit, KeyspaceSettings, ResidencyEdit, Right,
     RuleChange, Topology,
 };
-use atoll_protocol::wire::{
-    ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
-};
+use atoll_protocol::wire::{ChangeReport, Failure, Invalid, KeyspaceReport, PeerRequest, Reply};
 use parking_lot::Mutex;
 
 use super::AdminService;
@@ -47,28 +45,22 @@ pub(super) struct Alteration<'a> {
 }
 
 impl AdminService {
-    /// Checks that `settings`, other than the TTL and the size limit, are valid, and that all nodes support them.
+    /// Checks that `settings`, other than the TTL and the size limit, are valid, and that the cluster version allows them.
     pub(super) fn check_settings(&self, settings: &KeyspaceSettings) -> Result<(), Failure> {
         settings
             .check_extended()
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
         let view = self.parts.deps.cluster.view();
-        // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
-        let is_new =
-            !view.topology.has_known_voters() && self.parts.epochs.is_founding(&view.topology);
         let versions: [Option<(ClusterVersion, &str)>; 3] = [
             settings.residency.is_some().then_some((ClusterVersion::V7, "a residency rule")),
             (settings.data_types == Some(true))
                 .then_some((ClusterVersion::V5, "a keyspace with data types")),
             (settings.quota_bytes > Some(0)).then_some((ClusterVersion::V4, "a storage quota")),
         ];
-        for (version, setting) in versions.into_iter().flatten().filter(|_| !is_new) {
-            view.topology
-                .require_version(version, setting)
-                .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
+        for (version, setting) in versions.into_iter().flatten() {
+            self.parts.epochs.require_version(&view.topology, version, setting)?;
         }
-        Feature::required_by(settings)
-            .try_for_each(|feature| Ok(self.parts.features().require(feature, &[])?))
+        Ok(())
     }
 
     /// Atomically alters, drops, restores or erases the keyspace `name` for `client`.
@@ -203,7 +195,6 @@ impl AdminService {
         {
             return Ok(wanted);
         }
-        self.parts.features().require(Feature::Keyspaces, &[])?;
         let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
             None => view.keyspaces.by_id(definition.id).is_none(),
             // Reuse a definition that an earlier attempt created but did not rename.

@@ -6,15 +6,14 @@ use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{SectionEdit, Topology};
+use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_audit, merge_traffic};
 use atoll_protocol::wire::methods::{
     AuditPage, ClientPolicy, GetAudit, GetPolicy, GetTraffic, SetDefaultAccess, SetRateLimit,
     Traffic,
 };
-use atoll_protocol::wire::{Feature, NodeReply};
 
 use super::calls::{Context, Handler, NodeHandler};
-use crate::cluster::features::Party;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::request::grants::right_to;
@@ -96,11 +95,9 @@ impl NodeHandler for GetAudit {
     }
 }
 
-/// The size limit of this node's report. Unless the coordinator is sure to merge the reports, all must fit one message.
+/// The size limit of this node's report. In a small cluster the reports are not merged, so all must fit one message.
 fn report_bytes_max(reports: &Reports) -> usize {
-    if reports.is_large()
-        && reports.parts.deps.peers.supports(Party::Cluster, Feature::LargeClusters).is_yes()
-    {
+    if reports.is_large() {
         return MERGED_REPORT_BYTES;
     }
     META_BYTES_MAX / 2 / reports.parts.deps.cluster.view().topology.node_indices().count().max(1)
@@ -113,7 +110,6 @@ async fn decide(
     let Context { admin, deadline, .. } = context;
     let plan = |view: &View| {
         let edit: SectionEdit = edit(view);
-        admin.parts.features().require(Feature::required_by_edit(&edit), &[])?;
         Ok(Plan { edits: vec![edit.to_edit()], ..Plan::default() })
     };
     let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;

@@ -16,7 +16,7 @@ use atoll_protocol::topology::{
     describe_datacenters,
 };
 use atoll_protocol::wire::methods::CreateKeyspace;
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::wire::{Failure, Invalid};
 
 use super::AdminService;
 use crate::cluster::state::{ChangeError, View};
@@ -65,14 +65,10 @@ impl AdminService {
         deadline: MonoTime,
     ) -> Result<(KeyspaceId, u16), Failure> {
         let grouping = request.grouping;
-        if grouping != Grouping::WholeKey {
-            self.parts.features().require(Feature::Scans, &[])?;
-        }
         let name = request.name.clone();
         let rule = self.rule_for(request)?;
         let mut wanted = self.define(request.clone(), rule.as_ref())?;
         if request.serial {
-            self.parts.features().require(Feature::Serial, &[])?;
             wanted.conflict = Conflict::Lww;
             wanted.id = wanted.derive_grouped_id(grouping).to_serial();
         }

@@ -1,8 +1,8 @@
 //! The table of named methods, and the handlers of the administrative ones, which `protocol::wire::methods` defines.
 
-use atoll_protocol::pubsub::{Batch, InterestUpdate, RelayedInterest, RetainedBatch};
+use atoll_protocol::pubsub::{Batch, InterestUpdate, RelayedInterest};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::LinkChange;
+use atoll_protocol::topology::{ClusterVersion, LinkChange};
 use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
@@ -25,7 +25,6 @@ use crate::request::console_logins::UseToken;
 use crate::request::coordinator::DriveTransaction;
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
-use crate::request::pubsub::OnLoss;
 use crate::request::reports::{Reports, ShortReport};
 use crate::request::service::transaction;
 use crate::request::sizes::PollSizes;
@@ -77,12 +76,7 @@ pub(super) const METHODS: &[Route] = &[
     from_peer!(|_: AskReplica, call| {
         call.reports.parts.feeds().answer_peer(&call.payload, call.planned, call.deadline).await?
     }),
-    from_peer!(|batch: Batch, call| {
-        call.pubsub.on_batch(&batch, &call.payload, OnLoss::Skip).await.is_empty()
-    }),
-    from_peer!(|retained: RetainedBatch, call| {
-        call.pubsub.on_batch(&retained.batch, &call.payload, OnLoss::Resend).await
-    }),
+    from_peer!(|batch: Batch, call| call.pubsub.on_batch(&batch, &call.payload).await),
     from_peer!(|update: InterestUpdate, call| {
         call.pubsub.on_interest(call.from, update, &call.payload)?
     }),
@@ -164,7 +158,8 @@ impl Handler for GetClusterIdentity {
         let known = parts.directory.directories().into_iter().map(|(_, directory)| directory);
         let mut identity = ClusterIdentity::default();
         identity.directories = known.map(|directory| directory.id.0).collect();
-        identity.features = parts.deps.cluster.features.common();
+        let version = parts.deps.cluster.view().topology.cluster_version();
+        identity.features = version.max(ClusterVersion::PEER_MIN).features();
         Ok(identity)
     }
 }

@@ -42,7 +42,7 @@ pub(super) enum AdminRequest {
     Call(Box<dyn ClientCall>),
     Features,
     Cluster,
-    Topology(Form),
+    Topology,
     Change { change: Change, expected: Option<Epoch>, form: Form },
     ReplaceVoters { lost: Vec<Name> },
     Report(Report),
@@ -74,22 +74,14 @@ impl AdminService {
         mut to: ReplyTo,
     ) {
         let view = self.parts.deps.cluster.view();
-        let action = request.action(&view);
-        // Commands check the releases of all nodes, so a node that has just joined must first wait to learn them.
-        let must_wait = action.is_some() && self.parts.directory.negotiation().is_pending();
-        let action = action
+        let action = request
+            .action(&view)
             .filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view))
             .filter(|_| !matches!(request, AdminRequest::Catalog { .. }));
-        if action.is_none() && !must_wait {
-            return self.dispatch(request, deadline, to);
-        }
+        let Some(action) = action else { return self.dispatch(request, deadline, to) };
         let service: Arc<Self> = self.clone();
         self.parts.deps.tasks.spawn("audit-start", async move {
-            service.parts.directory.negotiation().wait(deadline).await;
-            if let Some(action) = action {
-                to.audit =
-                    Some(service.reports.audit.begin(&caller_of(&**to.link()), action).await);
-            }
+            to.audit = Some(service.reports.audit.begin(&caller_of(&**to.link()), action).await);
             service.dispatch(request, deadline, to);
         });
     }
@@ -99,7 +91,7 @@ impl AdminService {
             AdminRequest::Call(call) => self.call(call, deadline, to),
             AdminRequest::Features => to.greet(),
             AdminRequest::Cluster => self.send_cluster(to),
-            AdminRequest::Topology(form) => self.send_topology(form, to),
+            AdminRequest::Topology => self.send_topology(to),
             AdminRequest::Change { change, expected, form } => {
                 self.change(change, expected, form, deadline, to)
             }

@@ -5,7 +5,7 @@ use atoll_protocol::topology::{Edit, LinkChange, SectionEdit};
 use atoll_protocol::wire::methods::{
     AddNode, GetNetwork, LimitRate, NetworkSettings, SetLocalAddress,
 };
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::wire::{Failure, Invalid};
 
 use super::calls::{Context, Handler};
 use crate::cluster::state::View;
@@ -54,7 +54,6 @@ async fn decide(
 ) -> Result<NetworkSettings, ChangeError> {
     let Context { admin, deadline, .. } = context;
     let plan = |view: &View| {
-        admin.parts.features().require(Feature::required_by_edit(&edit), &[])?;
         let mut plan = match &first {
             Some(first) => change::plan(first, &view.topology, &view.keyspaces)?,
             None => Plan::default(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::ids::{DcIndex, Name};
 use atoll_protocol::wire::methods::{PollSync, StartSync, SyncProgress};
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::wire::{Failure, Invalid};
 
 use super::calls::{Context, Handler};
 use crate::cluster::state::View;
@@ -14,7 +14,6 @@ use crate::request::service::ServiceParts;
 impl Handler for StartSync {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let parts: &ServiceParts = &context.admin.parts;
-        parts.features().require(Feature::Feeds, &[]).map_err(Failure::from)?;
         let view = parts.deps.cluster.view();
         let mut to: BTreeSet<Name> = self.to.clone();
         if to.is_empty() {
@@ -31,7 +30,6 @@ impl Handler for StartSync {
 impl Handler for PollSync {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let parts: &ServiceParts = &context.admin.parts;
-        parts.features().require(Feature::Feeds, &[]).map_err(Failure::from)?;
         let view = parts.deps.cluster.view();
         let (source, targets): (DcIndex, Vec<DcIndex>) = resolve(&view, &self.from, &self.to)?;
         let mut progress: SyncProgress =

@@ -23,11 +23,13 @@ use crate::request::service::reply::ReplyTo;
 const CLOCK_POLL: Duration = Duration::from_millis(50);
 
 impl AdminService {
-    pub(super) fn send_topology(&self, form: Form, reply_to: ReplyTo) {
+    pub(super) fn send_topology(&self, reply_to: ReplyTo) {
         let topology = self.parts.deps.cluster.view().topology.clone();
         let parts = self.parts.clone();
         self.parts.deps.tasks.spawn("client-request", async move {
-            form.answer(&parts.deps, Ok((ChangeReport::default(), topology)), reply_to).await;
+            Form::WithScaling
+                .answer(&parts.deps, Ok((ChangeReport::default(), topology)), reply_to)
+                .await;
         });
     }
 
@@ -131,9 +133,7 @@ pub(in crate::request::service) enum Form {
     Keyspace,
     /// The topology for operators, which omits intents and keyspace changes.
     WithScaling,
-    /// The topology for clients that predate autoscaling.
-    WithoutScaling,
-    /// The topology for clients that predate data moves.
+    /// Only the nodes of the topology.
     Nodes,
 }
 
@@ -162,7 +162,6 @@ impl Form {
             Self::Report => (Reply::Changed(Ok(report)), DocumentForm::Operator),
             Self::WithScaling if is_node => (Reply::Topology, DocumentForm::Whole),
             Self::WithScaling => (Reply::Topology, DocumentForm::Operator),
-            Self::WithoutScaling => (Reply::Topology, DocumentForm::Client),
             Self::Nodes => (Reply::Topology, DocumentForm::Nodes),
         };
         let document = deps.cluster.with_documents(&deps.env, Audience::Client, move |documents| {

@@ -82,7 +82,7 @@ impl ClientService {
                 quorum: QuorumKind::Strict,
                 at_least: None,
             };
-            match self.check_cap(params.arrival.at).and_then(|()| self.check_body(body)) {
+            match self.check_cap(params.arrival.at) {
                 Ok(()) => self.puts.put(put, value, params, Origin::Client, answer),
                 Err(failure) => answer(Err(failure)),
             }

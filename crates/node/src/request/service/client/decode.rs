@@ -291,10 +291,10 @@ fn convert(
     let report = |report| admin(AdminRequest::Report(report));
     let change = |change, form| admin(AdminRequest::Change { change, expected, form });
     Ok(match request {
-        Request::Get(get) | Request::TracedGet(_, get) => read(get, ValueForm::Bytes, None),
+        Request::Get(get) => read(get, ValueForm::Bytes, None),
         Request::Typed(TypedRead::Get(get)) => read(get, ValueForm::Tagged, None),
         Request::Touch(get, ttl) => read(get, ValueForm::Bytes, Some(ttl)),
-        Request::Put(put) | Request::TracedPut(_, put) => Operation::Put(put),
+        Request::Put(put) => Operation::Put(put),
         Request::Contexts(batch) => Operation::Contexts(batch),
         Request::Puts(batch) => Operation::Puts(batch),
         Request::Serial(serial) => Operation::Serial(serial, session),
@@ -315,10 +315,23 @@ fn convert(
         Request::Scaling => report(Report::Scaling),
         Request::Revocations { lists } => report(Report::Revocations { lists }),
 
-        Request::Topology => edit_topology(Vec::new(), Form::Nodes),
-        Request::ChangeTopology(edits) => edit_topology(edits, Form::Nodes),
-        Request::EditTopology(edits) => edit_topology(edits, Form::WithoutScaling),
-        Request::EditTopologyWithScaling(edits) => edit_topology(edits, Form::WithScaling),
+        Request::EditTopologyWithScaling(edits) if edits.is_empty() => {
+            admin(AdminRequest::Topology)
+        }
+        Request::EditTopologyWithScaling(edits) => admin(AdminRequest::Change {
+            change: Change::Edits(edits),
+            expected: None,
+            form: Form::WithScaling,
+        }),
+        Request::RetiredTracedGet
+        | Request::RetiredTracedPut
+        | Request::RetiredTopology
+        | Request::RetiredChangeTopology
+        | Request::RetiredEditTopology => {
+            return Err(Failure::unsupported(
+                "this request is no longer supported; upgrade the client",
+            ));
+        }
         Request::Change(command) => change(command, Form::Report),
         Request::ChangeKeyspace { keyspace, edit } => {
             let edits = vec![edit];
@@ -359,14 +372,6 @@ fn convert_call(call: &wire::Call) -> Result<Operation, Failure> {
 
 fn admin(request: AdminRequest) -> Operation {
     Operation::Admin(Box::new(request))
-}
-
-fn edit_topology(edits: Vec<Edit>, form: Form) -> Operation {
-    admin(if edits.is_empty() {
-        AdminRequest::Topology(form)
-    } else {
-        AdminRequest::Change { change: Change::Edits(edits), expected: None, form }
-    })
 }
 
 fn grouped(request: KeyspaceRequest, grouping: Grouping) -> CreateKeyspace {

@@ -14,7 +14,7 @@ use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanRequest, Wanted, to_json};
+use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanRequest, Wanted, to_json};
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
@@ -144,7 +144,6 @@ impl ClientService {
     }
 
     fn check_feed(&self, request: &ReadFeed, params: RequestParams) -> Result<Feed, Failure> {
-        self.parts.features().require(Feature::Feeds, &[])?;
         let level = request.level.unwrap_or(Level::LocalQuorum);
         let invalid = |detail: String| Err(Invalid::Message { detail }.into());
         if !matches!(level, Level::LocalQuorum | Level::Quorum | Level::EachQuorum | Level::All) {

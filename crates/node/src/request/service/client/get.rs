@@ -9,7 +9,7 @@ use atoll_protocol::limits::RECORD_BYTES_MAX_DEFAULT;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Failure, Feature, GetRequest};
+use atoll_protocol::wire::{Failure, GetRequest};
 
 use super::ClientService;
 use crate::request::check::{check_key, check_session};
@@ -89,9 +89,6 @@ impl ClientService {
 
     fn check_get(&self, read: &KeyRead) -> Result<Get, Failure> {
         let KeyRead { ref get, touch: ttl, params, .. } = *read;
-        if ttl.is_some() {
-            self.parts.features().require(Feature::Keyspaces, &[])?;
-        }
         let RequestParams { local, deadline, arrival, .. } = params;
         check_key(&get.key)?;
         let target = Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key.clone())?;

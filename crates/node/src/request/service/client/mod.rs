@@ -25,7 +25,7 @@ use std::sync::Arc;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::serial::Action;
 use atoll_protocol::wire::methods::RecordsUse;
-use atoll_protocol::wire::{Failure, Feature, PutBody, PutRequest, Reply, SerialRequest};
+use atoll_protocol::wire::{Failure, PutBody, PutRequest, Reply, SerialRequest};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -207,11 +207,6 @@ impl ClientService {
         session: Option<Preparation>,
         mut reply_to: ReplyTo,
     ) {
-        if let Action::PutTyped(..) = request.change.action
-            && let Err(unsupported) = self.parts.features().require(Feature::Redis, &[])
-        {
-            return reply_to.fail(unsupported.into());
-        }
         let level = level_of_change(&self.parts.deps.cluster.view(), &request);
         let asked = RequestKind::Put(level);
         self.puts.change(
@@ -230,20 +225,8 @@ impl ClientService {
         );
     }
 
-    /// Checks that all nodes can store such a value.
-    fn check_body(&self, body: PutBody) -> Result<(), Failure> {
-        match body {
-            PutBody::Value | PutBody::Tombstone => Ok(()),
-            PutBody::ValueUntil(_) => Ok(self.parts.features().require(Feature::Keyspaces, &[])?),
-            PutBody::Typed(..) => Ok(self.parts.features().require(Feature::Redis, &[])?),
-        }
-    }
-
     /// Begins the put of a client.
     fn put_for(&self, put: PutRequest, value: Bytes, params: RequestParams, mut reply_to: ReplyTo) {
-        if let Err(failure) = self.check_body(put.body) {
-            return reply_to.fail(failure);
-        }
         let (asked, begun) = (RequestKind::Put(put.level), params.arrival.at);
         self.puts.put(put, value, params, Origin::Client, move |result| {
             reply_to.record_latency(asked, begun, result.as_ref().err());

@@ -9,7 +9,7 @@ use atoll_protocol::scan::{Cursor, Order};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::{Grouping, Token};
 use atoll_protocol::topology::{ClusterVersion, Topology};
-use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanItem, ScanRequest};
+use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanItem, ScanRequest};
 use bytes::{Bytes, BytesMut};
 
 use super::ClientService;
@@ -131,7 +131,6 @@ impl ClientService {
             wanted,
             mut pace,
         } = request;
-        self.parts.features().require(Feature::Scans, &[])?;
         let view = self.parts.deps.cluster.view();
         let Some(keyspace) = view.keyspace(&name).cloned() else {
             return Err(Invalid::UnknownKeyspace { name }.into());
@@ -146,7 +145,11 @@ impl ClientService {
             )));
         };
         if order == Order::Reverse {
-            self.require_reverse_scans(&view.topology)?;
+            self.parts.epochs.require_version(
+                &view.topology,
+                ClusterVersion::V6,
+                "a reverse scan",
+            )?;
         }
         let mut range = StoredKey::range(tokens);
         if let Some(group) = grouping.group_of_all(&keys.prefix) {
@@ -177,18 +180,6 @@ impl ClientService {
             deadline: params.deadline.min(params.arrival.at.after(self.parts.purge.get_max())),
         };
         Ok((scan, beginning))
-    }
-
-    /// Checks that every replica can list in reverse, and that no rollback can invalidate the cursor.
-    fn require_reverse_scans(&self, topology: &Topology) -> Result<(), Failure> {
-        let Err(refusal) = topology.require_version(ClusterVersion::V6, "a reverse scan") else {
-            return Ok(());
-        };
-        // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
-        if !topology.has_known_voters() && self.parts.epochs.is_founding(topology) {
-            return Ok(self.parts.features().require(Feature::Version6, &[])?);
-        }
-        Err(Invalid::Keyspace { detail: refusal.to_string() }.into())
     }
 }
 

@@ -6,13 +6,12 @@
 use atoll_protocol::ids::{KeyspaceId, NodeIndex, OperationId};
 use atoll_protocol::serial::Vote;
 use atoll_protocol::wan::{Class, Scope, Traffic};
-use atoll_protocol::wire::{ApplyOutcome, Extended, Feature, PeerNotice};
+use atoll_protocol::wire::{ApplyOutcome, Extended, PeerNotice};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::PeerService;
 use super::apply::Planned;
-use crate::cluster::features::Party;
 use crate::store::replica::{Acknowledger, PeerAnswer, PeerOutcome, ReplicaError, Ticket};
 use crate::telemetry::SpanKind;
 
@@ -93,19 +92,10 @@ impl PeerService {
     }
 
     fn send_group(&self, Group { route, first, others }: Group) {
-        let peers = &self.parts.deps.peers;
-        if !others.is_empty()
-            && peers.supports(Party::Link(route.coordinator), Feature::GroupedAcks).is_yes()
-        {
-            let notice: PeerNotice = route.success(first);
-            let mut ack = Extended::from(&notice);
-            ack.extensions.other_operations = Some(others.into());
-            self.send_ack(route, ack, Bytes::new());
-        } else {
-            for operation in std::iter::once(first).chain(others) {
-                self.send_ack(route, (&route.success(operation)).into(), Bytes::new());
-            }
-        }
+        let notice = route.success(first);
+        let mut ack = Extended::from(&notice);
+        ack.extensions.other_operations = (!others.is_empty()).then(|| others.into());
+        self.send_ack(route, ack, Bytes::new());
     }
 
     fn close_span(&self, ticket: &Ticket, error: Option<&ReplicaError>) {

@@ -72,13 +72,12 @@ impl PeerService {
 
     /// Relays a record to the replicas in `relay_to`.
     fn relay(&self, incoming: &Incoming) {
-        let Deps { tracer, peers, cluster, .. } = &self.parts.deps;
+        let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = incoming.trace.map(|trace| tracer.open_now(trace));
         for &neighbour in &incoming.relay_to {
             let mut extensions = Extensions::traced(span.map(|span| span.context()));
             extensions.is_asynchronous = incoming.class == Class::Replication;
-            let copy =
-                Extended::for_receiver(incoming.copy(), extensions, cluster.features.common());
+            let copy = Extended::new(incoming.copy(), extensions);
             let sent = peers.notify_extended(
                 neighbour,
                 incoming.planned,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::directory::Verdict;
-use atoll_protocol::wire::{Extensions, Feature, Gossip, Introduction, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Extensions, Gossip, Introduction, PeerReply, PeerRequest};
 
 use super::PeerService;
 use super::gossip_order::Stamp;
@@ -50,15 +50,12 @@ impl PeerService {
         let verdict = match self.parts.deps.peers.admit(from, boot).await {
             Admission::Admitted => {
                 let deps = &self.parts.deps;
-                deps.peers.learn_features(from.peer, from.id, theirs.features);
-                if theirs.features.common(deps.env.features()).has(Feature::Wan)
-                    && let Some(path) = deps.peers.wan.path_to(from.peer)
-                {
+                if let Some(path) = deps.peers.wan.path_to(from.peer) {
                     path.enable(from.id);
                 }
                 // Do not register a closed link for pub/sub, because it may belong to the peer's process from before a restart.
                 if !from.link.is_closed() {
-                    self.pubsub.on_introduced(from, boot, theirs.features);
+                    self.pubsub.on_introduced(from, boot);
                 }
                 let verdict = self.parts.directory.judge(from, theirs).await;
                 if let Verdict::Outdated { .. } = verdict {
@@ -92,7 +89,7 @@ impl PeerService {
         }
         let request = PeerRequest::ClaimedTwice { address: from.link.remote() };
         let deadline = env.mono().after(REJECT_DELAY);
-        // Best effort: older releases do not support this message.
+        // The link is closed whether or not the other process hears of it.
         let _ = peers.invoke(from.peer, &request, deadline).await;
         env.sleep_until(deadline).await;
         let reason = format!(

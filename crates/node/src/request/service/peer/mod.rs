@@ -25,8 +25,8 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{
-    self, ErrorCode, Extended, Extensions, Failure, Feature, HandoffRequest, Invalid, Kind,
-    Message, PeerNotice, PeerReply, PeerRequest, PurgeReply, PutRequest, RepairRequest,
+    self, ErrorCode, Extended, Extensions, Failure, HandoffRequest, Invalid, Kind, Message,
+    PeerNotice, PeerReply, PeerRequest, PurgeReply, PutRequest, RepairRequest,
 };
 use bytes::Bytes;
 
@@ -35,7 +35,6 @@ use super::admin::PeerCall;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
 use super::put::{Forwarded, Origin, PutRouter};
-use crate::cluster::features::Party;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
@@ -131,6 +130,10 @@ impl PeerService {
                 return to.tell(peers, (&PeerReply::Failed(invalid.into())).into(), Bytes::new());
             }
         };
+        // A repeated hello gets no answer, because an error would mark this node as too old.
+        if matches!(&request, PeerRequest::Call(call) if call.method == wire::Hello::METHOD) {
+            return;
+        }
         if request == PeerRequest::Probe {
             return to.tell(peers, (&PeerReply::Noted).into(), Bytes::new());
         }
@@ -239,7 +242,7 @@ impl PeerService {
                     self.on_apply(incoming);
                 }
             }
-            PeerNotice::TracedApply { .. } => unreachable!("the trace was split off"),
+            PeerNotice::RetiredTracedApply => {}
             PeerNotice::Hold { operation, coordinator, owner, keyspace, key } => {
                 self.on_hold(operation, coordinator, owner, keyspace, key, payload);
             }
@@ -288,7 +291,7 @@ impl PeerService {
             };
             payload = record;
         }
-        let (handoff, peers) = (&self.parts.handoff, &self.parts.deps.peers);
+        let handoff = &self.parts.handoff;
         let preparation = Preparation::of(&extensions);
         match (request, extensions.replicas) {
             (PeerRequest::Propose { request, keyspace, hops }, _) => {
@@ -314,9 +317,7 @@ impl PeerService {
             (request, _) => {
                 let (reply, payload) = self.answer(request, Asked { payload, ..asked }).await;
                 let mut reply = Extended::from(reply);
-                if matches!(reply.message, PeerReply::Purge(PurgeReply::Cut(_)))
-                    && peers.supports(Party::Node(from.peer), Feature::Feeds).is_yes()
-                {
+                if matches!(reply.message, PeerReply::Purge(PurgeReply::Cut(_))) {
                     reply.extensions.purge_after_ms = self.parts.purge.announced_millis();
                 }
                 (reply, payload)
@@ -359,8 +360,10 @@ impl PeerService {
             PeerRequest::Propose { .. } | PeerRequest::Range(_) => {
                 unreachable!("it was answered with its extensions")
             }
-            PeerRequest::TracedRead { .. } | PeerRequest::TracedForward { .. } => {
-                unreachable!("the trace was split off")
+            PeerRequest::RetiredTracedRead
+            | PeerRequest::RetiredTracedForward
+            | PeerRequest::RetiredFeatures => {
+                PeerReply::Failed(Failure::unsupported("this request is retired"))
             }
             PeerRequest::Repairs(command) => PeerReply::Repairs(self.parts.repair.command(command)),
             PeerRequest::Handoff(request) => self.answer_on_hints(request, asked).await,
@@ -380,7 +383,6 @@ impl PeerService {
             PeerRequest::Probe => PeerReply::Noted,
             PeerRequest::Script(id) => self.cache_script(id, &payload),
             PeerRequest::Reach(node) => PeerReply::Reached(self.parts.changes.reaches(node).await),
-            PeerRequest::Features => PeerReply::Features(self.parts.features().known()),
             PeerRequest::Activity => PeerReply::Activity(self.reports.own_activity()),
             PeerRequest::Tombstones => PeerReply::Tombstones(self.parts.purge.status()),
             PeerRequest::Status => PeerReply::Status(self.reports.own_status()),

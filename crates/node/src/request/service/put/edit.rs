@@ -6,7 +6,7 @@ use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Ve
 use atoll_protocol::types::Kind;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, ErrorCode, Failure, Feature, Invalid, SerialReply};
+use atoll_protocol::wire::{Acknowledged, ErrorCode, Failure, Invalid, SerialReply};
 
 use super::PutRouter;
 use crate::request::coordinator::{Answer, Decided, EditCall, Preparation, Target};
@@ -63,13 +63,6 @@ impl PutRouter {
 
     fn check_edit(&self, target: &Target, edit: &KeyEdit) -> Result<(), Failure> {
         edit.check(target.kind)?;
-        // Skip the version check for a merged keyspace, which can exist only once all nodes support edits.
-        if target.kind != Kind::Merged {
-            self.parts.features().require(Feature::DataTypes, &[])?;
-        }
-        if edit.renewal().is_some() {
-            self.parts.features().require(Feature::Version6, &[])?;
-        }
         match self.sizes.check_quota(target) {
             Err(failure) if Operation::from(edit.clone()).may_grow() => Err(failure),
             _ => Ok(()),

@@ -18,12 +18,11 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest, QuorumKind,
+    Acknowledged, Extensions, Failure, Invalid, PeerReply, PeerRequest, PutRequest, QuorumKind,
 };
 use bytes::Bytes;
 
 use super::PutRouter;
-use crate::cluster::features::Party;
 use crate::cluster::net::CallError;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -83,17 +82,17 @@ impl PutRouter {
         let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let trace = span.map(|span| span.context());
-        let request = coordinator.traced(PeerRequest::Forward { request: put, local }, trace);
+        let request = PeerRequest::Forward { request: put, local };
+        let mut extensions = Extensions::traced(trace);
+        extensions.expected_keyspace = expected;
         let mut candidates = self.forward_candidates(&target, local);
         while let Some(node) = coordinator.next_candidate(&mut candidates, deadline).await {
             if self.parts.deps.peers.is_full(node) {
                 refused.get_or_insert(overloaded(Limit::OutboxFrames));
                 continue;
             }
-            let mut request = request.as_ref();
-            request.extensions.expected_keyspace = expected.filter(|_| self.takes_extensions(node));
-            let call = peers.invoke(node, request.message, deadline).planned(target.planned());
-            let call = call.extensions(&request.extensions).payload(value.clone());
+            let call = peers.invoke(node, &request, deadline).planned(target.planned());
+            let call = call.extensions(&extensions).payload(value.clone());
             let result = match peers.forward(call).await {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
                 // The peer does not know the keyspace yet and has written nothing, so try the next replica.
@@ -161,12 +160,6 @@ impl PutRouter {
             node == cluster.own()
                 || peers.liveness(node) == Liveness::Alive && !peers.is_avoided(node, env.mono())
         })
-    }
-
-    fn takes_extensions(&self, node: NodeIndex) -> bool {
-        let peers = &self.parts.deps.peers;
-        peers.supports(Party::Cluster, Feature::Extensions).is_yes()
-            || peers.supports(Party::Link(node), Feature::Extensions).is_yes()
     }
 
     /// The live replicas, nearest first. A remote replica coordinates only if no local one is healthy; it then reports if too few

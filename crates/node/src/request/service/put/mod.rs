@@ -11,7 +11,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Fitness, Liveness, PutDecision};
 use atoll_protocol::record::CellBody;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, Feature, PutBody, PutRequest, QuorumKind};
+use atoll_protocol::wire::{Acknowledged, Failure, PutBody, PutRequest, QuorumKind};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -45,11 +45,6 @@ impl PutRouter {
             Ok(checked) => checked,
             Err(failure) => return answer(Err(failure)),
         };
-        if context.is_backfill()
-            && let Err(unsupported) = self.parts.features().require(Feature::Recovery, &[])
-        {
-            return answer(Err(unsupported.into()));
-        }
         if target.keyspace.id.is_serial() {
             return self.put_serial(target, &put, &context, value, params, Box::new(answer));
         }

@@ -207,7 +207,7 @@ pub(super) fn restart_and_move(world: &mut World) -> Option<()> {
             owners.reverse();
             let weigh = |(node, capacity)| Edit::Weigh { node, capacity };
             let edits: Vec<Edit> = owners.iter().cloned().zip([100, 0]).map(weigh).collect();
-            command(regions.world, FOUNDER, Request::EditTopology(edits))?;
+            command(regions.world, FOUNDER, Request::EditTopologyWithScaling(edits))?;
             settle(regions.world)?;
         }
         regions.world.kill_all();
@@ -229,7 +229,7 @@ pub(super) fn restart_and_move(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn create_before_finalization(world: &mut World) -> Option<()> {
-    require(world, REVERSIBLE, "a mixed cluster accepts data types", |world| {
+    require(world, REVERSIBLE, "version 4 accepts a merged keyspace", |world| {
         !accepts(world, FOUNDER, creation())
     })
 }
