@@ -21,7 +21,7 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{PeerProgress, Traffic};
-use atoll_protocol::wire::{Envelope, Extended, Features, PeerNotice};
+use atoll_protocol::wire::{Envelope, Extended, PeerNotice};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};

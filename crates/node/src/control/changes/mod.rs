@@ -14,7 +14,7 @@ use std::sync::Arc;
 use atoll_protocol::change::{self, Change, Plan, Reason, Rejection, Removal};
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::ChangeReport;
 
 use crate::cluster::state::View;

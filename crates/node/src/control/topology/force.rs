@@ -12,7 +12,7 @@ use std::sync::Arc;
 use atoll_protocol::ballot::{Accepted, Ballot, BallotReply, BallotRequest, Parent};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Refusal, Topology};
+use atoll_protocol::topology::{Refusal, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest};
 
 use super::{ChangeError, Epochs};

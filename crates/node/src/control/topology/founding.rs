@@ -4,7 +4,6 @@
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::{ClusterVersion, Edit, SectionEdit, Topology};
-use atoll_protocol::wire::Features;
 use atoll_protocol::wire::Invalid;
 use atoll_protocol::wire::methods::UpgradeStatus;
 

@@ -9,13 +9,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 
 use super::owned::MerkleTreeId;
-use crate::cluster::net::Peers;
 use crate::store::replica::Replica;
 
 /// The minimum interval between repairs of a tree while one side's disk is full. Without it, every refused put would cause a

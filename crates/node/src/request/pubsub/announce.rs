@@ -10,7 +10,7 @@ use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::pubsub::{Announcement, Destination, InterestUpdate, RelayedInterest};
-use atoll_protocol::wire::{Features, Method};
+use atoll_protocol::wire::Method;
 
 use super::relay::{traffic_of, transfer_time};
 use super::{Peer, PubSub, State};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::wire::{
-    self, Envelope, Features, Hello, Kind, Message, PeerReply, PeerRequest, from_json,
+    self, Envelope, Hello, Kind, Message, PeerReply, PeerRequest, from_json,
 };
 use bytes::Bytes;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::{Features, Growth, Hello};
+use atoll_protocol::wire::{Growth, Hello};
 
 use super::Epochs;
 use crate::cluster::net::{AdmittedPeer, Link};

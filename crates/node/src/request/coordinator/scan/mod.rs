@@ -219,7 +219,7 @@ impl Filling {
 
     /// Estimates how many partitions fit after `window`, from their average size so far. If the round-trip time `rtt` is short, the
     /// number of large partitions at most doubles per round.
-    fn partitions_that_fit(&self, window: &Window, rtt: Duration) -> usize {
+    fn partitions_that_fit(&self, rtt: Duration) -> usize {
         let fit = |room: usize, used: usize| {
             room.saturating_mul(self.partitions).checked_div(used).unwrap_or(usize::MAX)
         };
@@ -344,7 +344,7 @@ impl Coordinator {
             let behind = (window.range.end < rest.end).then(|| window.range.end.clone());
             let is_whole = filling.add(part, behind);
             filling.partitions += finished;
-            let fitting = filling.partitions_that_fit(&window, rtt);
+            let fitting = filling.partitions_that_fit(rtt);
             at_once = if is_whole { fitting } else { fitting.min(finished) };
             let is_enough = is_whole && filling.used.bytes >= BYTES_ENOUGH;
             rounds += 1;

@@ -10,7 +10,7 @@ use atoll_protocol::collections::VecSet;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
+use atoll_protocol::token::GROUP_BYTES_MAX;
 use atoll_protocol::topology::{
     Datacenters, Edit, Refusal, ResidencyEdit, RuleChange, Topology, check_residency,
     describe_datacenters,

@@ -18,7 +18,6 @@ use atoll_protocol::serial::{Action, Precondition, write_level};
 use atoll_protocol::sharing::Step;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::transaction::RunTransaction;
 use atoll_protocol::types::Kind;

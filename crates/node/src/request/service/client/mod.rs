@@ -23,9 +23,8 @@ mod stopping;
 use std::sync::Arc;
 
 use atoll_protocol::frame::Frame;
-use atoll_protocol::serial::Action;
 use atoll_protocol::wire::methods::RecordsUse;
-use atoll_protocol::wire::{Failure, PutBody, PutRequest, Reply, SerialRequest};
+use atoll_protocol::wire::{PutRequest, Reply, SerialRequest};
 use bytes::Bytes;
 
 use super::ServiceParts;

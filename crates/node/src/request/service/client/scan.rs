@@ -8,7 +8,7 @@ use atoll_protocol::record::{PIECE_BYTES_MAX, TAG_BYTES};
 use atoll_protocol::scan::{Cursor, Order};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::{Grouping, Token};
-use atoll_protocol::topology::{ClusterVersion, Topology};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanItem, ScanRequest};
 use bytes::{Bytes, BytesMut};
 

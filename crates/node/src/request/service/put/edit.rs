@@ -3,7 +3,6 @@
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Operation;
 use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
-use atoll_protocol::types::Kind;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, ErrorCode, Failure, Invalid, SerialReply};
