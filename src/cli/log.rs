@@ -13,7 +13,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::exit::Error;
-use super::log_targets::with_current_targets;
 
 /// The variable that says what to log.
 pub(super) const VARIABLE: &str = "ATOLL_LOG";
@@ -49,7 +48,7 @@ impl Filter {
 }
 
 fn parse(filter: &str) -> Result<EnvFilter, Error> {
-    EnvFilter::try_new(with_current_targets(filter)).map_err(|error| {
+    EnvFilter::try_new(filter).map_err(|error| {
         Error::usage(format!("log filter `{filter}`: {error}"), "write for example info")
     })
 }

@@ -43,7 +43,6 @@ mod keyspace;
 mod lease;
 mod load;
 mod log;
-mod log_targets;
 mod manual;
 mod reference;
 mod members;

@@ -23,7 +23,7 @@ async fn start() -> (Cluster, Node) {
 
 async fn connect(node: &LocalConnector, client: &str) -> Result<Client, atoll_client::Error> {
     let caller = Role::Client { name: name(client) };
-    atolldb::local::connect(node, caller, Client::builder().deadline(PATIENCE)).await
+    atoll_gateway::local::connect(node, caller, Client::builder().deadline(PATIENCE)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,10 +27,6 @@ use crate::mutants::{Mutant, seeded_bug};
 pub use opening::{Found, Noted, Opening};
 pub use serving::{CaughtUp, Opinion, Source, standing};
 
-/// The name of [`ServingState`] in earlier releases.
-#[deprecated(note = "renamed to `ServingState`")]
-pub type Standing = ServingState;
-
 /// A data directory as its node presents it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presented {

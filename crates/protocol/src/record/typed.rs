@@ -164,12 +164,6 @@ impl CellBody {
         self.encoded_ledger().is_some()
     }
 
-    /// The earliest deadline of the request IDs that this body adds. After that, the key may have forgotten an earlier attempt of
-    /// the same request, which would then be applied twice.
-    pub fn mint_deadline(&self) -> Option<Timestamp> {
-        self.ledger_head()?.own.deadline
-    }
-
     /// Like [`ledger`](Self::ledger), but without the additions.
     pub(crate) fn ledger_head(&self) -> Option<Ledger> {
         Ledger::decode_head(&mut &**self.encoded_ledger()?)

@@ -110,10 +110,6 @@ pub use section_edit::SectionEdit;
 pub use settings::{KeyspaceSettings, Pipelines};
 pub use tables::Placement;
 
-/// The name of [`DcPartition`] in earlier releases.
-#[deprecated(note = "renamed to `DcPartition`")]
-pub type Place = DcPartition;
-
 /// Highest capacity of a node in hundredths: 1 000.00.
 pub const CAPACITY_MAX: u32 = 100_000;
 

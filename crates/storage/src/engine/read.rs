@@ -130,21 +130,6 @@ impl Engine {
         self.store.view(&tree).scan(range, limit, &|_| true)
     }
 
-    /// Like `scan`, but returns only the keys that `takes` accepts. Other keys still count towards the limit on keys examined.
-    ///
-    /// # Errors
-    /// As [`scan`](Engine::scan).
-    ///
-    /// Cost: reads the values of these keys only.
-    pub fn scan_some(
-        &self,
-        range: Range<&[u8]>,
-        limit: ScanLimit,
-        takes: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<ScanPage, Error> {
-        self.for_tags(&|_| true).scan(range, limit, takes, None)
-    }
-
     /// Like [`scan_some`](Engine::scan_some), but encodes the values for transfer to another store, keeping them compressed where
     /// possible. Each counts towards `limit` with approximately its [weight](Packer::weight).
     ///
@@ -170,19 +155,6 @@ impl Engine {
         self.store.health.check_readable()?;
         let tree = self.store.tree.load_full();
         self.store.view(&tree).scan_digests(range, limit, &|_| true)
-    }
-
-    /// Like `scan_digests`, but filters keys with `takes`, as [`scan_some`](Engine::scan_some) does.
-    ///
-    /// # Errors
-    /// As [`scan_digests`](Engine::scan_digests).
-    pub fn scan_some_digests(
-        &self,
-        range: Range<&[u8]>,
-        limit: ScanLimit,
-        takes: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<DigestPage, Error> {
-        self.for_tags(&|_| true).scan_digests(range, limit, takes)
     }
 
     /// Scans for a caller that relies only on keys whose tag `wants` accepts. The [quarantine](Engine::quarantine) of other tags is

@@ -294,12 +294,6 @@ pub trait Handler: Send + Sync + 'static {
         })
     }
 
-    /// Closes a peer link that was not admitted.
-    #[deprecated(note = "replaced by `handshake`")]
-    fn on_stranger(&self, link: Arc<dyn Link>) {
-        let reason = self.admit_peer(link.identity()).err().unwrap_or_default();
-        link.close(LinkClose::Denied(reason));
-    }
     /// A client's link was opened or closed.
     fn on_client_link(&self, change: LinkChange);
 }

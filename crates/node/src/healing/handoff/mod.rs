@@ -287,14 +287,8 @@ impl Handoff {
         }
     }
 
-    /// Schedules a repair of the key's partition with `target`, instead of a hint. Does nothing on a fallback, because only
-    /// replicas of the key can compare it.
-    pub fn schedule_repair(&self, target: NodeIndex, key: &StoredKey) {
-        self.compare_since(target, key, self.stamp());
-    }
-
-    /// Like [`schedule_repair`](Self::schedule_repair), for the write made at time `since`. If `target` is in another datacenter,
-    /// that write counts as replication lag until the repair succeeds.
+    /// Schedules a repair of the key's partition with `target`, instead of a hint. Only replicas of the key can compare it. If
+    /// `target` is in another datacenter, the write made at time `since` counts as replication lag until the repair succeeds.
     pub(crate) fn compare_since(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.replicates(self.inner.cluster.own(), key) {
             if self.is_remote(target) {

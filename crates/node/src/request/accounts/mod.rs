@@ -164,7 +164,7 @@ impl Accounts {
         if let Some(failure) = failure
             && self.count(role, at, |counts| &mut counts.failed) == 1
         {
-            tracing::info!(target: "atoll_node::request::service::accounts", client = %role, %failure, "requests of a client are failing");
+            tracing::info!(client = %role, %failure, "requests of a client are failing");
         }
         // Cap the busiest clients only if admission control is not shedding, because shedding already favours clients with little
         // load.

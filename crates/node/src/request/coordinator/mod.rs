@@ -93,8 +93,6 @@ use timers::TimerQueue;
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
-#[expect(deprecated, reason = "a released name")]
-pub use edits::SerialChange;
 pub use edits::{Decided, KeyChange, RedisCall, RedisScan};
 pub(crate) use edits::{EditCall, Preparation};
 pub(crate) use failure::overloaded;

@@ -111,7 +111,7 @@ impl PubSub {
     fn accept(self: &Arc<Self>, batch: &Batch, payload: &Bytes) {
         // Accept a malformed batch as empty. If it were refused, it would be resent unchanged and block all later batches.
         let publications = codec::decode_payload::<Vec<Publication>>(payload)
-            .inspect_err(|error| tracing::warn!(target: "atoll_node::request::service::pubsub::delivery", %error, "malformed published messages dropped"))
+            .inspect_err(|error| tracing::warn!(%error, "malformed published messages dropped"))
             .unwrap_or_default();
         self.update(|state| {
             if state.inbox.accept(batch) {

@@ -4,10 +4,7 @@
 //! - [`WorkTimes`]: the duration of a step that calls a peer, excluding waits.
 
 mod rate;
-mod released;
 mod work;
 
 pub use rate::RateLimit;
-#[expect(deprecated, reason = "released names")]
-pub use released::{BackgroundThrottle, Traffic};
 pub use work::{StepTime, WorkTimes};

@@ -110,16 +110,6 @@ impl Default for TelemetryConfig {
 }
 
 impl TelemetryConfig {
-    /// The collector to push to, if any. The configuration takes precedence over the environment.
-    pub fn choose_collector(&self) -> Option<Collector> {
-        self.collector.clone().or_else(|| {
-            Collector::from_environment().unwrap_or_else(|error| {
-                tracing::warn!(%error, "OTEL_EXPORTER_OTLP_* name no collector: nothing is pushed");
-                None
-            })
-        })
-    }
-
     /// Gives the collector the headers in the file at `path`.
     pub(super) fn read_headers(&mut self, path: &Path) -> Result<(), String> {
         let read =

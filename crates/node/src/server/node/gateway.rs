@@ -153,12 +153,6 @@ impl GatewayHost {
         self.service.console_logins()
     }
 
-    /// Uses up this node's console link with this token; returns the certificate chain of the admin who created it.
-    pub fn redeem_console_link(
-        &self,
-        token: &PasswordHash,
-    ) -> Option<Vec<CertificateDer<'static>>> {
-        self.service.console_links.redeem(token, self.deps.env.mono())
     }
 
     /// The client name of the password with this hash, in the current topology.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Pace;
 
 use super::Replica;
 use crate::runtime::pacer::{Pacer, WorkClass};
@@ -58,41 +57,5 @@ impl Replica {
     pub(crate) fn pause(&self, class: WorkClass, began: MonoTime) -> Duration {
         let now = self.inner.env.mono();
         self.pacer().pause(class, now, now.since(began))
-    }
-
-    /// Sleeps after a step of cleanup work, so that requests get their share of time. See [`Pacer::pace`].
-    #[deprecated(note = "use `Replica::pacer`")]
-    pub async fn yield_to_requests(&self, began: MonoTime) {
-        self.pace(WorkClass::Cleanup, began).await;
-    }
-
-    /// Whether the node is serving requests. See [`Pacer::is_busy`].
-    #[deprecated(note = "use `Replica::pacer`")]
-    pub fn has_requests(&self) -> bool {
-        self.pacer().is_busy(self.inner.env.mono())
-    }
-
-    /// The number of request latency samples in the last second. See [`Pacer::timed_requests`].
-    #[deprecated(note = "use `Replica::pacer`")]
-    pub fn timed_requests(&self) -> u32 {
-        self.pacer().timed_requests(self.inner.env.mono())
-    }
-
-    /// The pause after a step of repair that lasted for `took`. See [`Pacer::pause`].
-    #[deprecated(note = "use `Replica::pacer`")]
-    pub fn rest_after(&self, took: Duration) -> Duration {
-        self.pacer().pause(WorkClass::Repair, self.inner.env.mono(), took)
-    }
-
-    /// The pause after a step of hinted handoff that started at `began`. See [`Pacer::pause`].
-    #[deprecated(note = "use `Replica::pacer`")]
-    pub fn rest_in_turn_after(&self, began: MonoTime) -> Duration {
-        self.pause(WorkClass::Handoff, began)
-    }
-
-    /// Whether a scan at `pace` pauses for other requests now.
-    #[deprecated(note = "use `Replica::pacer`")]
-    pub fn throttles(&self, pace: Pace) -> bool {
-        pace == Pace::Resting && self.pacer().is_busy(self.inner.env.mono())
     }
 }

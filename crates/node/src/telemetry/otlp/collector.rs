@@ -5,9 +5,6 @@ use std::str::FromStr;
 
 use hyper::http::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Uri};
-use percent_encoding::percent_decode_str;
-
-use super::resource::variable;
 
 /// The default port of plain HTTP: that of OTLP. HTTPS has its usual one, which hosted collectors use.
 const PLAIN_PORT: u16 = 4318;
@@ -21,32 +18,23 @@ pub struct Collector {
     headers_file: Option<PathBuf>,
 }
 
-/// Why a collector's configuration is invalid.
+/// A collector's address is not an HTTP or HTTPS URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CollectorError {
-    /// It is not an HTTP or HTTPS URL.
-    #[error("write for example http://127.0.0.1:4318 or https://otlp.example.com")]
-    Address,
-    /// Never returned. The variant remains so that programs written for earlier releases still compile.
-    #[error("https is not supported")]
-    Encrypted,
-    /// The headers are malformed.
-    #[error("write headers as `name=value,name=value`")]
-    Headers,
-}
+#[error("write for example http://127.0.0.1:4318 or https://otlp.example.com")]
+pub struct CollectorError;
 
 impl FromStr for Collector {
     type Err = CollectorError;
 
     fn from_str(text: &str) -> Result<Self, CollectorError> {
-        let uri: Uri = text.parse().map_err(|_| CollectorError::Address)?;
-        let host = uri.host().ok_or(CollectorError::Address)?;
+        let uri: Uri = text.parse().map_err(|_| CollectorError)?;
+        let host = uri.host().ok_or(CollectorError)?;
         let path = uri.path().trim_end_matches('/');
         let base = match (uri.scheme_str(), uri.port_u16()) {
             (Some("http"), port) => format!("http://{host}:{}{path}", port.unwrap_or(PLAIN_PORT)),
             (Some("https"), Some(port)) => format!("https://{host}:{port}{path}"),
             (Some("https"), None) => format!("https://{host}{path}"),
-            _ => return Err(CollectorError::Address),
+            _ => return Err(CollectorError),
         };
         Ok(Self { base, headers: HeaderMap::new(), headers_file: None })
     }
@@ -59,29 +47,6 @@ impl std::fmt::Display for Collector {
 }
 
 impl Collector {
-    /// The collector that `OTEL_EXPORTER_OTLP_ENDPOINT` and `OTEL_EXPORTER_OTLP_HEADERS` name.
-    ///
-    /// # Errors
-    /// The URL or the headers are malformed.
-    pub fn from_environment() -> Result<Option<Self>, CollectorError> {
-        let headers = variable("OTEL_EXPORTER_OTLP_HEADERS").unwrap_or_default();
-        variable("OTEL_EXPORTER_OTLP_ENDPOINT")
-            .map(|url| url.parse::<Self>()?.with_headers(&headers))
-            .transpose()
-    }
-
-    /// Adds headers, written as `name=value,name=value` with percent-encoded values.
-    ///
-    /// # Errors
-    /// [`CollectorError::Headers`].
-    pub fn with_headers(mut self, text: &str) -> Result<Self, CollectorError> {
-        for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
-            self.add_header(&percent_decode_str(pair).decode_utf8_lossy())
-                .ok_or(CollectorError::Headers)?;
-        }
-        Ok(self)
-    }
-
     /// Adds the headers in a file, one per line. The error never quotes a line, which holds a secret.
     pub(crate) fn read_headers(&mut self, path: &Path) -> Result<(), String> {
         let text = atoll_quic::read_config_file(path).map_err(|error| error.to_string())?;

@@ -7,7 +7,6 @@
 //!
 //! It is off unless `[telemetry]` or the environment names a collector. Source: `docs/internals/decisions/0042`.
 
-mod compat;
 pub(crate) mod metrics;
 pub(crate) mod exporters;
 mod client;

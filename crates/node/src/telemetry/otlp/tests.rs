@@ -29,16 +29,14 @@ fn only_plain_http_defaults_to_the_otlp_port() {
     assert_eq!(shown("http://otel").unwrap(), "http://otel:4318");
     assert_eq!(shown("http://[::1]:99/otlp/").unwrap(), "http://[::1]:99/otlp");
     assert_eq!(shown("https://otel/otlp").unwrap(), "https://otel/otlp");
-    assert_eq!([shown("otel:4318"), shown("")], [const { Err(CollectorError::Address) }; 2]);
+    assert_eq!([shown("otel:4318"), shown("")], [const { Err(CollectorError) }; 2]);
 }
 
 #[test]
-fn headers_are_decoded_and_never_shown() {
-    let mut collector =
-        "http://otel".parse::<Collector>().unwrap().with_headers("a=Basic%20secret=, b=c").unwrap();
-    assert_eq!(collector.headers["a"], "Basic secret=");
+fn headers_are_read_verbatim_and_never_shown() {
+    let mut collector: Collector = "http://otel".parse().unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, "\u{feff}# comment\r\nB: 5%20,x=\r\n\r\nsecret\r\n").unwrap();
+    std::fs::write(&file, "\u{feff}# comment\r\nB: 5%20,x=\r\na=secret\r\nsecret\r\n").unwrap();
     let error = collector.read_headers(file.path()).unwrap_err();
     assert_eq!(collector.headers["b"], "5%20,x=");
     assert!(error.starts_with("line 4") && !format!("{error} {collector:?}").contains("secret"));

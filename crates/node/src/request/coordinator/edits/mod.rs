@@ -73,10 +73,6 @@ pub struct KeyChange {
     pub arrival: Arrival,
 }
 
-/// The released name of [`KeyChange`].
-#[deprecated(note = "renamed to `KeyChange`")]
-pub type SerialChange = KeyChange;
-
 /// The result of a change.
 pub struct Decided {
     /// The reply for the client.

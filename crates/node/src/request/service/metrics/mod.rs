@@ -98,21 +98,6 @@ impl Service {
         Snapshot { node, families }
     }
 
-    /// Encodes a snapshot as a message for an OpenTelemetry collector.
-    pub async fn otlp_metrics(&self) -> Vec<u8> {
-        let snapshot = self.metrics().await;
-        let (env, facts) = (&self.parts.deps.env, &self.parts.facts);
-        let mut resource = vec![
-            ("service.name".to_owned(), "atoll".to_owned()),
-            ("service.instance.id".to_owned(), facts.node.to_string()),
-            ("service.version".to_owned(), facts.version.clone()),
-        ];
-        let place =
-            snapshot.node.iter().map(|(name, value)| (format!("atoll.{name}"), value.clone()));
-        resource.extend(place);
-        snapshot.to_otlp(&resource, env.machine_wall(), env.mono().since(facts.started))
-    }
-
     fn of_node(&self) -> Vec<Family> {
         let (deps, facts) = (&self.parts.deps, &self.parts.facts);
         let is_ready = self.obstacles().is_empty();
