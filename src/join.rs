@@ -5,8 +5,11 @@ use atoll_node::runtime::env::Env;
 use atoll_node::server::config::{Config, NetworkConfig};
 use atoll_node::server::node::{self, StartError};
 
-/// Like [`join`], with the settings of the `[network]` section.
-pub(crate) async fn join_with(
+/// Waits until the node has been added to the cluster, and stores the topology in its data directory.
+///
+/// # Errors
+/// As [`node::join`].
+pub(crate) async fn join(
     env: &Env,
     config: &Config,
     network: NetworkConfig,

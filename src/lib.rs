@@ -13,4 +13,3 @@ pub mod dev;
 mod databases;
 mod join;
 
-pub use atoll_gateway::local;

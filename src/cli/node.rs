@@ -134,7 +134,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     }
     let mut stop = Box::pin(stops.next());
     tokio::select! {
-        joined = crate::join::join_with(&env, &config, network) => joined?,
+        joined = crate::join::join(&env, &config, network) => joined?,
         reason = &mut stop => {
             tracing::info!(reason, "asked to stop while waiting to join");
             return Ok(());
@@ -145,7 +145,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     }
     let engine = script_engine(&gateway, env.clone());
     let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
-    let node = options.start_with_founding(env, &config, network, args.founding()).await?;
+    let node = options.start(env, &config, network, args.founding()).await?;
     node.install_script_engine(engine);
     let console = web_console(&node.gateway_host(), args.dev_dir.as_deref().map(dev_cluster));
     let gateway = gateway

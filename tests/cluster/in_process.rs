@@ -2,9 +2,10 @@
 
 use atoll_client::{Client, ErrorKind, Level};
 use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::healing::data_dir::Founding;
 use atoll_node::runtime::env::RealEnv;
-use atoll_node::server::config::Config;
-use atoll_node::server::node::{self, LocalConnector, Node, NodeOptions, Wan};
+use atoll_node::server::config::ConfigFile;
+use atoll_node::server::node::{LocalConnector, Node, NodeOptions, Wan};
 use atoll_protocol::identity::Role;
 use futures_util::future::{join_all, try_join_all};
 
@@ -14,9 +15,12 @@ use crate::harness::{Cluster, PATIENCE, Seats, connected, name};
 async fn start() -> (Cluster, Node) {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     assert!(cluster.stop(0).await.success());
-    let config = Config::load(&cluster.config("eu-0")).unwrap();
+    let config = ConfigFile::load(&cluster.config("eu-0")).unwrap();
     let options = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
-    let node = node::start(RealEnv::create(), &config, options).await.unwrap();
+    let node = options
+        .start(RealEnv::create(), &config.node, config.network, Founding::Allowed)
+        .await
+        .unwrap();
     connected(&cluster.profile(), &["eu-0", "eu-1"]).await;
     (cluster, node)
 }

@@ -145,7 +145,7 @@ async fn ttl_millis(
         right: Right::Read,
         level: Some(Level::One),
     };
-    match service.execute(client, request, vec![operation], deadline).await.ok()?.pop()? {
+    match service.execute(client, None, request, vec![operation], deadline).await.ok()?.pop()? {
         Reply::Integer(ttl) => Some(ttl),
         _ => None,
     }

@@ -23,14 +23,9 @@ pub enum Listed {
     Different(Bytes),
 }
 
-/// Merges `listings` in key order, up to the earliest end of their pages. Also returns that position, unless the range is
-/// exhausted.
-pub fn merge(listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
-    merge_in(Order::Forward, listings)
-}
-
-/// Like [`merge()`], for listings that are sorted in `order`.
-pub fn merge_in(order: Order, listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
+/// Merges `listings`, which are sorted in `order`, up to the earliest end of their pages. Also returns that position, unless the range
+/// is exhausted.
+pub fn merge(order: Order, listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
     let compare = |left: &&[u8], right: &&[u8]| order.compare(left, right);
     let ends = listings.iter().filter_map(|listing| listing.next);
     let next =

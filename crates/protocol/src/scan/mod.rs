@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::token::Token;
 
 pub use cursor::{Cursor, CursorError};
-pub use merge::{Listed, Listing, merge, merge_in};
+pub use merge::{Listed, Listing, merge};
 pub use order::Order;
 
 /// The maximum number of segments in a scan.

@@ -20,7 +20,7 @@ fn listing<'a>(keys: &[(&'a str, u64)], next: Option<&'a str>) -> Listing<'a> {
 fn a_page_ends_where_the_first_replica_stopped() {
     let first = listing(&[("a", 1), ("c", 1), ("f", 1)], Some("g"));
     let second = listing(&[("a", 1), ("b", 1), ("c", 2)], Some("d"));
-    let (listed, next) = merge(&[first, second]);
+    let (listed, next) = merge(Order::Forward, &[first, second]);
     let different = |key| Listed::Different(bytes(key));
     assert_eq!(listed, [Listed::Same(0), different("b"), different("c")]);
     assert_eq!(next, Some(b"d".to_vec()));
@@ -28,9 +28,10 @@ fn a_page_ends_where_the_first_replica_stopped() {
 
 #[test]
 fn an_empty_page_goes_on() {
-    let (listed, next) = merge(&[listing(&[], Some("k")), listing(&[("m", 1)], None)]);
+    let (listed, next) =
+        merge(Order::Forward, &[listing(&[], Some("k")), listing(&[("m", 1)], None)]);
     assert_eq!((listed, next), (Vec::new(), Some(b"k".to_vec())));
-    assert_eq!(merge(&[listing(&[], None)]), (Vec::new(), None));
+    assert_eq!(merge(Order::Forward, &[listing(&[], None)]), (Vec::new(), None));
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn golden_bytes_of_a_reverse_cursor() {
 fn a_reverse_page_ends_with_the_key_at_which_the_first_replica_stopped() {
     let first = listing(&[("f", 1), ("d", 1), ("a", 1)], Some("a"));
     let second = listing(&[("g", 1), ("f", 2), ("d", 1)], Some("d"));
-    let (listed, next) = merge_in(Order::Reverse, &[first, second]);
+    let (listed, next) = merge(Order::Reverse, &[first, second]);
     let different = |key| Listed::Different(bytes(key));
     assert_eq!(listed, [different("g"), different("f"), Listed::Same(1)]);
     assert_eq!(next, Some(b"d".to_vec()));
@@ -135,7 +136,7 @@ proptest! {
         while let Some(place) = from {
             let listings: Vec<Listing<'_>> =
                 replicas.iter().zip(&sizes).map(|(keys, size)| list(keys, place, *size)).collect();
-            let (listed, next) = merge(&listings);
+            let (listed, next) = merge(Order::Forward, &listings);
             for of in listed {
                 let (key, is_same) = match of {
                     Listed::Same(index) => (listings[0].keys[index].0[0], true),

@@ -34,6 +34,6 @@ pub use merge::{Merged, Update, portable};
 pub use part::{Part, RankOrder};
 pub use reply::{Item, ItemStatus, Reply, encode_replies};
 pub use request_id::{RequestHorizon, RequestId, RequestIdError};
-pub use round::{Round, replacement, replacement_in};
+pub use round::{Round, replacement};
 pub use rules::{Kind, Requirement, Rules};
 pub use value::{elements_of, encode_collection, is_valid};

@@ -291,20 +291,6 @@ impl Round {
     }
 }
 
-/// [`replacement_in`] a cluster at the first version with data types.
-///
-/// # Errors
-/// The same as for that function.
-pub fn replacement(
-    record: &Record,
-    body: &CellBody,
-    expires_at: Option<WallTime>,
-    context: &Context,
-    now: WallTime,
-) -> Result<(CellBody, Context), Failure> {
-    replacement_in(ClusterVersion::V5, record, (body, expires_at), context, now)
-}
-
 /// Turns a native put or delete into a write that replaces all of `record`. Returns the body and the context to mint it with.
 ///
 /// A context has no totals, so the write cannot cancel only the additions that its client has seen.
@@ -312,7 +298,7 @@ pub fn replacement(
 /// # Errors
 /// [`ErrorCode::StaleContext`] if that would replace a value that `context` does not cover, unless it is empty.
 /// [`ErrorCode::WrongType`] for a list.
-pub fn replacement_in(
+pub fn replacement(
     version: ClusterVersion,
     record: &Record,
     (body, expires_at): (&CellBody, Option<WallTime>),

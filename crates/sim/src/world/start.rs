@@ -141,8 +141,7 @@ impl World {
             syncs: data.syncs,
             scaling: ScalingParts { provider: Some(Arc::new(provider)), ..ScalingParts::default() },
         };
-        let node =
-            Node::start_with_audit_log(parts, (knobs.audit == Audit::On).then_some(data.root));
+        let node = Node::start(parts, (knobs.audit == Audit::On).then_some(data.root));
         node.install_script_engine(Arc::new(BoundedAddition));
         if knobs.healers == Healers::Hints {
             node.repair().command(RepairCommand::Pause);

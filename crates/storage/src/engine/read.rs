@@ -130,8 +130,8 @@ impl Engine {
         self.store.view(&tree).scan(range, limit, &|_| true)
     }
 
-    /// Like [`scan_some`](Engine::scan_some), but encodes the values for transfer to another store, keeping them compressed where
-    /// possible. Each counts towards `limit` with approximately its [weight](Packer::weight).
+    /// Like [`scan`](Engine::scan), for the keys that `takes` accepts. Encodes the values for transfer to another store, keeping them
+    /// compressed where possible. Each counts towards `limit` with approximately its [weight](Packer::weight).
     ///
     /// # Errors
     /// As [`scan`](Engine::scan), except that damage to a compressed value is found only when it is unpacked.

@@ -33,7 +33,8 @@ impl TagScan<'_> {
         self.store.tree.load().version.check_range(range, self.wants)
     }
 
-    /// See [`Engine::scan_some`](crate::Engine::scan_some), or [`Engine::scan_packed`](crate::Engine::scan_packed) with a `packer`.
+    /// Like [`Engine::scan`](crate::Engine::scan), or [`Engine::scan_packed`](crate::Engine::scan_packed) with a `packer`. Reads and
+    /// returns only the keys that `takes` accepts. Other keys still count towards the limit on keys examined.
     ///
     /// # Errors
     /// As these methods.
@@ -50,7 +51,7 @@ impl TagScan<'_> {
             .scan_packed(range, limit, takes, packer)
     }
 
-    /// See [`Engine::scan_some_digests`](crate::Engine::scan_some_digests).
+    /// Like [`Engine::scan_digests`](crate::Engine::scan_digests), for the keys that `takes` accepts.
     ///
     /// # Errors
     /// As that method.

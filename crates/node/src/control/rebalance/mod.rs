@@ -134,7 +134,7 @@ impl Moves {
     ) -> Vec<MerkleTreeId> {
         let Inner { repair, receiving, .. } = &*self.inner;
         let (transfer, progress) = (Transfer::Bulk, &receiving.progress);
-        repair.catch_up_by(CatchUp { peer: from, transfer, urgency, progress }, trees).await
+        repair.catch_up(CatchUp { peer: from, transfer, urgency, progress }, trees).await
     }
 
     /// Awaits a copy and records its bytes and duration, from which topology plans estimate how long a change will take.

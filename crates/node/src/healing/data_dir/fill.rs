@@ -169,7 +169,7 @@ impl Directory {
             trees.rotate_left(first);
             let job =
                 CatchUp { peer: node, transfer: Transfer::Bulk, urgency: Urgency::Paced, progress };
-            self.inner.repair.catch_up_by(job, trees)
+            self.inner.repair.catch_up(job, trees)
         });
         join_all(comparisons).await;
     }

@@ -245,20 +245,9 @@ impl Repair {
         self.initiator.owned_trees()
     }
 
-    /// Repairs `trees` with `peer`, and adopts its purge frontiers. Returns the trees that succeeded: for those, this node has
+    /// Repairs `trees` with the peer of `job`, and adopts its purge frontiers. Returns the trees that succeeded: for those, this node has
     /// every write that the peer had at the start.
-    pub async fn catch_up(
-        &self,
-        peer: NodeIndex,
-        trees: Vec<MerkleTreeId>,
-        urgency: Urgency,
-    ) -> Vec<MerkleTreeId> {
-        let (transfer, progress) = (Transfer::Records, &CopyProgress::default());
-        self.catch_up_by(CatchUp { peer, transfer, urgency, progress }, trees).await
-    }
-
-    /// Like `catch_up`, with a transfer method and an account of the progress.
-    pub(crate) async fn catch_up_by(
+    pub(crate) async fn catch_up(
         &self,
         job: CatchUp<'_>,
         trees: Vec<MerkleTreeId>,

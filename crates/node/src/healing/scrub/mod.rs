@@ -127,14 +127,9 @@ struct Cycle {
 }
 
 impl Scrub {
-    /// Starts scrubbing the files of `engine`.
-    pub fn start(deps: &Deps, engine: Arc<Engine>, repair: Repair, limit: RateLimit) -> Self {
-        Self::start_with(deps, engine, repair, limit, None, None)
-    }
-
-    /// Like [`start`](Self::start). With a `directory`, peers that are being refilled do not count as intact replicas.
+    /// Starts scrubbing the files of `engine`. With a `directory`, peers that are being refilled do not count as intact replicas.
     /// Failed reads of `hints` are rechecked too.
-    pub(crate) fn start_with(
+    pub(crate) fn start(
         deps: &Deps,
         engine: Arc<Engine>,
         repair: Repair,

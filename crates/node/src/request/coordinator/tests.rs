@@ -7,7 +7,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::CellBody;
-use atoll_protocol::scan::KeyFilter;
+use atoll_protocol::scan::{KeyFilter, Order};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
@@ -161,18 +161,21 @@ async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
     let coordinator = coordinator(&folder, &deps);
     let (get, _) = requests(&deps, None);
     let token = get.target.stored.token();
-    let mut scan = Box::pin(coordinator.scan(Scan {
-        purpose: ScanPurpose::Application,
-        keyspace: get.target.keyspace.clone(),
-        range: StoredKey::range((token, token)),
-        keys: KeyFilter::default(),
-        wanted: Wanted::Keys,
-        level: get.level,
-        local: get.local,
-        items_max: 1,
-        pace: Pace::Prompt,
-        deadline: get.deadline,
-    }));
+    let mut scan = Box::pin(coordinator.scan(
+        Order::Forward,
+        Scan {
+            purpose: ScanPurpose::Application,
+            keyspace: get.target.keyspace.clone(),
+            range: StoredKey::range((token, token)),
+            keys: KeyFilter::default(),
+            wanted: Wanted::Keys,
+            level: get.level,
+            local: get.local,
+            items_max: 1,
+            pace: Pace::Prompt,
+            deadline: get.deadline,
+        },
+    ));
     coordinator.get(get, drop);
     assert!(scan.as_mut().now_or_never().is_none());
     // bounded poll: the runner ends a test that hangs.

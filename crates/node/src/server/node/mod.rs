@@ -82,7 +82,7 @@ pub use local::LocalConnector;
 pub use opening::StartState;
 pub use pace::Pacing;
 pub use parts::NodeParts;
-pub use start::{NodeOptions, Wan, start};
+pub use start::{NodeOptions, Wan};
 pub use topology::load_topology;
 
 /// How long requests that arrive during shutdown are held before they are rejected. Clients need time to retry at another node.
@@ -201,13 +201,8 @@ impl Node {
         &self.detection
     }
 
-    /// Starts serving on `parts`, without an audit log.
-    pub fn start(parts: NodeParts) -> Self {
-        Self::start_with_audit_log(parts, None)
-    }
-
-    /// Starts serving on `parts`, and keeps an audit log in the data directory `root`.
-    pub fn start_with_audit_log(parts: NodeParts, root: Option<Arc<dyn Disk>>) -> Self {
+    /// Starts serving on `parts`. With the data directory `root`, it keeps an audit log there.
+    pub fn start(parts: NodeParts, root: Option<Arc<dyn Disk>>) -> Self {
         Self::assemble(parts, root, Founding::Allowed)
     }
 
@@ -221,7 +216,7 @@ impl Node {
         let directory = Directory::open(&deps, repair.clone(), boot, life.directory, founding);
         let (refills, hinted) = (Some(directory.clone()), Some(hints.clone()));
         let scrub =
-            Scrub::start_with(&deps, engine.clone(), repair.clone(), parts.scrub, refills, hinted);
+            Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub, refills, hinted);
         let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
         start_store_workers(&deps);

@@ -57,33 +57,13 @@ pub enum Wan {
     Real,
 }
 
-/// Starts the node that `config` describes. Blocks on disk while it does.
-///
-/// # Errors
-/// [`StartError`]; nothing was listened on, and nothing of the data directory was changed unless it is ours.
-pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<Node, StartError> {
-    options.start(env, config, NetworkConfig::default()).await
-}
-
 impl NodeOptions {
-    /// Like [`start`], with the settings of the `[network]` section.
+    /// Starts the node that `config` describes. Blocks on disk while it does. If `founding` is forbidden, the returned node may still be
+    /// waiting for its cluster.
     ///
     /// # Errors
-    /// Those of [`start`].
+    /// [`StartError`]; nothing was listened on, and nothing of the data directory was changed unless it is ours.
     pub async fn start(
-        self,
-        env: Env,
-        config: &Config,
-        network: NetworkConfig,
-    ) -> Result<Node, StartError> {
-        self.start_with_founding(env, config, network, Founding::Allowed).await
-    }
-
-    /// Like [`start`](Self::start). If `founding` is forbidden, the returned node may still be waiting for its cluster.
-    ///
-    /// # Errors
-    /// Those of [`start`].
-    pub async fn start_with_founding(
         self,
         env: Env,
         config: &Config,
@@ -214,7 +194,7 @@ fn tracer(
 fn export_telemetry(node: &Node, config: &Config, spans: Option<(SpanQueue, SpanExporter)>) {
     let (env, tasks, resource) = (&node.deps.env, &node.deps.tasks, resource(config));
     if let Some((queue, exporter)) = spans {
-        queue.export_with(env.clone(), tasks, exporter, &resource);
+        queue.export(env.clone(), tasks, exporter, &resource);
     }
     let interval = config.telemetry.interval;
     if let Some(exporter) = exporters::for_metrics(config.telemetry.collector.as_ref(), interval) {

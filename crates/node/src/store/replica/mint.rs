@@ -10,7 +10,7 @@ use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::types::{RequestHorizon, replacement_in};
+use atoll_protocol::types::{RequestHorizon, replacement};
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
 use atoll_protocol::wire::Failure;
 
@@ -147,7 +147,7 @@ pub(super) fn mint_mergeable(
     let timestamp: Timestamp = timestamp(record, request, time)?;
     let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
     let (body, context) =
-        replacement_in(version, record, (&request.body, expires_at), &request.context, time.now)
+        replacement(version, record, (&request.body, expires_at), &request.context, time.now)
             .map_err(|failure| MintError::NotReplaced(Box::new(failure)))?;
     add_cell(record, &MintRequest { body, context, ..*request }, life, counter, timestamp, time.now)
 }

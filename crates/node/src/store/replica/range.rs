@@ -36,20 +36,11 @@ pub(super) const KEYS_MAX: u32 = 4_096;
 pub(super) const BYTES_MAX: u32 = 768 * 1_024;
 
 impl Replica {
-    /// Lists the keys of a range. Records, if requested, are returned separately.
+    /// Lists the keys of a range in `order`. Records, if requested, are returned separately.
     ///
     /// # Errors
     /// As [`read_anywhere`](Replica::read_anywhere), for any key of the list.
-    pub async fn list(
-        &self,
-        request: RangeRequest,
-        deadline: MonoTime,
-    ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
-        self.list_in(Order::Forward, request, deadline).await
-    }
-
-    /// Like [`list`](Self::list), in `order`.
-    pub(crate) async fn list_in(
+    pub(crate) async fn list(
         &self,
         order: Order,
         request: RangeRequest,

@@ -16,8 +16,7 @@ use super::Span;
 use super::message::{self, Moment};
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
-use crate::telemetry::Collector;
-use crate::telemetry::otlp::{self, exporters};
+use crate::telemetry::otlp;
 
 /// The maximum number of spans in one export request, which then has about 250 KiB.
 const BATCH_SPANS: usize = 1_024;
@@ -54,14 +53,8 @@ impl SpanQueue {
         taken
     }
 
-    /// Sends all spans to `collector` from now on, until the node stops.
-    pub fn export(self, env: Env, tasks: &Tasks, (collector, resource): (Collector, Resource)) {
-        if let Some(exporter) = exporters::for_spans(Some(&collector)) {
-            self.export_with(env, tasks, exporter, &resource);
-        }
-    }
-
-    pub(crate) fn export_with(
+    /// Sends all spans to `exporter` from now on, until the node stops.
+    pub(crate) fn export(
         mut self,
         env: Env,
         tasks: &Tasks,

@@ -95,7 +95,10 @@ impl Side {
 
     /// Whether the tree counts as caught up, and whether the peer was told to forget cells.
     async fn catch_up(&self, peer: &Self) -> (bool, bool) {
-        let work = self.repair.catch_up(PEER, vec![self.tree()], Urgency::Paced);
+        let progress = &CopyProgress::default();
+        let job =
+            CatchUp { peer: PEER, transfer: Transfer::Records, urgency: Urgency::Paced, progress };
+        let work = self.repair.catch_up(job, vec![self.tree()]);
         let (trees, is_told) = self.with(peer, work).await;
         (!trees.is_empty(), is_told)
     }

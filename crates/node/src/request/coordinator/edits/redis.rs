@@ -4,6 +4,7 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{NoScripts, Operation, ScanOptions, ScriptEngine};
+use atoll_protocol::scan::Order;
 use atoll_protocol::serial::{is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
@@ -130,21 +131,12 @@ impl Coordinator {
         }
     }
 
-    /// Returns the page of `scan` at the cursor of `options`. Keys that map to the same cursor value are never split across
-    /// pages, so no key is returned twice.
+    /// Returns the page of `scan` at the cursor of `options`, and the bytes of all keys that it has held, whether they match or not.
+    /// Keys that map to the same cursor value are never split across pages, so no key is returned twice.
     ///
     /// # Errors
     /// Those of [`scan`](Self::scan).
-    pub async fn redis_scan(
-        &self,
-        scan: Scan,
-        options: &ScanOptions,
-    ) -> Result<RedisScan, Failure> {
-        Ok(self.measured_redis_scan(scan, options).await?.0)
-    }
-
-    /// Also returns the bytes of all keys that it has held, whether they match or not.
-    pub(crate) async fn measured_redis_scan(
+    pub(crate) async fn redis_scan(
         &self,
         mut scan: Scan,
         options: &ScanOptions,
@@ -156,7 +148,8 @@ impl Coordinator {
         let (began, mut items) = (self.inner.env.mono(), Vec::new());
         let pause_at = began.after(scan.deadline.since(began) / 16);
         let end = loop {
-            let (page, now) = (self.scan(scan.clone()).await?, self.inner.env.wall());
+            let (page, now) =
+                (self.scan(Order::Forward, scan.clone()).await?, self.inner.env.wall());
             let is_wanted = |record: &Record| {
                 let (cell, wanted) = (Merged::new(record, now).cell, options.type_name.as_ref());
                 let Some((shown, _)) = cell.body.typed_value() else { return false };

@@ -28,7 +28,7 @@ impl Coordinator {
             let listed = async {
                 match spans {
                     [span] if order == Order::Reverse => {
-                        let listed = inner.replica.list_in(order, request, deadline).await;
+                        let listed = inner.replica.list(order, request, deadline).await;
                         listed.map(|(reply, records)| SpanLists::single(span.list, reply, records))
                     }
                     _ => inner.replica.list_spans(request, spans.to_vec(), deadline).await,

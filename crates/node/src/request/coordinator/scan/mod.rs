@@ -259,16 +259,11 @@ impl Filling {
 }
 
 impl Coordinator {
-    /// A page of a scan.
+    /// A page of a scan in `order`. The range of a reverse scan must lie within one group.
     ///
     /// # Errors
     /// As for a get, but only if nothing could be read.
-    pub async fn scan(&self, scan: Scan) -> Result<ScanPage, Failure> {
-        self.scan_in(Order::Forward, scan).await
-    }
-
-    /// Like [`scan`](Self::scan), in `order`. The range of a reverse scan must lie within one group.
-    pub(crate) async fn scan_in(&self, order: Order, scan: Scan) -> Result<ScanPage, Failure> {
+    pub(crate) async fn scan(&self, order: Order, scan: Scan) -> Result<ScanPage, Failure> {
         let _slot = self.enter()?;
         let mut page = self
             .fill_page(order, &scan)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
-use atoll_protocol::scan::{Listed, Listing, Order, merge_in};
+use atoll_protocol::scan::{Listed, Listing, Order, merge};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{Failure, Wanted};
 use bytes::Bytes;
@@ -152,7 +152,7 @@ fn agreed(
         keys: reply.entries.iter().map(|entry| (&entry.key[..], entry.digest)).collect(),
         next: reply.next.as_deref(),
     });
-    let (listed, next) = merge_in(order, &listings.collect::<Vec<_>>());
+    let (listed, next) = merge(order, &listings.collect::<Vec<_>>());
     let mut page = ScanPage { items: Vec::with_capacity(listed.len()), next, examined };
     let (first, records) = lists.into_iter().next()?;
     let mut records = records.into_iter();

@@ -56,7 +56,8 @@ impl Node {
                 (PeerReply::Call("{}".to_owned()), encode_payload(&lists).unwrap())
             }
             PeerRequest::Range(request) => {
-                let (reply, records) = replica.list(request, deadline).await.unwrap();
+                let (reply, records) =
+                    replica.list(Order::Forward, request, deadline).await.unwrap();
                 (PeerReply::Range(reply), records.concat().into())
             }
             request => panic!("the replicas agree, but got {request:?}"),
@@ -153,7 +154,7 @@ impl Five {
         loop {
             let page = tokio::select! {
                 biased;
-                page = self.coordinator.scan(scan.clone()) => page,
+                page = self.coordinator.scan(Order::Forward, scan.clone()) => page,
                 never = self.serve() => never,
             };
             let Ok(page) = page else { return (keys, page.err()) };

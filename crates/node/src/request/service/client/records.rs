@@ -6,7 +6,7 @@ use std::sync::Arc;
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::scan::{KeyFilter, Segment};
+use atoll_protocol::scan::{KeyFilter, Order, Segment};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::methods::RecordsUse;
 use atoll_protocol::wire::{
@@ -76,7 +76,7 @@ impl ClientService {
         let (found, next, mut skip) = match request.selection {
             RecordSelection::Page { .. } if scan.range.is_empty() => (Vec::new(), None, 0),
             RecordSelection::Page { .. } => {
-                let page = coordinator.scan(scan).await?;
+                let page = coordinator.scan(Order::Forward, scan).await?;
                 (page.items, page.next, 0)
             }
             RecordSelection::Keys { keys, skip_values } => {

@@ -114,22 +114,8 @@ impl RedisService {
     /// Runs `operations`, and returns a reply for each.
     ///
     /// # Errors
-    /// As for the same request in a frame.
+    /// As for the same request in a frame, and if another keyspace has taken the name and database number of the `expected` one.
     pub async fn execute(
-        &self,
-        client: &Identity,
-        request: RedisRequest,
-        operations: Vec<Operation>,
-        deadline: MonoTime,
-    ) -> Result<Vec<Reply>, Failure> {
-        self.execute_in(client, None, request, operations, deadline).await
-    }
-
-    /// [`execute`](Self::execute) for operations that were prepared for the `expected` keyspace.
-    ///
-    /// # Errors
-    /// Also if another keyspace has taken its name and database number.
-    pub async fn execute_in(
         &self,
         client: &Identity,
         expected: Option<ExpectedKeyspace>,
@@ -144,7 +130,7 @@ impl RedisService {
     /// the reply is that of [`Step::Dump`]: the key is missing, its proposer has an older release, or the database is serial.
     ///
     /// # Errors
-    /// As [`execute_in`](Self::execute_in).
+    /// As [`execute`](Self::execute).
     pub async fn rename(
         &self,
         client: &Identity,
@@ -264,7 +250,7 @@ impl RedisService {
         let mut memory = reader.reserve(&deps.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
-        let (found, held) = self.0.parts.coordinator.measured_redis_scan(scan, options).await?;
+        let (found, held) = self.0.parts.coordinator.redis_scan(scan, options).await?;
         // This only updates the estimate. From here on, the gateway's own budget applies.
         memory.settle(held);
         Ok(found)

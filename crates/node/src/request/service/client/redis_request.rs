@@ -26,7 +26,7 @@ use crate::telemetry::Arrival;
 use crate::telemetry::request_latency::RequestKind;
 
 impl RedisService {
-    /// Like [`execute_in`](Self::execute_in), for a connection to the database `open`. Reads first wait for memory.
+    /// Like [`execute`](Self::execute), for a connection to the database `open`. Reads first wait for memory.
     ///
     /// # Errors
     /// Also [`Failure::Overloaded`] if there is no memory in time.

@@ -62,7 +62,7 @@ impl PeerService {
         };
         check_admitted()?;
         let answer = if payload.is_empty() {
-            let (reply, records) = replica.list_in(order, request, deadline).await?;
+            let (reply, records) = replica.list(order, request, deadline).await?;
             (PeerReply::Range(reply), records.concat().into())
         } else {
             let lists = replica.list_spans(request, spans.clone(), deadline).await?;

@@ -22,12 +22,13 @@ use atoll_quic::{
 use bytes::Bytes;
 use tempfile::TempDir;
 
-use super::{Node, NodeOptions, StartError, Wan, start};
+use super::{Node, NodeOptions, StartError, Wan};
 use crate::cluster::net::FaultPolicy;
 use crate::control::pki::issue::{self, Validity};
+use crate::healing::data_dir::Founding;
 use crate::runtime::env::{Env, RealEnv};
 use crate::server::config::{
-    Config, HandoffConfig, RepairConfig, ScaleConfig, StorageConfig, TelemetryConfig,
+    Config, HandoffConfig, NetworkConfig, RepairConfig, ScaleConfig, StorageConfig, TelemetryConfig,
 };
 
 mod released;
@@ -82,7 +83,7 @@ impl Cluster {
                 rack: name(&format!("r{}", id.split('-').next_back().unwrap())),
                 node: name(&id),
             });
-            let node = start(cluster.env.clone(), &cluster.config(&id, address), options()).await;
+            let node = start(cluster.env.clone(), &cluster.config(&id, address)).await;
             cluster.nodes.push((id, address, Some(node.unwrap())));
         }
         cluster.issue(Role::Client { name: name("app") });
@@ -187,7 +188,7 @@ impl Cluster {
         let (id, address) = (self.nodes[index].0.clone(), self.nodes[index].1);
         let config = self.config(&id, address);
         let node = loop {
-            match start(self.env.clone(), &config, options()).await {
+            match start(self.env.clone(), &config).await {
                 // QUIC holds the socket for a few round trips, to answer late packets of closed connections.
                 // bounded poll: the whole test has a deadline.
                 Err(StartError::Bind(_)) => self.env.sleep(Duration::from_millis(50)).await,
@@ -198,8 +199,9 @@ impl Cluster {
     }
 }
 
-fn options() -> NodeOptions {
-    NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real }
+async fn start(env: Env, config: &Config) -> Result<Node, StartError> {
+    let options = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
+    options.start(env, config, NetworkConfig::default(), Founding::Allowed).await
 }
 
 struct Client {

@@ -157,7 +157,9 @@ fn a_native_write_replaces_the_whole_record() {
         let stale: Context = replicas.stored[0].context(0);
         replicas.write(0, "incr k");
         let record: &Record = &replicas.stored[0];
-        let replace = |context: &Context| replacement(record, &body, None, context, at(9));
+        let replace = |context: &Context| {
+            replacement(ClusterVersion::V5, record, (&body, None), context, at(9))
+        };
         assert_eq!(code(replace(&stale)), Some(ErrorCode::StaleContext));
         assert_eq!(replace(&record.context(0)), replace(&Context::new(0)));
         let (body, context) = replace(&Context::new(0)).unwrap();
@@ -173,7 +175,9 @@ fn a_context_replaces_only_the_values_that_it_has_seen() {
         for body in [CellBody::Value("0".into()), CellBody::Tombstone] {
             let mut replicas = Replicas::new();
             let replace = |replicas: &Replicas, context: &Context| {
-                replacement(&replicas.stored[0], &body, None, context, at(9)).err()?.code()
+                replacement(ClusterVersion::V5, &replicas.stored[0], (&body, None), context, at(9))
+                    .err()?
+                    .code()
             };
             // The first read finds no key.
             for _ in 0..2 {

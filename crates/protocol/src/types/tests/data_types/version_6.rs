@@ -70,14 +70,9 @@ fn a_put_that_extends_the_expiry_is_a_renewal() {
     let put = |replicas: &mut Replicas, value: &'static str, expires_at| {
         let (body, now, blind) =
             (CellBody::Value(value.into()), at(replicas.clock), Context::new(0));
-        let (body, context) = replacement_in(
-            ClusterVersion::V6,
-            &replicas.stored[0],
-            (&body, expires_at),
-            &blind,
-            now,
-        )
-        .unwrap();
+        let (body, context) =
+            replacement(ClusterVersion::V6, &replicas.stored[0], (&body, expires_at), &blind, now)
+                .unwrap();
         replicas.store(0, Update::Put(body, expires_at), &context);
     };
     for expires_at in [None, Some(at(900))] {

@@ -4,7 +4,7 @@ use super::*;
 
 fn accepts(replicas: &Replicas, context: &Context) -> bool {
     let (body, now) = (CellBody::Value("new".into()), at(replicas.clock));
-    match replacement_in(replicas.cluster, &replicas.stored[0], (&body, None), context, now) {
+    match replacement(replicas.cluster, &replicas.stored[0], (&body, None), context, now) {
         Ok(_) => true,
         Err(failure) => {
             assert_eq!(failure.code(), Some(ErrorCode::StaleContext));
