@@ -56,6 +56,14 @@ pub enum DevError {
         /// The node.
         node: String,
     },
+    /// The topology file has a key that only real clusters use.
+    #[error("{}: `atoll dev` does not support `{key}`; remove it from the file", path.display())]
+    UnsupportedKey {
+        /// The file.
+        path: PathBuf,
+        /// The key.
+        key: &'static str,
+    },
     /// An address is not one of this machine.
     #[error(
         "node {node} has address `{address}`: {problem}; `atoll dev` runs every node on this machine: \
@@ -159,6 +167,7 @@ impl DevError {
             Self::Topology { .. }
                 | Self::OtherTopology { .. }
                 | Self::ReservedName { .. }
+                | Self::UnsupportedKey { .. }
                 | Self::Address { .. }
                 | Self::AlreadyRunning { .. }
                 | Self::NotRunning { .. }

@@ -172,7 +172,14 @@ fn place(topology: &Topology, file: &TopologyFile, wanted: Option<&Name>) -> Nod
     let is_free = |id: &String| file.node.iter().all(|node| node.id != *id) && !is_removed(id);
     let next = || (1..).map(|number| format!("{dc}-{number}")).find(is_free).unwrap_or_default();
     let id = wanted.map_or_else(next, Name::to_string);
-    NodeEntry { id, dc: dc.to_owned(), rack: (*rack).to_owned(), address: None, capacity: None }
+    NodeEntry {
+        id,
+        dc: dc.to_owned(),
+        rack: (*rack).to_owned(),
+        address: None,
+        local_address: None,
+        capacity: None,
+    }
 }
 
 #[cfg(test)]

@@ -213,8 +213,16 @@ pub(super) fn remembered(path: &Path) -> Result<Option<TopologyFile>, DevError> 
 }
 
 fn parse(path: &Path, text: &str) -> Result<TopologyFile, DevError> {
-    TopologyFile::parse(text)
-        .map_err(|problems| DevError::Topology { path: path.to_path_buf(), problems })
+    let file = TopologyFile::parse(text)
+        .map_err(|problems| DevError::Topology { path: path.to_path_buf(), problems })?;
+    let unsupported = |key| Err(DevError::UnsupportedKey { path: path.to_path_buf(), key });
+    if file.default_access.is_some() {
+        return unsupported("default_access");
+    }
+    if file.node.iter().any(|node| node.local_address.is_some()) {
+        return unsupported("local_address");
+    }
+    Ok(file)
 }
 
 /// True if `remembered` is `asked` with addresses filled in.
@@ -300,6 +308,8 @@ fn make_config(node: &PlannedNode, first: FirstStart, nodes: usize) -> Result<()
         repair: RawRepair::default(),
         telemetry: RawTelemetry::default(),
         scale: RawScale::default(),
+        gateway: None,
+        network: None,
     };
     let text = toml::to_string(&raw).map_err(|error| {
         let detail = std::io::Error::other(error.to_string());

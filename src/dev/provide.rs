@@ -31,7 +31,10 @@ pub async fn provide(dir: &Path, orders: &Orders) -> Result<ProviderAnswer, DevE
                 if Name::new(&node).is_ok_and(|node| !layout.node_log(&node).exists()) =>
             {
                 let (id, dc, rack) = (node.clone(), orders.dc.to_string(), rack.to_string());
-                make(dir, NodeEntry { id, dc, rack, address: None, capacity: None })?;
+                make(
+                    dir,
+                    NodeEntry { id, dc, rack, address: None, local_address: None, capacity: None },
+                )?;
                 control::steer(&env, &layout, Verb::Start, &node).await?;
             }
             (Order { wanted: WantedMachine::Ends, .. }, Some(_)) => {

@@ -329,6 +329,20 @@ fn another_topology_and_reserved_names_are_refused() {
 }
 
 #[test]
+fn the_keys_of_real_clusters_are_refused() {
+    let parent = tempfile::tempdir().unwrap();
+    let path = parent.path().join("topology.toml");
+    let local = TWO_DCS.replace("id = \"eu-1\"", "id = \"eu-1\"\nlocal_address = \"lan:1\"");
+    let closed = format!("default_access = \"closed\"\n{TWO_DCS}");
+    for (key, text) in [("local_address", local), ("default_access", closed)] {
+        std::fs::write(&path, text).unwrap();
+        let error = prepare(&parent.path().join(key), Some(&path), NOW, 0).unwrap_err();
+        let expected = format!("does not support `{key}`");
+        assert!(error.is_usage() && error.to_string().contains(&expected), "{error}");
+    }
+}
+
+#[test]
 fn nodes_json_says_who_runs_where() {
     let parent = tempfile::tempdir().unwrap();
     let prepared = prepare(&parent.path().join("cluster"), None, NOW, 3600).unwrap();

@@ -195,6 +195,8 @@ impl Folder {
             repair: RawRepair::default(),
             telemetry: RawTelemetry::default(),
             scale: RawScale::default(),
+            gateway: None,
+            network: None,
         }
     }
 

@@ -142,6 +142,7 @@ impl FakeCluster {
                 dc: (*dc).to_owned(),
                 rack: "rack".to_owned(),
                 address: Some(address),
+                local_address: None,
                 capacity: None,
             });
         }

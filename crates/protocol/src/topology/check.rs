@@ -6,11 +6,13 @@
 //! 1. Datacenters and nodes: names, uniqueness, locations, addresses, capacities.
 //! 2. Replication factors against the node counts; partitions; links.
 //! 3. If there are no problems, sort everything by name and assign indices.
+//! 4. Set the default access and the local addresses. These are checked against the finished topology.
 //!
 //! Invariants
 //! - A topology is returned if and only if no problem was recorded.
 //! - The order of the file's entries does not affect the topology.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +45,14 @@ struct Check<'a> {
 }
 
 impl TopologyFile {
+    /// Parses and checks the file of a real cluster, in which every node needs an `address`.
+    ///
+    /// # Errors
+    /// Those of [`Self::parse`] and [`Self::check`].
+    pub fn read(text: &str) -> Result<Topology, Problems> {
+        Self::parse(text)?.check(Addresses::Required)
+    }
+
     /// Checks the file and numbers its datacenters and nodes; the result has epoch 1.
     ///
     /// # Errors
@@ -102,7 +112,21 @@ impl TopologyFile {
             sort::by_key(&mut topology.links, |link| link.between);
             topology
         });
-        check.problems.or(topology)
+        self.complete(check.problems.or(topology)?)
+    }
+
+    /// Sets the default access and the local addresses.
+    fn complete(&self, mut topology: Topology) -> Result<Topology, Problems> {
+        topology.set_default_access(self.default_access.unwrap_or_default(), &BTreeSet::new());
+        let mut problems = Problems::default();
+        for (position, node) in self.node.iter().enumerate() {
+            if let (Ok(name), Some(address)) = (Name::new(&node.id), &node.local_address)
+                && let Err(refusal) = topology.set_local_address(&name, Some(address))
+            {
+                problems.add(format!("node[{position}].local_address"), refusal.found, refusal.fix);
+            }
+        }
+        problems.or(Some(topology))
     }
 }
 

@@ -8,9 +8,9 @@
 //! Invariants
 //! - `parse` of `to_toml` gives the same value.
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::DefaultAccess;
 use super::problem::Problems;
 
 /// A topology file. Field docs say what to write.
@@ -23,6 +23,9 @@ pub struct TopologyFile {
     /// each node that the largest datacenter may ever have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<i64>,
+    /// Who may use a new keyspace; default `open`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_access: Option<DefaultAccess>,
     /// The datacenters.
     #[serde(default)]
     pub dc: Vec<DcEntry>,
@@ -58,6 +61,9 @@ pub struct NodeEntry {
     /// Its address, as `host:port`. `atoll dev` fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
+    /// The address that nodes of its own datacenter dial, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_address: Option<String>,
     /// Relative share of its datacenter's data, 0.01..=1000; default 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<f64>,
@@ -79,7 +85,16 @@ impl TopologyFile {
     /// # Errors
     /// [`Problems`] with the line and the message of TOML's parser.
     pub fn parse(text: &str) -> Result<Self, Problems> {
-        from_toml(text)
+        toml::from_str(text).map_err(|error| {
+            let mut problems = Problems::default();
+            let path = match error.span() {
+                Some(span) => format!("line {}", line_of(text, span.start)),
+                None => "topology file".to_owned(),
+            };
+            let fix = "write it as in the examples under `topology/`";
+            problems.add(path, error.message(), fix);
+            problems
+        })
     }
 
     /// Writes TOML that [`Self::parse`] reads back.
@@ -89,19 +104,6 @@ impl TopologyFile {
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         toml::to_string(self)
     }
-}
-
-pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, Problems> {
-    toml::from_str(text).map_err(|error| {
-        let mut problems = Problems::default();
-        let path = match error.span() {
-            Some(span) => format!("line {}", line_of(text, span.start)),
-            None => "topology file".to_owned(),
-        };
-        let fix = "write it as in the examples under `topology/`";
-        problems.add(path, error.message(), fix);
-        problems
-    })
 }
 
 /// Line of a byte offset, counted from 1.

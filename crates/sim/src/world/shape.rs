@@ -36,6 +36,7 @@ pub(super) fn topology(shape: &Shape) -> Result<Arc<Topology>, String> {
                 dc: dc_name(dc),
                 rack: format!("r{}", member % members.racks.max(1)),
                 address: Some(address),
+                local_address: None,
                 capacity: None,
             });
         }

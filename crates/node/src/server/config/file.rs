@@ -3,18 +3,11 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
-
-use super::gateway::{GatewayConfig, RawGateway};
-use super::telemetry::TelemetrySection;
-use super::{
-    Config, ConfigError, NetworkConfig, RawConfig, RawHandoff, RawListen, RawNode, RawRepair,
-    RawScale, RawStorage, RawTelemetry, RawTls,
-};
+use super::gateway::GatewayConfig;
+use super::{Config, ConfigError, NetworkConfig, RawConfig};
 
 /// A checked configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ConfigFile {
     /// The settings of the node.
     pub node: Config,
@@ -22,40 +15,6 @@ pub struct ConfigFile {
     pub gateway: GatewayConfig,
     /// The settings of its UDP sockets.
     pub network: NetworkConfig,
-}
-
-/// All sections. [`RawConfig`] cannot gain a field, because released programs construct it, and flattening it would lose the line
-/// numbers in errors.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Sections {
-    node: RawNode,
-    listen: RawListen,
-    tls: RawTls,
-    #[serde(default)]
-    storage: RawStorage,
-    #[serde(default)]
-    handoff: RawHandoff,
-    #[serde(default)]
-    repair: RawRepair,
-    #[serde(default)]
-    telemetry: TelemetrySection,
-    #[serde(default)]
-    scale: RawScale,
-    #[serde(default)]
-    gateway: RawGateway,
-    #[serde(default)]
-    network: NetworkConfig,
-}
-
-#[derive(Serialize)]
-struct Printed {
-    #[serde(flatten)]
-    node: RawConfig,
-    telemetry: TelemetrySection,
-    gateway: Option<RawGateway>,
-    /// The network section. It is omitted if it has only default values, because earlier releases reject it.
-    network: Option<NetworkConfig>,
 }
 
 impl ConfigFile {
@@ -69,28 +28,13 @@ impl ConfigFile {
             path: shown(),
             detail: error.to_string(),
         })?;
-        let Sections {
-            node,
-            listen,
-            tls,
-            storage,
-            handoff,
-            repair,
-            telemetry,
-            scale,
-            gateway,
-            network,
-        } = toml::from_str(&text)
+        let raw: RawConfig = toml::from_str(&text)
             .map_err(|error| ConfigError::Syntax { path: shown(), detail: error.to_string() })?;
         let base = path.parent().unwrap_or_else(|| Path::new("."));
-        let (telemetry, headers_file) = telemetry.split();
-        let mut node =
-            RawConfig { node, listen, tls, storage, handoff, repair, telemetry, scale }.check(base);
+        let node = raw.check(base);
         let mut problems = node.as_ref().err().cloned().unwrap_or_default();
-        if let (Ok(node), Some(file)) = (&mut node, headers_file) {
-            problems.extend(node.telemetry.read_headers(&base.join(file)).err());
-        }
-        let gateway = gateway.check(base, &mut problems);
+        let gateway = raw.gateway.unwrap_or_default().check(base, &mut problems);
+        let network = raw.network.unwrap_or_default();
         let admin = node.as_ref().ok().and_then(|node| node.admin);
         let mut taken: Vec<_> =
             admin.map(|address| ("listen.admin".to_owned(), address)).into_iter().collect();
@@ -109,16 +53,15 @@ impl ConfigFile {
         }
     }
 
-    /// The file with every default filled in.
+    /// The file with the defaults filled in.
     ///
     /// # Errors
     /// A path is not UTF-8.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
-        toml::to_string(&Printed {
-            node: RawConfig { telemetry: RawTelemetry::default(), ..self.node.to_raw() },
-            telemetry: TelemetrySection::of(&self.node.telemetry),
+        toml::to_string(&RawConfig {
             gateway: self.gateway.to_raw(),
             network: (self.network != NetworkConfig::default()).then_some(self.network),
+            ..self.node.to_raw()
         })
     }
 }

@@ -99,9 +99,9 @@ pub struct GatewayTls {
 }
 
 /// The `[gateway]` section before validation.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RawGateway {
+pub struct RawGateway {
     http: Option<String>,
     redis: Option<String>,
     redis_client: Option<Name>,

@@ -30,7 +30,7 @@ use atoll_protocol::units::expand_home;
 use serde::{Deserialize, Serialize};
 
 pub use file::ConfigFile;
-pub use gateway::{GatewayConfig, GatewayProtocol, GatewayTls, TlsVersion};
+pub use gateway::{GatewayConfig, GatewayProtocol, GatewayTls, RawGateway, TlsVersion};
 pub use handoff::{HandoffConfig, RawHandoff};
 pub use installed::installed;
 pub use network::{CongestionControl, NetworkConfig};
@@ -76,7 +76,7 @@ pub struct Config {
     pub scale: ScaleConfig,
 }
 
-/// The node's sections before validation.
+/// A configuration file before validation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawConfig {
@@ -95,12 +95,16 @@ pub struct RawConfig {
     /// Anti-entropy.
     #[serde(default)]
     pub repair: RawRepair,
-    /// Telemetry settings. Omitted if empty, because commit `3dc9da8` rejects the section.
+    /// Telemetry settings.
     #[serde(default, skip_serializing_if = "RawTelemetry::is_empty")]
     pub telemetry: RawTelemetry,
-    /// Autoscaling settings. Omitted if empty, because earlier releases reject the section.
+    /// Autoscaling settings.
     #[serde(default, skip_serializing_if = "RawScale::is_empty")]
     pub scale: RawScale,
+    /// Gateway settings.
+    pub gateway: Option<RawGateway>,
+    /// UDP socket settings.
+    pub network: Option<NetworkConfig>,
 }
 
 /// `[node]`.
@@ -117,7 +121,7 @@ pub struct RawNode {
     pub data_dir: PathBuf,
     /// The topology file.
     pub topology: PathBuf,
-    /// Whether the node joins a running cluster. Omitted if false, because earlier releases reject the key.
+    /// Whether the node joins a running cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub join: bool,
 }
@@ -183,8 +187,8 @@ impl Config {
         ConfigFile::load(path).map(|file| file.node)
     }
 
-    /// The configuration as a file, with every default filled in, for display.
-    pub fn to_raw(&self) -> RawConfig {
+    /// The node's sections, with every default filled in, for display.
+    fn to_raw(&self) -> RawConfig {
         RawConfig {
             node: RawNode {
                 id: self.node.to_string(),
@@ -208,12 +212,14 @@ impl Config {
             repair: self.repair.to_raw(),
             telemetry: self.telemetry.to_raw(),
             scale: self.scale.to_raw(),
+            gateway: None,
+            network: None,
         }
     }
 }
 
 impl RawConfig {
-    /// Checks every value; paths become relative to `base`.
+    /// Checks the node's sections; paths become relative to `base`.
     ///
     /// # Errors
     /// One text per problem.
@@ -228,13 +234,16 @@ impl RawConfig {
         let storage = self.storage.check(&mut problems);
         let handoff = self.handoff.check(&mut problems);
         let repair = self.repair.check(&mut problems);
-        let telemetry = self.telemetry.check(&mut problems);
+        let mut telemetry = self.telemetry.check(&mut problems);
         let scale = self.scale.check(&mut problems);
         let (Some(node), Some(dc), Some(rack), Some(listen)) = (node, dc, rack, listen) else {
             return Err(problems);
         };
         if !problems.is_empty() {
             return Err(problems);
+        }
+        if let Some(file) = &self.telemetry.otlp_headers_file {
+            telemetry.read_headers(&base.join(file)).map_err(|problem| vec![problem])?;
         }
         let place = |path: &Path| base.join(expand_home(path, std::env::home_dir));
         Ok(Config {

@@ -50,44 +50,17 @@ pub struct TelemetryConfig {
 #[serde(deny_unknown_fields)]
 pub struct RawTelemetry {
     /// The address of a collector.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp: Option<String>,
+    /// A file with HTTP headers for the collector.
+    pub otlp_headers_file: Option<PathBuf>,
     /// The interval between metric pushes, such as `15s`.
     pub interval: Option<String>,
     /// The slow request threshold, such as `500ms`.
     pub slow_request: Option<String>,
     /// A level, or directives such as `info,atoll_quic=debug`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub log_level: Option<String>,
     /// Whether keys may appear in logs and traces.
     pub log_keys: Option<bool>,
-}
-
-/// `[telemetry]` with all its keys. [`RawTelemetry`] cannot gain a field, because released programs construct it.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct TelemetrySection {
-    otlp: Option<String>,
-    otlp_headers_file: Option<PathBuf>,
-    interval: Option<String>,
-    slow_request: Option<String>,
-    log_level: Option<String>,
-    log_keys: Option<bool>,
-}
-
-impl TelemetrySection {
-    pub(super) fn of(config: &TelemetryConfig) -> Self {
-        let RawTelemetry { otlp, interval, slow_request, log_level, log_keys } = config.to_raw();
-        let otlp_headers_file =
-            config.collector.as_ref().and_then(Collector::headers_file).map(Path::to_owned);
-        Self { otlp, otlp_headers_file, interval, slow_request, log_level, log_keys }
-    }
-
-    /// Splits the section into the keys of `RawTelemetry` and the path of the headers file.
-    pub(super) fn split(self) -> (RawTelemetry, Option<PathBuf>) {
-        let Self { otlp, otlp_headers_file, interval, slow_request, log_level, log_keys } = self;
-        (RawTelemetry { otlp, interval, slow_request, log_level, log_keys }, otlp_headers_file)
-    }
 }
 
 /// Validates a log filter with the logger's own parser.
@@ -126,6 +99,11 @@ impl TelemetryConfig {
         let slow = self.traces.slow_request.unwrap_or_default();
         RawTelemetry {
             otlp: self.collector.as_ref().map(ToString::to_string),
+            otlp_headers_file: self
+                .collector
+                .as_ref()
+                .and_then(Collector::headers_file)
+                .map(Path::to_owned),
             interval: Some(humantime::format_duration(self.interval).to_string()),
             slow_request: Some(humantime::format_duration(slow).to_string()),
             log_level: self.log_level.clone(),

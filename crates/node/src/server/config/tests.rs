@@ -27,6 +27,8 @@ fn raw(storage: RawStorage) -> RawConfig {
         repair: RawRepair::default(),
         telemetry: RawTelemetry::default(),
         scale: RawScale::default(),
+        gateway: None,
+        network: None,
     }
 }
 

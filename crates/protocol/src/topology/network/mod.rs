@@ -6,7 +6,6 @@
 //! - Link settings are deleted with the last node of a datacenter, and a local address with its node.
 //! - No two nodes of a datacenter share an address. Different datacenters may use the same private range.
 
-mod file;
 mod links;
 mod local_addresses;
 #[cfg(test)]

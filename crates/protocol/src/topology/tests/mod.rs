@@ -281,6 +281,7 @@ fn too_many_of_everything() {
         dc: format!("d{}", n % (DCS_MAX + 1)),
         rack: "a".to_owned(),
         address: None,
+        local_address: None,
         capacity: None,
     };
     let file = TopologyFile {
