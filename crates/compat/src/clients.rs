@@ -1,26 +1,10 @@
-//! HTTP and Redis requests, each on its own connection. They return errors, because nodes restart during an upgrade.
+//! Redis requests, each on its own connection. They return errors, because nodes restart during an upgrade.
 
 use atoll_launcher::PATIENCE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::Result;
-use crate::programs::Output;
-
-/// Sends `METHOD PATH [BODY]`. It uses HTTP/1.0, so that the response is not chunked.
-pub(crate) async fn http(address: &str, token: &str, line: &str) -> Result<Output> {
-    let (method, rest) = line.split_once(' ').ok_or("expected METHOD PATH [BODY]")?;
-    let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    let response = exchange(address, &request).await?;
-    let (head, body) = response.split_once("\r\n\r\n").ok_or("incomplete HTTP response")?;
-    let code = head.split(' ').nth(1).unwrap_or_default().parse()?;
-    Ok(Output { code, body: body.to_owned(), stderr: String::new() })
-}
 
 /// Sends an inline command, and returns the strings and integers of the reply, one per line.
 pub(crate) async fn redis(address: &str, database: u16, command: &str) -> Result<String> {

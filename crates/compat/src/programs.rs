@@ -11,10 +11,10 @@ use crate::Result;
 #[derive(Clone, Debug)]
 pub(crate) struct Programs(PathBuf);
 
-/// The result of a command or an HTTP request.
+/// The result of a command.
 #[derive(Debug)]
 pub(crate) struct Output {
-    /// The exit code or the HTTP status.
+    /// The exit code.
     pub(crate) code: i32,
     pub(crate) body: String,
     pub(crate) stderr: String,
@@ -72,16 +72,11 @@ pub(crate) fn cargo() -> Command {
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
-/// The output of `cargo metadata` for the workspace at `root`.
-pub(crate) fn metadata(root: &Path) -> Result<serde_json::Value> {
-    let text =
-        run_tool(cargo().args(["metadata", "--no-deps", "--format-version=1"]).current_dir(root))?;
-    Ok(serde_json::from_str(&text)?)
-}
-
 /// Cargo's target directory.
 pub(crate) fn target_directory(root: &Path) -> Result<PathBuf> {
-    let metadata = metadata(root)?;
+    let text =
+        run_tool(cargo().args(["metadata", "--no-deps", "--format-version=1"]).current_dir(root))?;
+    let metadata: serde_json::Value = serde_json::from_str(&text)?;
     let directory = metadata.get("target_directory").and_then(|path| path.as_str());
     Ok(directory.ok_or("`cargo metadata` names no target directory")?.into())
 }

@@ -1,7 +1,6 @@
 //! Developer commands, run as `cargo xtask COMMAND`; nothing here ships.
 //!
 //! - `ci [--fast | --all]` runs what CI runs.
-//! - `compat` and `upgrade-test` check compatibility with the last release.
 //! - `dist` makes packages.
 //! - `features` checks that all builds share their dependencies.
 //! - `lint-scripts` lints Python and shell scripts, and the workflows.
@@ -11,6 +10,7 @@
 //! - `test [FILTER]` runs the quick tests of what has changed, and `test --slow` the slow tier.
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
 //! - `timezones SOURCE_DIR` rebuilds `data/time-zones.tsv` from a time zone database.
+//! - `upgrade-test` upgrades a cluster of the last release.
 //! - `wheel-notices` collects the third-party licences of the Python wheel.
 
 use std::path::{Path, PathBuf};
@@ -21,13 +21,13 @@ mod test;
 mod release;
 
 mod ci;
-mod compat;
 mod dist;
 mod features;
 mod scripts;
 mod sim;
 mod slow;
 mod timezones;
+mod upgrade;
 
 mod tidy;
 
@@ -43,7 +43,6 @@ usage: cargo xtask COMMAND
 
   ci [--fast | --all]    everything that CI checks; --fast leaves out tests and simulation, --all adds packages,
                          Terraform deployments, the upgrade test, more seeds, all seeded bugs and Porcupine on a cluster
-  compat [--record]      compare the public interfaces with those of the last release; see --help
   dist [--out DIR]       build the Debian package, the archive and the container file, in target/dist
   dist --pgo             the same with profile-guided optimization; needs llvm-profdata and builds twice
   dist --binary PATH     the same from a program that is built, and those beside it
@@ -81,7 +80,6 @@ fn main() -> ExitCode {
         ["ci"] => ci::run(&root, ci::Scope::Full),
         ["ci", "--all"] => ci::run(&root, ci::Scope::All),
         ["ci", "--fast"] => ci::run(&root, ci::Scope::WithoutTests),
-        ["compat" | "upgrade-test", ..] => ExitCode::from(compat::run(&root, &arguments)),
         ["dist", arguments @ ..] => dist::run(&root, arguments).unwrap_or_else(refuse),
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
         ["release", arguments @ ..] => release::run(&root, arguments).unwrap_or_else(refuse),
@@ -93,6 +91,7 @@ fn main() -> ExitCode {
         ["lint-scripts"] => ExitCode::from(scripts::lint(&root)),
         ["tidy"] => tidy::run(&root),
         ["timezones", source] => timezones::run(&root, &PathBuf::from(source)),
+        ["upgrade-test", arguments @ ..] => ExitCode::from(upgrade::run(&root, arguments)),
         ["wheel-notices"] => dist::notices::run_for_wheel(&root),
         ["help" | "--help" | "-h"] => {
             say(USAGE.trim_end());

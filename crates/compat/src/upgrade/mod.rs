@@ -33,7 +33,7 @@ use writer::Writer;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Recorded release to build, cache and upgrade from [default: the last one]
+    /// Commit to build, cache and upgrade from [default: the last release]
     #[arg(long, value_name = "COMMIT", conflicts_with = "old")]
     from: Option<String>,
     /// Directory with the old atoll and loadgen, instead of building them

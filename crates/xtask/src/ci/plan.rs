@@ -9,7 +9,6 @@
 
 use super::Scope;
 use super::lanes::{Lane, Priority, Step};
-use crate::compat;
 use crate::slow::{self, Part};
 
 pub(super) const QUICK: &str = "quick-tier";
@@ -22,11 +21,6 @@ const OPTIMIZED: &str = "optimized-build";
 /// comments of arguments are help texts, which may say `<TIME>`.
 const RUSTDOC_LINTS: &str =
     "-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags";
-
-/// The format that `crates/compat` reads.
-const RUSTDOC_JSON: &str = "-Zunstable-options --output-format=json --document-hidden-items";
-
-const DOC: &str = "cargo doc --workspace --no-deps --keep-going";
 
 /// Cargo's messages about the first build.
 const QUICK_PROGRAMS: &str = r#""$TARGET_DIR/ci/quick.json""#;
@@ -63,7 +57,7 @@ pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
     let tools = Step::new(TOOLS, r#"[ -z "$ATOLL_CI_CACHE" ] || .ci/install "$ATOLL_CI_CACHE""#);
     // Its providers have a start timeout, so it cannot be idle. It uses the core that is free while the node is optimized.
     let terraform = Step::new("terraform", "terraform/tests/run quick").after("rivals");
-    let first_lints = first_lints().into_iter().map(|step| step.after("programs"));
+    let first_lints = first_lints().into_iter().map(|step| step.after("python-package"));
     // The quick tier leaves out `benches/cluster`. These tests have no timeouts, and `--workspace` reuses the first build.
     let bench_tests = Step::new(BENCH_TESTS, "cargo test --workspace --bin=healing").needs(BUILD);
     let lints = lints().into_iter().chain([bench_tests]).map(|step| step.after(OPTIMIZED));
@@ -100,28 +94,16 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
             Step::new("release", RELEASE).needs("dist"),
             Step::new("deployments", "terraform/tests/run full"),
             Step::new("live-monitoring", "monitoring/tests/run full"),
-            Step::new("html-docs", format!("RUSTDOCFLAGS='{RUSTDOC_LINTS}' {DOC}")),
         ]);
     }
-    let checker = r#""$TARGET_DIR/debug/atoll-compat""#;
-    // If a lint has failed, some JSON is missing or stale, and the checker runs rustdoc itself.
-    let reuse =
-        r#"[ ! -f "$TARGET_DIR/ci/documented" ] || export ATOLL_RUSTDOC_JSON="$TARGET_DIR/doc""#;
     steps.extend([
         Step::new(BUILD, format!("cargo {} >{QUICK_PROGRAMS}", slow::BUILD.join(" "))),
         Step::new("python-package", "bindings/python/tests/install").after("scripts"),
-        Step::new("programs", format!("cargo {}", compat::BUILD.join(" "))),
         Step::new(QUICK, "cargo test --workspace --no-fail-fast").needs(BUILD),
         Step::new("client-tests", "bindings/check test"),
-        Step::new("compat", format!("{reuse}; {checker} compat"))
-            .needs("programs")
-            .after("rustdoc"),
     ]);
     if scope == Scope::All {
-        // Only an upgrade from an older cluster version includes a finalization.
-        let upgrades = ["", " --from d5bae545", " --from 40105c18"];
-        let upgrades = upgrades.map(|from| format!("{checker} upgrade-test{from}")).join(" && ");
-        steps.push(Step::new("upgrade-test", upgrades).needs("programs"));
+        steps.push(Step::new("upgrade-test", r#""$XTASK" upgrade-test"#).needs(BUILD));
         let benches =
             "--bin=wire --bin=costs --bin=healing --bin=failover --bin=fairness --bin=feeds";
         steps.push(Step::new("bench-programs", format!("cargo build --workspace {benches}")));
@@ -171,12 +153,11 @@ fn source_checks() -> Vec<Step> {
 
 /// The lints beside the quick tier. Rustdoc comes last, so that the tests get cargo's lock first.
 fn first_lints() -> Vec<Step> {
-    let wrapper = r#"RUSTDOC="$PWD/crates/compat/rustdoc-json""#;
-    let doc = format!("{wrapper} RUSTDOCFLAGS='{RUSTDOC_LINTS} {RUSTDOC_JSON}' {DOC}");
+    let doc = "cargo doc --workspace --no-deps --keep-going";
     vec![
         Step::new("monitoring", "monitoring/tests/run quick"),
         Step::new("linearizability", "tests/linearizability/run quick"),
-        Step::new("rustdoc", format!(r#"{doc} && touch "$TARGET_DIR/ci/documented""#)),
+        Step::new("rustdoc", format!("RUSTDOCFLAGS='{RUSTDOC_LINTS}' {doc}")),
     ]
 }
 

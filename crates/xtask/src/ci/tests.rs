@@ -74,8 +74,8 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     assert_eq!(added(Scope::WithoutTests, Scope::Full), "");
     assert_eq!(
         added(Scope::Full, Scope::WithoutTests),
-        "bench-tests black-box build client-tests compat components crash-images exclusive models mutants optimized-build \
-         programs python-package quic-seeds quick-tier rivals scenarios seeds terraform tools"
+        "bench-tests black-box build client-tests components crash-images exclusive models mutants optimized-build \
+         python-package quic-seeds quick-tier rivals scenarios seeds terraform tools"
     );
 }
 
@@ -85,7 +85,7 @@ fn slow_checks_run_only_if_asked_for() {
     assert_eq!(
         added(Scope::All, Scope::Full),
         "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
-         git-dependency html-docs live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
+         git-dependency live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
          porcupine redis-seeds redis-suite release serial-seeds sick-seeds ten-steps upgrade-test"
     );
 }
@@ -103,7 +103,6 @@ fn every_step_says_what_it_runs() {
         "bindings/python/tests/install",
         "bindings/check lint",
         "bindings/check test",
-        "atoll-compat\" compat",
         "cargo test --workspace --no-fail-fast",
         "monitoring/tests/run quick",
         "tests/linearizability/run quick",
@@ -153,9 +152,7 @@ fn no_build_or_other_normal_step_runs_beside_tests_with_timeouts() {
         let lanes =
             plan::lanes(scope, 0).into_iter().filter(|lane| lane.priority == Priority::Normal);
         let normal: Vec<_> = lanes.flat_map(|lane| lane.steps).map(|step| step.name).collect();
-        for test in
-            [plan::QUICK, "compat", "rivals", "black-box", "exclusive", "components", "mutants"]
-        {
+        for test in [plan::QUICK, "rivals", "black-box", "exclusive", "components", "mutants"] {
             assert!(normal.contains(&test) && before[test].contains("tools"), "{test}");
             for other in normal.iter().filter(|other| **other != test) {
                 assert!(
@@ -164,8 +161,9 @@ fn no_build_or_other_normal_step_runs_beside_tests_with_timeouts() {
                 );
             }
         }
-        assert!(before["optimized-build"].is_superset(&[plan::QUICK, "programs", "compat"].into()));
+        assert!(before["optimized-build"].contains(plan::QUICK));
     }
+    assert!(predecessors(Scope::All)["optimized-build"].contains("upgrade-test"));
 }
 
 #[test]
