@@ -73,6 +73,7 @@ use std::process::ExitCode;
 use atoll_admin::retry;
 use atoll_node::runtime::env::RealEnv;
 use atoll_node::runtime::logging;
+use clap::CommandFactory;
 use clap::error::{ContextKind, ErrorKind};
 use tokio::runtime::{Builder, Runtime};
 
@@ -82,6 +83,11 @@ use output::Console;
 
 /// Worker threads of long commands that ask nodes: what they do is little beside what nodes do.
 const WORKERS: usize = 2;
+
+/// The tree of commands and flags.
+pub fn command() -> clap::Command {
+    Cli::command()
+}
 
 /// Runs the command that `arguments` name, the program's name first, and returns the process's exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {

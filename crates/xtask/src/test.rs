@@ -62,7 +62,7 @@ fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> 
     let mut commands: Vec<Vec<&str>> = packages
         .iter()
         .map(|package| match *package {
-            "xtask" | "atoll-compat" | "atoll-loadgen" => {
+            "xtask" | "atoll-compat" => {
                 vec!["test", "-p", package, "--bins"]
             }
             _ => vec!["test", "-p", package, "--lib"],

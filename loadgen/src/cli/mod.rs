@@ -5,8 +5,8 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser};
 use tokio::runtime::Builder;
 
 use crate::console::print_message;
@@ -25,8 +25,13 @@ mod show;
 mod sweep;
 mod target;
 
+/// The tree of commands and flags.
+pub fn command() -> clap::Command {
+    Cli::command()
+}
+
 /// Parses and runs a command line. The first argument is the program name.
-pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<_> = arguments.into_iter().collect();
     let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
