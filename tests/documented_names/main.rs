@@ -48,12 +48,12 @@ async fn routes_exist() {
 
 #[test]
 fn metrics_exist() {
-    let names = |metric: &Metric| [metric.prometheus_name(), metric.name.to_owned()];
+    let names = |metrics: &[Metric]| loose(metrics.iter().map(Metric::prometheus_name));
     let mut metrics = metric_definitions();
-    assert_eq!(missing("metrics", &loose(metrics.iter().flat_map(names))), "");
+    assert_eq!(missing("metrics", &names(&metrics)), "");
 
     metrics.retain(|metric| metric.prometheus_name() != "atoll_files_open");
-    assert_eq!(missing("metrics", &loose(metrics.iter().flat_map(names))), "atoll_files_open");
+    assert_eq!(missing("metrics", &names(&metrics)), "atoll_files_open");
 }
 
 #[test]
