@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Keyspace, KeyspaceErrors, KeyspaceMap};
+use super::{Keyspace, KeyspaceMap};
 use crate::ids::Name;
 use crate::limits::{KEYSPACES_MAX, RECORD_BYTES_MAX_CEILING, REPLICATION_FACTOR_MAX};
 use crate::topology::problem::{Problems, fix_for_unknown};
@@ -52,8 +52,8 @@ impl KeyspaceMap {
     /// Checks a new definition against the topology and the keyspace limit. Name conflicts are detected by [`Self::insert_new`].
     ///
     /// # Errors
-    /// [`KeyspaceErrors`] lists every problem.
-    pub fn check(&self, wanted: &Keyspace, topology: &Topology) -> Result<(), KeyspaceErrors> {
+    /// [`Problems`] lists every problem.
+    pub fn check(&self, wanted: &Keyspace, topology: &Topology) -> Result<(), Problems> {
         let mut problems = Problems::default();
         let present = self.iter().filter(|known| !topology.is_erased(known.id)).count();
         if present >= KEYSPACES_MAX && self.by_name(&wanted.name).is_none() {

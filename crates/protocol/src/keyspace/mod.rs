@@ -40,12 +40,8 @@ mod identity;
 mod tests;
 
 pub use crate::ids::DEFAULT_KEYSPACE_ID;
-pub use crate::topology::{Problem, Problems};
 pub use expected::ExpectedKeyspace;
 pub use map::{KeyspaceChange, KeyspaceExists, KeyspaceMap};
-
-/// The validation errors of a keyspace definition.
-pub type KeyspaceErrors = Problems;
 
 /// The name of the keyspace that every cluster starts with.
 pub const DEFAULT_KEYSPACE_NAME: &str = "default";

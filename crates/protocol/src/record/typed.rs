@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CellBody, Ledger, Lineage, Record};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::version::{Context, Timestamp};
+use crate::version::Context;
 
 /// Bytes of a type and its flags.
 pub const TAG_BYTES: usize = 1 + 4;

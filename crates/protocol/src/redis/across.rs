@@ -8,11 +8,12 @@
 use bytes::Bytes;
 
 use super::command::KeyArguments::{self, Every, Leading};
-use super::{Command, Key, Reply, Rules, accepts_count};
+use super::{Command, accepts_count};
 use crate::record::{Cell, CellBody, ValueType};
 use crate::topology::Right;
 use crate::types::hyperloglog::Sketch;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, Requirement, Rules};
 use crate::version::Timestamp;
 
 /// A command's implementation. It receives the keys that the command names, and all its words.
@@ -101,7 +102,7 @@ impl Keys {
         }
         let key = self.key(first);
         key.rules
-            .require(super::Requirement::Serial, &name)
+            .require(Requirement::Serial, &name)
             .inspect_err(|refusal| key.refusal = Some(refusal.clone()))?;
         let (_, function) =
             ACROSS.iter().find(|(names, _)| names.contains(&&*name)).ok_or_else(unknown)?;

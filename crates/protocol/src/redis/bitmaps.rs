@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::entries::Positions;
 use super::keys::split;
 use super::strings::{clamp, padded};
-use super::{Key, Reply, number};
 use crate::topology::Right;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 /// An integer within a bitmap.
 #[derive(Clone, Copy)]

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{ItemStatus, Key, Requirement, number};
 use crate::record::{Field, Range};
 use crate::types::reply::Outcome;
 use crate::types::value::Value;
+use crate::types::{ItemStatus, Key, Requirement, number};
 
 /// The largest memcached expiration time that is relative to now: 30 days in seconds. Larger values are Unix timestamps.
 const RELATIVE_MAX: i64 = 30 * 24 * 60 * 60;

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{COMMANDS, Key, Kind, Reply, Requirement, Rules, number, sorted_sets, strings};
+use super::{COMMANDS, sorted_sets, strings};
 use crate::topology::Right;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Kind, Reply, Requirement, Rules, number};
 
 /// A command's implementation. It receives the arguments after the first key, or all arguments if they begin with the number of
 /// keys.

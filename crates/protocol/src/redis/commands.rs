@@ -6,14 +6,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::across::{Keys, keys_of};
-use super::{Key, Operation, Reply, Rules, Script, ScriptEngine, Stamp, Step};
+use super::{Operation, Script, ScriptEngine, Step};
 use crate::keyspace::Keyspace;
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::outcome::Failure;
 use crate::record::Cell;
 use crate::time::WallTime;
 use crate::topology::{IfAbsent, Right};
-use crate::types::Kind;
+use crate::types::{Key, Kind, Reply, Rules, Stamp};
 
 /// The limit on the replies of one transaction, which must fit a frame.
 const REPLY_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 2;

@@ -5,9 +5,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::keys::split;
-use super::{Key, Reply, number};
 use crate::record::ValueType;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 /// The most elements that `SRANDMEMBER` and similar commands return for a negative count. Such a reply takes 40 MiB.
 const DRAWS_MAX: usize = 1 << 20;

@@ -4,11 +4,11 @@ use bytes::Bytes;
 
 use super::keys::split;
 use super::scan::scan_whole;
-use super::{Key, Reply, number};
 use crate::collections::tree_of;
 use crate::record::ValueType::Hash;
 use crate::record::{Field, Range};
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 pub(super) fn hset(key: &mut Key, args: &[Bytes], command: &str) -> Outcome {
     let (pairs, []) = args.as_chunks::<2>() else { return Err(Reply::wrong_arity(command)) };

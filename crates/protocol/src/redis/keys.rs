@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{Key, Reply, number};
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 /// How an argument or a reply states an expiry.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::entries::{End, Positions, at_least, multi_pop_args, pop_count, signed_count};
 use super::keys::split;
-use super::{Key, Reply, number};
 use crate::record::ValueType::List;
 use crate::types::collection::{Collection, entry_size};
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 const ENDS: [&str; 2] = ["left", "right"];
 

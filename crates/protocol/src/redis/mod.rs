@@ -1,7 +1,7 @@
 //! The commands of Redis and memcached: each is a function from the state of one key to a new state and a reply.
 //!
 //! Invariants
-//! - An operation has no effect outside its [`Key`], so a proposer can run it again.
+//! - An operation has no effect outside its [`Key`](crate::types::Key), so a proposer can run it again.
 //! - An operation keeps the promise of Redis 7.0, or is refused before it changes anything.
 
 mod part;
@@ -35,9 +35,3 @@ pub use payload::{decode_operations, encode_operations};
 pub use scan::{ScanOptions, glob_matches};
 pub use script::{NoScripts, Script, ScriptEngine};
 pub use table::COMMANDS;
-
-pub use crate::types::{
-    EditAction, Edited, FieldEdit, Item, ItemStatus, Key, KeyEdit, Kind, Merged, Part, RankOrder,
-    Reply, RequestId, RequestIdError, Requirement, Round, Rules, Stamp, Update, elements_of,
-    encode_collection, encode_replies, is_valid, number, portable, replacement,
-};

@@ -6,16 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::cache::{CacheAction, CacheCommand};
 use crate::mutants::{Mutant, seeded_bug};
 
-use super::{
-    Command, EditAction, ItemStatus, Key, KeyEdit, Reply, Requirement, Round, Rules, Script,
-    ScriptEngine, Stamp,
-};
+use super::{Command, Script, ScriptEngine};
 use crate::limits::RECORD_BYTES_MAX_CEILING;
 use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::reply::Outcome;
 use crate::types::value::Value;
+use crate::types::{EditAction, ItemStatus, Key, KeyEdit, Reply, Requirement, Round, Rules, Stamp};
 
 /// The write commands that only remove data or change its expiry.
 const NEVER_GROWING: &[&str] = &[

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::entries::{End, Positions};
 use super::keys::split;
-use super::{Key, Reply, number};
 use crate::record::ValueType::SortedSet;
 use crate::types::collection::Collection;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 /// The index range that selects every member of a sorted set.
 pub(super) const ALL: Range<usize> = 0..usize::MAX;

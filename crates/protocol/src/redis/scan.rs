@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{Key, Reply, number};
 use crate::limits::KEY_BYTES_MAX;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, number};
 
 /// The longest `MATCH` pattern. It bounds the matching time, which is proportional to the pattern's length times the text's.
 const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;

@@ -5,11 +5,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::accepts_count;
 use super::across::{Keys, arity_of, keys_of};
-use super::{Key, Reply, accepts_count};
 use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply};
 
 /// One call of a script.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

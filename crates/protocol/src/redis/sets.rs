@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::entries::{at_least, distinct_positions, pop_count};
 use super::keys::split;
 use super::scan::scan_whole;
-use super::{Key, Reply};
 use crate::collections::tree_of;
 use crate::record::ValueType::Set;
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply};
 
 pub(super) fn sadd(key: &mut Key, members: &[Bytes]) -> Outcome {
     let set = key.read(Set)?;

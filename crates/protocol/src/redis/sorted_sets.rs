@@ -8,10 +8,10 @@ use super::entries::{End, multi_pop_args, pop_count};
 use super::keys::split;
 use super::ranges::{ALL, scores, select_ranks, with_score};
 use super::scan::scan_whole;
-use super::{Key, Reply, Requirement, number};
 use crate::record::ValueType::SortedSet;
 use crate::record::{Field, Range};
 use crate::types::reply::Outcome;
+use crate::types::{Key, Reply, Requirement, number};
 
 const ADD_OPTIONS: [&[u8]; 6] = [b"nx", b"xx", b"gt", b"lt", b"ch", b"incr"];
 

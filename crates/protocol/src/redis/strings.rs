@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::entries::Positions;
 use super::keys::{Unit, invalid_expiry, persist, split};
-use super::{Key, Reply, Requirement, number};
 use crate::record::{self, Field};
 use crate::types::hyperloglog::Sketch;
 use crate::types::reply::Outcome;
 use crate::types::value::Value;
+use crate::types::{Key, Reply, Requirement, number};
 
 /// Redis's limit for a string. Atoll's own is lower.
 const REDIS_BYTES_MAX: usize = 512 << 20;

@@ -1,15 +1,16 @@
 //! The table of Redis commands that work on keys.
 
-use super::Requirement::{self, Any, Existence, Fields, Merged, Serial};
 use super::command::KeyArguments::{self, Counted, Every, Leading, Split};
 use super::command::{Command, Function};
 use super::entries::End::{First, Last};
 use super::keys::Unit::{AtMillis, AtSeconds, Millis, Seconds};
 use super::ranges::By::{Lex, Rank, Score};
 use super::ranges::zrange;
-use super::{Reply, bitmaps, entries, hashes, keys, lists, ranges, sets, sorted_sets, strings};
+use super::{bitmaps, entries, hashes, keys, lists, ranges, sets, sorted_sets, strings};
 use crate::record::ValueType::{Hash, List, Set, SortedSet};
 use crate::topology::Right;
+use crate::types::Reply;
+use crate::types::Requirement::{self, Any, Existence, Fields, Merged, Serial};
 
 /// All commands.
 pub static COMMANDS: &[Command] = &[

@@ -7,6 +7,7 @@ use crate::codec;
 use crate::outcome::ErrorCode;
 use crate::record::ValueType::{self, Hash, Set, SortedSet};
 use crate::types::tests::command;
+use crate::types::*;
 
 #[test]
 fn any_payload_decodes_as_with_the_codec() {

@@ -11,8 +11,9 @@ use super::change::tombstone;
 use super::{Action, Change, Outcome, Step, Version, lease};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, Note, Term};
-use crate::redis::{Key, Operation, Reply, ScriptEngine, decode_operations};
+use crate::redis::{Operation, ScriptEngine, decode_operations};
 use crate::time::WallTime;
+use crate::types::{Key, Reply};
 
 /// The largest combined size of a value and its Redis operations that a stripe processes inline, which takes about 50 µs.
 const LIGHT_BYTES: usize = 16 << 10;

@@ -27,8 +27,9 @@ use super::{Change, Outcome, Step, Vote};
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, Lock, Note, ROUNDS_MAX, Record, RoundId, Term, Verdict};
-use crate::redis::{NoScripts, Reply};
+use crate::redis::NoScripts;
 use crate::time::{MonoTime, WallTime};
+use crate::types::Reply;
 use crate::version::{Dot, Timestamp};
 
 /// The state of the proposer's own replica when it makes a prepare or accept request.

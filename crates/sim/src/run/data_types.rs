@@ -8,10 +8,10 @@ use atoll_protocol::codec;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{self, Operation, Step};
+use atoll_protocol::redis::{Operation, Step};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{ClusterVersion, Database, DatabaseEdit, DatabaseModes};
-use atoll_protocol::types::{EditAction, Edited, KeyEdit, RequestId};
+use atoll_protocol::types::{self, EditAction, Edited, KeyEdit, RequestId};
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{Call, GetRequest, RedisRequest, Reply, Request};
 use bytes::Bytes;
@@ -70,15 +70,15 @@ impl Query {
                 edited.sums.first().and_then(|sum| parse(sum))
             }
             (Self::Commands(_), Reply::Redis) => {
-                let all: Vec<redis::Reply> = codec::decode_payload(payload).ok()?;
-                let [redis::Reply::Array(replies)] = all.as_slice() else { return None };
+                let all: Vec<types::Reply> = codec::decode_payload(payload).ok()?;
+                let [types::Reply::Array(replies)] = all.as_slice() else { return None };
                 match replies.first()? {
-                    _ if replies.iter().any(|reply| matches!(reply, redis::Reply::Error(_))) => {
+                    _ if replies.iter().any(|reply| matches!(reply, types::Reply::Error(_))) => {
                         None
                     }
-                    redis::Reply::Null => Some(0),
-                    redis::Reply::Integer(number) => Some(*number),
-                    redis::Reply::Bulk(text) | redis::Reply::Double(text) => parse(text),
+                    types::Reply::Null => Some(0),
+                    types::Reply::Integer(number) => Some(*number),
+                    types::Reply::Bulk(text) | types::Reply::Double(text) => parse(text),
                     _ => None,
                 }
             }

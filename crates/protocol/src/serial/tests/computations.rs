@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::codec;
-use crate::redis::{Kind, Operation, Reply, Rules, Script, ScriptEngine, Step};
+use crate::redis::{Operation, Script, ScriptEngine, Step};
 use crate::topology::{IfAbsent, Right};
+use crate::types::{Kind, Reply, Rules};
 
 /// A mock script engine that runs `INCR` for every script.
 struct Increments;

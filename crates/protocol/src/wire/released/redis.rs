@@ -12,7 +12,7 @@ use crate::topology::{Database, Right};
 use crate::wire::ErrorCode;
 
 /// Runs operations on one key. The payload is a list of [`Operation`](crate::redis::Operation)s, and that of the reply has a
-/// [`Reply`](crate::redis::Reply) for each.
+/// [`Reply`](crate::types::Reply) for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedisRequest {
     /// The keyspace.

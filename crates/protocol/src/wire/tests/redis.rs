@@ -7,9 +7,10 @@ use crate::change::Change;
 use crate::keyspace::Keyspace;
 use crate::record::ValueType;
 use crate::redis::cache::{CacheAction, CacheCommand, StoreMode};
-use crate::redis::{self, Item, ItemStatus, Operation, Rules, Script, Step};
+use crate::redis::{Operation, Script, Step};
 use crate::serial::Action;
 use crate::topology::{AcrossKeys, Database, DatabaseEdit, DatabaseModes, IfAbsent, Right};
+use crate::types::{self, Item, ItemStatus, Rules};
 use crate::wire::{DatabaseReport, RedisRequest, TypedRead};
 
 const EXPIRY: Option<WallTime> = Some(WallTime::from_micros(9));
@@ -89,8 +90,8 @@ fn steps() -> [Step; 7] {
     ]
 }
 
-fn results() -> Vec<redis::Reply> {
-    use redis::Reply as R;
+fn results() -> Vec<types::Reply> {
+    use types::Reply as R;
     let mut all = vec![
         R::OK,
         R::error("e"),
@@ -118,11 +119,11 @@ pub(super) fn lines<T: Serialize + DeserializeOwned + PartialEq>(values: &[T]) -
 #[test]
 fn golden_bytes_of_redis_messages() {
     // The bytes of edits are pinned in `types/tests/data_types`.
-    let edit = Step::Edit(Box::new(redis::KeyEdit::new(redis::EditAction::Sweep)));
+    let edit = Step::Edit(Box::new(types::KeyEdit::new(types::EditAction::Sweep)));
     check_variants(&[&steps()[..], &[edit]].concat());
     check_variants(&results());
     let rules = Rules {
-        kind: redis::Kind::Siblings,
+        kind: types::Kind::Siblings,
         if_absent: IfAbsent::Local,
         bytes_max: 100,
         default_ttl: Some(SECOND),

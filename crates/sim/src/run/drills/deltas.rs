@@ -7,8 +7,9 @@ use atoll_node::store::replica::StoredKey;
 use atoll_protocol::change::Change;
 use atoll_protocol::codec;
 use atoll_protocol::keyspace::Conflict;
-use atoll_protocol::redis::{self, Operation, Step};
+use atoll_protocol::redis::{Operation, Step};
 use atoll_protocol::topology::{Database, DatabaseEdit, DatabaseModes, Right};
+use atoll_protocol::types;
 use atoll_protocol::wire::{RedisRequest, Reply, Request};
 use bytes::Bytes;
 
@@ -105,11 +106,11 @@ async fn set_fields(operator: &mut Operator, node: usize, fields: Range<usize>) 
         level: None,
     });
     let answer = operator.admin.ask(node, &request, payload).await;
-    let replies: Option<Vec<redis::Reply>> = match &answer {
+    let replies: Option<Vec<types::Reply>> = match &answer {
         Some((Reply::Redis, payload)) => codec::decode_payload(payload).ok(),
         _ => None,
     };
-    if !matches!(replies.as_deref(), Some([redis::Reply::Integer(_)])) {
+    if !matches!(replies.as_deref(), Some([types::Reply::Integer(_)])) {
         operator.recorder.find(SMALL, format!("an edit is answered with {answer:?}"));
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis;
 use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::types;
 use atoll_protocol::wire::{PutBody, PutRequest, QuorumKind, Reply, Request};
 use bytes::Bytes;
 use futures_util::future::join;
@@ -63,7 +63,7 @@ impl Deletes {
             let found = loop {
                 let steps = ["get", "exists"].map(|name| command(&format!("{name} {key}")));
                 match client.transact(keyspace(), &key, Some(Level::All), steps).await {
-                    Ok([redis::Reply::Null, _]) => break Expected::Deleted,
+                    Ok([types::Reply::Null, _]) => break Expected::Deleted,
                     Ok(_) => break Expected::Present,
                     Err(_) => client.admin.env.sleep(RETRY_DELAY).await,
                 }

@@ -11,12 +11,13 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, Verdict};
-use atoll_protocol::redis::{NoScripts, Reply};
+use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{Action, Change, Proposal, Step, StepReply};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::transaction::{
     Answer, Computed, Driver, Effect, Limits, Results, Ticket, Transaction, transaction_of,
 };
+use atoll_protocol::types::Reply;
 use atoll_protocol::wire::{Failure, Invalid, QuorumKind};
 use bytes::Bytes;
 use futures_util::StreamExt;

@@ -4,7 +4,7 @@ use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{Cell, CellBody};
 use atoll_protocol::redis::{self};
-use atoll_protocol::types::encode_replies;
+use atoll_protocol::types::{self, encode_replies};
 use atoll_protocol::version::{Dot, Timestamp};
 
 use super::*;
@@ -20,7 +20,7 @@ fn judged(steps: &[(Effect, &'static str)], record: Option<&Record>) -> World {
     for (at, &(effect, sum)) in (0..).zip(steps) {
         let operation = Operation { begin: at, end: at, reach: Reach::All, effect, found: None };
         let payload =
-            encode_replies(vec![redis::Reply::Array(vec![redis::Reply::Bulk(sum.into())])]);
+            encode_replies(vec![types::Reply::Array(vec![types::Reply::Bulk(sum.into())])]);
         counter.note(operation, &query, Some((Reply::Redis, payload)), &world.recorder);
     }
     counter.judge(record, Disks::Intact, &world.recorder);
@@ -84,7 +84,7 @@ fn a_scan_that_misses_a_counter_is_reported() {
     let mut counter = Counter::new(Usage::Total, 0);
     let addition =
         Operation { begin: 2, end: 3, reach: Reach::All, effect: Effect::Add(0), found: None };
-    let before = encode_replies(vec![redis::Reply::Array(vec![redis::Reply::Bulk("0".into())])]);
+    let before = encode_replies(vec![types::Reply::Array(vec![types::Reply::Bulk("0".into())])]);
     let query = Query::Commands("get".to_owned());
     counter.note(addition, &query, Some((Reply::Redis, before)), &world.recorder);
     let scan_finds_nothing = |during| {
