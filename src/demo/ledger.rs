@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use atoll_client::{Value, Versions};
 use bytes::Bytes;
 
-/// The time zones of the world (public domain), see `data/README.md`.
-const TIME_ZONES: &str = include_str!("../../data/time-zones.tsv");
+/// The time zones of the world (public domain), see `time-zones.md`.
+const TIME_ZONES: &str = include_str!("time-zones.tsv");
 
 /// One record to write.
 #[derive(Clone, Debug, PartialEq, Eq)]

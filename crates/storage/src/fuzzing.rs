@@ -1,4 +1,4 @@
-//! One entry point per decoder, for `fuzz/`. Each takes arbitrary bytes and reports a failure by panicking.
+//! One entry point per decoder, for `tests/fuzz`. Each takes arbitrary bytes and reports a failure by panicking.
 //!
 //! Compiled for tests and with the feature `fuzzing`, which release builds never enable.
 //!
@@ -197,7 +197,7 @@ fn records_file(file_id: u64, body: &[u8], sequence: Option<&mut u64>) -> Vec<u8
     file
 }
 
-/// Runs each harness on a few inputs to keep it working. `fuzz/` runs millions.
+/// Runs each harness on a few inputs to keep it working. `tests/fuzz` runs millions.
 #[cfg(test)]
 mod tests {
     use proptest::collection::vec;

@@ -9,7 +9,6 @@
 //! - `sim …` runs the deterministic simulator.
 //! - `test [FILTER]` runs the quick tests of what has changed, and `test --slow` the slow tier.
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
-//! - `timezones SOURCE_DIR` rebuilds `data/time-zones.tsv` from a time zone database.
 //! - `upgrade-test` upgrades a cluster of the last release.
 //! - `wheel-notices` collects the third-party licences of the Python wheel.
 
@@ -26,7 +25,6 @@ mod features;
 mod scripts;
 mod sim;
 mod slow;
-mod timezones;
 mod upgrade;
 
 mod tidy;
@@ -61,7 +59,6 @@ usage: cargo xtask COMMAND
   test --slow [FILTER]   the tests that `cargo test --workspace` leaves out, with an optimized node
   test --slow --part P   one part of them: models, scenarios, components, black-box or exclusive
   tidy                   check the project's own rules
-  timezones SOURCE_DIR   rebuild data/time-zones.tsv (SOURCE_DIR: usually /usr/share/zoneinfo)
   upgrade-test           upgrade a cluster of the last release under load; see --help
   wheel-notices          collect the third-party licences of the Python wheel; pip runs this
 ";
@@ -90,7 +87,6 @@ fn main() -> ExitCode {
         ["test", filter] => test::run(&root, Some(filter)),
         ["lint-scripts"] => ExitCode::from(scripts::lint(&root)),
         ["tidy"] => tidy::run(&root),
-        ["timezones", source] => timezones::run(&root, &PathBuf::from(source)),
         ["upgrade-test", arguments @ ..] => ExitCode::from(upgrade::run(&root, arguments)),
         ["wheel-notices"] => dist::notices::run_for_wheel(&root),
         ["help" | "--help" | "-h"] => {

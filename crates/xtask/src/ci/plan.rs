@@ -170,7 +170,7 @@ fn lints() -> Vec<Step> {
         Step::new("client-lints", "bindings/check lint"),
         Step::new("clippy", "cargo clippy --workspace --all-targets --keep-going -- -D warnings"),
         other_workspace("clippy-rivals", "benches/rivals", "clippy --all-targets"),
-        other_workspace("clippy-fuzz", "fuzz", "clippy --all-targets"),
+        other_workspace("clippy-fuzz", "tests/fuzz", "clippy --all-targets"),
         other_workspace("clippy-python", "bindings/python", "clippy"),
         Step::new("cargo-deny", deny),
     ]

@@ -118,7 +118,7 @@ fn every_step_says_what_it_runs() {
     ] {
         assert!(runs(command), "{command}");
     }
-    for folder in ["benches/rivals", "fuzz", "bindings/python"] {
+    for folder in ["benches/rivals", "tests/fuzz", "bindings/python"] {
         assert!(runs(&format!("cd {folder} && CARGO_TARGET_DIR=\"$TARGET_DIR\" cargo clippy")));
     }
     assert!(Part::ALL.iter().all(|part| runs(&format!("test --slow --part {}", part.name()))));

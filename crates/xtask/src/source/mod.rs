@@ -141,7 +141,7 @@ pub(crate) fn item_end(code: &str, start: usize) -> usize {
 
 fn kind_of(path: &str) -> Kind {
     let (folders, name) = path.rsplit_once('/').unwrap_or(("", path));
-    let test_folder = |folder: &str| matches!(folder, "tests" | "benches" | "fuzz" | "examples");
+    let test_folder = |folder: &str| matches!(folder, "tests" | "benches" | "examples");
     if name == "tests.rs" || folders.split('/').any(test_folder) {
         Kind::Test
     } else {

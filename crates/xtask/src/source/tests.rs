@@ -50,7 +50,7 @@ fn paths_tell_tests_from_production() {
         ("src/a/tests.rs", Kind::Test),
         ("tests/cluster/main.rs", Kind::Test),
         ("crates/storage/benches/put.rs", Kind::Test),
-        ("fuzz/fuzz_targets/frame.rs", Kind::Test),
+        ("tests/fuzz/fuzz_targets/frame.rs", Kind::Test),
         ("src/contests.rs", Kind::Production),
     ];
     for (path, kind) in table {

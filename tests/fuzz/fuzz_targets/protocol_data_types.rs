@@ -7,9 +7,11 @@ use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{Cell, Record};
 use atoll_protocol::redis::{NoScripts, Operation, Step};
-use atoll_protocol::types::{EditAction, Edited, KeyEdit, Kind, RequestId, Round, Rules, Update, portable};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::types::{
+    EditAction, Edited, KeyEdit, Kind, RequestId, Round, Rules, Update, portable,
+};
 use atoll_protocol::version::{Dot, Timestamp};
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;

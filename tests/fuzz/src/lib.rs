@@ -2,15 +2,15 @@
 
 #![expect(dead_code, reason = "only the gateway encodes replies")]
 
-#[path = "../../crates/gateway/src/fuzzing.rs"]
+#[path = "../../../crates/gateway/src/fuzzing.rs"]
 pub mod gateway;
 
-#[path = "../../crates/gateway/src/redis"]
+#[path = "../../../crates/gateway/src/redis"]
 mod redis {
     pub(crate) mod parse;
 }
 
-#[path = "../../crates/gateway/src/memcached"]
+#[path = "../../../crates/gateway/src/memcached"]
 mod memcached {
     pub(crate) mod codec;
 }

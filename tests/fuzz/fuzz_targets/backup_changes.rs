@@ -3,13 +3,13 @@
 #![no_main]
 #![expect(dead_code, reason = "only the decoders are used")]
 
-#[path = "../../crates/backup/src/format"]
+#[path = "../../../crates/backup/src/format"]
 mod format {
     pub(crate) mod changes;
     pub(crate) mod entry;
     mod manifest;
 }
-#[path = "../../crates/backup/src/record.rs"]
+#[path = "../../../crates/backup/src/record.rs"]
 mod record;
 
 use bytes::Bytes;
