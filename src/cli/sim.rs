@@ -17,9 +17,6 @@ use super::common::ReportArg;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, ReportFormat, brief, millis, span};
 
-/// Largest traffic file: a year with one row of 30 bytes per minute.
-const TRAFFIC_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
-
 /// Longest period in a traffic file. The simulation's run time is proportional to it.
 const TRAFFIC_DAYS_MAX: u64 = 366;
 
@@ -162,7 +159,10 @@ fn scenario(args: &ScaleArgs) -> Result<Scenario, Error> {
 }
 
 fn read_traffic(path: &Path, file: impl Read) -> Result<Traffic, Error> {
-    let text = atoll_rows::decode_text(path, file, TRAFFIC_BYTES_MAX)?;
+    let text = atoll_format::read_traffic_text(file).map_err(|error| Error::Usage {
+        what: format!("cannot read {}: {error}", path.display()),
+        fixes: Vec::new(),
+    })?;
     let traffic = Traffic::parse(&text).map_err(|error| invalid_traffic(path, &text, &error))?;
     if traffic.span() > Duration::from_hours(24 * TRAFFIC_DAYS_MAX) {
         let what =
@@ -242,14 +242,18 @@ mod tests {
             "0,5,night; calm\n60,7,\"day,\n90,1\"\n,,\n",
             "seconds;requests\n0,0;5,0\n60;7,00\n",
             "0,\"5,0\"\n60,7",
+            "\"requests\" | \"seconds\"\n5 | \"0\"\n\n7 | 60\n",
+            "0\t5\n60\t7\n",
             ",Requests per second,errors,Time\n0,5,1,0\n1,7,2,60\n",
             "1798300800,5\n1798300860,7\n",
             "1798300800000,5\n1798300860000,7\n",
         ] {
             assert_eq!(read(text.as_bytes()).unwrap(), expected, "{text}");
-            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let utf16 = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+            let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
             assert_eq!(read(&utf16[..]).unwrap(), expected, "{text}");
         }
+        assert_eq!(read(&b"Z\xfcrich\n0,5,fr\xfch\n60,7\n"[..]).unwrap(), expected);
     }
 
     #[test]
@@ -260,6 +264,9 @@ mod tests {
         for text in ["0;5\n1;20,000", "0,5\n1,20,000", "0,5\n1,\"20,000\"", "0,5\n1,5,\"a\n2,5"] {
             assert!(read(text.as_bytes()).unwrap_err().contains("line 2"), "{text}");
         }
+        assert!(read(&b"0,5\n\n\n1,1\xa0500\n"[..]).unwrap_err().contains("line 4"));
+        assert!(read(&b"time,rate,note\n0,5\n1, \"1,500\"\n"[..]).unwrap_err().contains("line 3"));
+        assert!(read(&b"\x000\0,\x005\0\n"[..]).unwrap_err().contains("line 1 has a zero byte"));
         assert!(read(std::io::repeat(b'0')).unwrap_err().contains("exceeds the limit"));
     }
 }

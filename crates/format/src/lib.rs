@@ -12,4 +12,4 @@ pub use escape::escape;
 pub use rate::bit_rate;
 pub use size::size;
 pub use table::{Align, Columns};
-pub use traffic::parse_traffic;
+pub use traffic::{parse_traffic, read_traffic_text};

@@ -7,7 +7,7 @@
 //!
 //! Invariants
 //! - Every row is valid, rejected or skipped. A reader that cannot find the next row refuses the whole input.
-//! - An explicit option overrides detection.
+//! - An explicit option overrides detection. Only a byte order mark overrides an option.
 //! - What an [`Exporter`] writes, a [`Source`] reads back unchanged.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
@@ -45,4 +45,3 @@ pub use options::{
 pub use row::{ExpiringValue, More, Row};
 pub use source::Source;
 pub use target::Target;
-pub use text::decode_text;

@@ -18,7 +18,7 @@ pub(crate) const FIELDS_MAX: usize = 65_536;
 pub struct Options {
     /// The file format.
     pub format: Option<Format>,
-    /// The text encoding.
+    /// The text encoding of an input without a byte order mark.
     pub charset: Option<Charset>,
     /// The column or field that contains the key.
     pub key_field: Option<String>,
@@ -172,9 +172,9 @@ impl Deref for LoadOptions {
 
 impl LoadOptions {
     /// The options that determine the valid rows. Unused additions are omitted, so that checkpoints of earlier releases stay valid.
-    pub(crate) fn describe(&self) -> String {
+    pub(crate) fn describe(&self, charset: Option<Charset>) -> String {
         let Self { base, more_key_fields, key_separator, rows_at } = self;
-        let base = Options { rejects: None, extra: Extra::Ignored, ..base.clone() };
+        let base = Options { charset, rejects: None, extra: Extra::Ignored, ..base.clone() };
         if more_key_fields.is_empty() && rows_at.is_none() {
             return format!("{base:?}");
         }

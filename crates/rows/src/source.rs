@@ -92,8 +92,7 @@ impl Source {
         }
         let raw = input.head(HEAD_BYTES)?;
         let is_binary = layout::is_binary(&raw, &options, &path);
-        let text =
-            Text::examine(input, options.charset.or(is_binary.then_some(Charset::Bytes)), &path)?;
+        let text = Text::new(input, options.charset.or(is_binary.then_some(Charset::Bytes)))?;
         let reader = Reader { text, options, limits, target, now };
         let (layout, survey) = reader.choose_layout().map_err(|stop| stop.about(&path))?;
         let source = Self { reader, layout, survey };
@@ -140,20 +139,22 @@ impl Source {
         self.reader.text.input()
     }
 
-    /// Describes everything besides the content that determines the valid rows.
-    pub fn settings(&self) -> String {
+    /// Describes everything besides the content that determines the valid rows. Checkpoints hash this text.
+    ///
+    /// The second form omits `--encoding`. Checkpoints have it if their release detected an encoding that must now be named.
+    pub fn settings(&self) -> [String; 2] {
         let Reader { text, options, limits, target, .. } = &self.reader;
-        let options = options.describe();
         let target =
             if self.survey.has_collections { format!(" {target:?}") } else { String::new() };
-        format!("{} {:?} {options} {limits:?}{target}", text.charset(), self.layout)
+        [options.charset, None].map(|charset| {
+            let options = options.describe(charset);
+            format!("{} {:?} {options} {limits:?}{target}", text.charset(), self.layout)
+        })
     }
 
     /// Notices and warnings for the user. They may contain control characters from the input.
     pub fn remarks(&self) -> Vec<String> {
-        let encoding = self.reader.text.notice.iter().map(|notice| format!("warning: {notice}"));
-        let notes = self.survey.notes.iter().map(|note| (*note).to_owned());
-        let mut remarks: Vec<String> = encoding.chain(notes).collect();
+        let mut remarks: Vec<_> = self.survey.notes.iter().map(|note| (*note).to_owned()).collect();
         remarks.extend(self.survey.suggestion.clone());
         remarks.extend(self.ignored().map(|names| format!("not loaded: {names}")));
         if let count @ 1.. = self.survey.with_field_ttls {

@@ -16,9 +16,6 @@ use crate::report::{self, Report};
 use crate::slo::Objective;
 use crate::traffic::Traffic;
 
-/// The size limit of a rate file: about a row for each second of a week.
-const RATE_FILE_BYTES_MAX: u64 = 16 << 20;
-
 /// A file that covers more probably has its times in another unit.
 const RATE_FILE_SPAN_MAX: Duration = Duration::from_hours(7 * 24);
 
@@ -86,9 +83,8 @@ async fn execute(
 }
 
 fn read_rates(path: &Path, duration: Option<Duration>) -> Result<Traffic, Error> {
-    let file = File::open(path).map_err(|error| Error::file(path, error))?;
-    let text = atoll_rows::decode_text(path, file, RATE_FILE_BYTES_MAX)
-        .map_err(|error| Error::usage(format!("--rate-file: {error}")))?;
+    let text = File::open(path).and_then(atoll_format::read_traffic_text);
+    let text = text.map_err(|error| Error::file(path, error))?;
     let traffic = Traffic::parse(&text, duration).map_err(|problem| Error::file(path, problem))?;
     if duration.is_none() && traffic.seconds() > RATE_FILE_SPAN_MAX.as_secs_f64() {
         return Err(Error::file(

@@ -114,15 +114,14 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
         ));
     }
     let content = block_in_place(|| source.input().open_raw().and_then(Fingerprint::of));
+    let [manner, manner_detected] = source.settings().map(|settings| hash_manner(&settings, ttl));
     let identity = LoadIdentity {
         cluster: cluster.to_string(),
         ca: fingerprint_ca(&how)?,
         keyspace: definition.name.to_string(),
         content: content.map_err(Error::io(format!("read {}", file.display())))?,
-        manner: Fingerprint::of(format!("{} {ttl:?}", source.settings()).as_bytes())
-            .map_err(Error::io("hash a text"))?
-            .hash()
-            .to_owned(),
+        manner: manner?,
+        manner_detected: manner_detected?,
     };
     let keyspace = client.keyspace(definition.name.as_str()).bulk();
     let (progress, done) = begin_progress(progress, &file, &source, &identity, console)?.unzip();
@@ -224,6 +223,11 @@ async fn find_target(client: &Client, keyspace: &KeyspaceDefinition) -> Result<T
     let settings = retry::run(|| client.keyspace_settings()).await.map_err(Error::read)?;
     let kind: Kind = super::keyspace::kind::of(keyspace, &settings);
     Ok(if is_database { Target::RedisDatabase(kind) } else { Target::Keyspace(kind) })
+}
+
+fn hash_manner(settings: &str, ttl: Option<Duration>) -> Result<String, Error> {
+    let text = Fingerprint::of(format!("{settings} {ttl:?}").as_bytes());
+    Ok(text.map_err(Error::io("hash a text"))?.hash().to_owned())
 }
 
 /// Hash of the certificate of the cluster's authority.

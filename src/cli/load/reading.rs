@@ -15,7 +15,7 @@ pub(super) struct ReadingArgs {
     /// Input format [default: detected from the content]
     #[arg(long, value_enum, ignore_case = true)]
     format: Option<FormatArg>,
-    /// Text encoding, such as windows-1252, or `bytes` to load values unchanged [default: detected from the content]
+    /// Text encoding of a file without a byte order mark, such as windows-1252, or `bytes` to load values unchanged [default: utf-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Charset>,
     /// Path of the JSON array that contains the rows, such as features or data.items

@@ -7,7 +7,7 @@ fn a_title_does_not_choose_the_format() {
     for title in ["Set of users", "[Report]", "{draft}", "*2026", "PAR1 scores", "REDIS0 keys"] {
         check(format!("{title}\nkey,value\na,1\n"), &[], "a=1", "");
     }
-    check(b"Set of users\nkey,value\na,M\xfcller\n", &[], "a=Müller", "windows-1252");
+    fails(b"Set of users\nkey,value\na,M\xfcller\n", &[], "not valid UTF-8 in line 3");
     check("SET a,1\n", &["--columns", "key,value"], "SET a=1", "");
     check("[1],1\n", &["--columns", "key,value"], "[1]=1", "");
 }

@@ -47,7 +47,7 @@ fn a_checkpoint_depends_on_key_fields_separator_and_path() {
         compound(&["--rows-at", "x", "--key-field", "c"]),
         compound(&["--rows-at", "x", "--key-separator", ":"]),
     ];
-    let settings: BTreeSet<String> =
+    let settings: BTreeSet<_> =
         all.iter().map(|words| source(&text, words).unwrap().settings()).collect();
     assert_eq!(settings.len(), all.len());
 }

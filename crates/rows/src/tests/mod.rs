@@ -13,6 +13,7 @@ use super::*;
 mod accounting;
 mod collections;
 mod detection;
+mod encodings;
 mod export;
 mod fields;
 mod redis;
@@ -290,39 +291,21 @@ fn json_of_every_arrangement_and_exports_of_other_stores() {
 }
 
 #[test]
-fn encodings_and_compression() {
+fn compressed_input() {
     let text = "key,value\nu,Müller\n";
-    let latin: Vec<u8> =
-        text.chars().map(|letter| u8::try_from(u32::from(letter)).unwrap()).collect();
-    let utf16 =
-        |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
-    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(text.as_bytes()).unwrap();
     let gzip = gzip.finish().unwrap();
     let frame = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
     let skippable = |magic: u8| vec![magic, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 7, 7];
-    let rows: &[(&[u8], &[&str], &str)] = &[
-        (text.as_bytes(), &["--encoding", "UTF-8"], ""),
-        (&latin, &[], "warning: line 2 is not UTF-8: read as windows-1252"),
-        (&latin, &["--encoding", "cp1252"], ""),
-        (&little, &[], ""),
-        (&[b"\xff\xfe", &little[..]].concat(), &[], ""),
-        (&[b"\xfe\xff", &big[..]].concat(), &[], ""),
-        // Members of gzip follow each other, as `cat a.gz b.gz` leaves them.
-        (&gzip, &[], ""),
-        (&frame(text), &[], ""),
-        (
-            &[skippable(0x50), frame("key,value\nu,"), skippable(0x50), frame("Müller\n")].concat(),
-            &[],
-            "",
-        ),
-        (&[skippable(0x5f), frame(text), skippable(0x5e)].concat(), &[], ""),
-    ];
-    for (content, words, said) in rows {
-        check(content, words, "u=Müller", said);
+    for content in [
+        gzip,
+        frame(text),
+        [skippable(0x50), frame("key,value\nu,"), skippable(0x50), frame("Müller\n")].concat(),
+        [skippable(0x5f), frame(text), skippable(0x5e)].concat(),
+    ] {
+        check(content, &[], "u=Müller", "");
     }
-    check(b"key,value\nu,\xfc\xff\n", &["--encoding", "bytes"], "u=\u{fffd}\u{fffd}", "");
 }
 
 #[test]
@@ -363,12 +346,6 @@ fn what_cannot_be_stored_is_refused_with_line_cause_and_fix() {
         (b"[{\"key\":\"a\",\"value\":1},\n{\"key\":\"b\"", &[], &["line 2", "cut off"]),
         (b"[{\"key\":\"a\",\"value\":1}\n", &[], &["cut off"]),
         (b"[1, 2]", &[], &["an array; expected an object"]),
-        (
-            b"key,value\na,\xc3\xbc\nb,\xfc\n",
-            &[],
-            &["mixes encodings", "line 2", "line 3", "--encoding"],
-        ),
-        (b"key,value\nb,\xfc\n", &["--encoding", "utf-8"], &["line 2", "UTF-8"]),
         ("key,value\na,Привет, как дела".as_bytes(), &[], &["quote a value"]),
         (b"SET a 1\nHSET b f v\n", &[], &["line 2", "HSET"]),
         (b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$9\r\n1", &[], &["line 1", "cut off"]),

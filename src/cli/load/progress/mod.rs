@@ -52,6 +52,9 @@ pub(super) struct LoadIdentity {
     /// Hash of how it is read: encoding, layout, names.
     #[serde(default)]
     pub(super) manner: String,
+    /// The same hash without `--encoding`, as releases up to 0.1.4 saved it when they detected the encoding.
+    #[serde(skip)]
+    pub(super) manner_detected: String,
 }
 
 /// Size and hash of a file.
@@ -192,7 +195,9 @@ fn compare(found: &RawProgress, ours: &LoadIdentity) -> Start {
         "another keyspace"
     } else if theirs.content != ours.content {
         "other content"
-    } else if theirs.manner != ours.manner || found.version != VERSION {
+    } else if ![&ours.manner, &ours.manner_detected].contains(&&theirs.manner)
+        || found.version != VERSION
+    {
         "the same content read in another way"
     } else {
         return Start::Resumed { rows: found.rows };

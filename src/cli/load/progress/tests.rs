@@ -4,7 +4,8 @@ use crate::cli::exit::{exit_code, message};
 fn identity(content: &[u8]) -> LoadIdentity {
     let content = Fingerprint::of(content).unwrap();
     let (cluster, ca) = ("demo".into(), "one".into());
-    LoadIdentity { cluster, ca, keyspace: "default".into(), content, manner: "csv".into() }
+    let (manner, manner_detected) = ("csv".into(), "detected".into());
+    LoadIdentity { cluster, ca, keyspace: "default".into(), content, manner, manner_detected }
 }
 
 #[test]
@@ -21,6 +22,15 @@ fn a_later_run_begins_where_the_earlier_one_ended() {
     assert_eq!(start, Start::Resumed { rows: 300 });
     progress.finish().unwrap();
     assert!(!path.exists());
+}
+
+#[test]
+fn a_load_with_a_detected_encoding_resumes_with_the_named_one() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let detected = LoadIdentity { manner: "detected".into(), ..identity(b"x") };
+    ProgressFile::begin(file.path(), &detected).unwrap().0.save(5).unwrap();
+    let (_, start) = ProgressFile::begin(file.path(), &identity(b"x")).unwrap();
+    assert_eq!(start, Start::Resumed { rows: 5 });
 }
 
 #[test]
