@@ -7,8 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pulldown_cmark::{Event, LinkType, Tag};
+
 use super::Problem;
-use super::markdown::{anchors, pages, prose};
+use super::markdown::{anchors, events, line_at, pages, parser};
 use crate::repository::{File, Repository};
 
 /// Where the pages are that sources name.
@@ -76,22 +78,29 @@ impl<'a> Targets<'a> {
 }
 
 fn check_page(page: &File, targets: &Targets<'_>) -> Vec<Problem> {
-    let mut problems = Vec::new();
     let is_manual = page.path.starts_with(PAGES) && !page.path.starts_with(DECISIONS);
-    for (number, line) in prose(&page.text) {
-        let spans = line.split('`').skip(1).step_by(2).filter(|_| is_manual);
-        for path in spans.filter(|span| is_path(span) && !targets.has_end(span)) {
-            let text = format!("there is no `{path}`: correct or remove it");
-            problems.push(Problem::new(&page.path, number, text));
+    let check_link = |target: &str| {
+        let what = what_is_missing(&page.path, target, targets)?;
+        Some(format!("the link `{target}` leads to no {what}: correct or remove it"))
+    };
+    let check_event = |event| match event {
+        Event::Code(path) if is_manual && is_path(&path) && !targets.has_end(&path) => {
+            Some(format!("there is no `{path}`: correct or remove it"))
         }
-        for target in links(&without_code_spans(line)) {
-            if let Some(what) = what_is_missing(&page.path, &target, targets) {
-                let text = format!("the link `{target}` leads to no {what}: correct or remove it");
-                problems.push(Problem::new(&page.path, number, text));
-            }
-        }
-    }
-    problems
+        Event::Start(
+            Tag::Link { link_type: LinkType::Inline, dest_url, .. }
+            | Tag::Image { link_type: LinkType::Inline, dest_url, .. },
+        ) => check_link(&dest_url),
+        _ => None,
+    };
+    let parser = parser(&page.text);
+    let definitions = parser.reference_definitions().iter();
+    let found: BTreeSet<(usize, String)> = definitions
+        .filter_map(|(_, link)| Some((link.span.start, check_link(&link.dest)?)))
+        .chain(events(&page.text).filter_map(|(offset, event)| Some((offset, check_event(event)?))))
+        .collect();
+    let problem = |(offset, text)| Problem::new(&page.path, line_at(&page.text, offset), text);
+    found.into_iter().map(problem).collect()
 }
 
 fn what_is_missing(page: &str, target: &str, targets: &Targets<'_>) -> Option<&'static str> {
@@ -134,19 +143,6 @@ fn check_source(source: &File, targets: &Targets<'_>) -> Vec<Problem> {
 fn is_path(span: &str) -> bool {
     let begins = FOLDERS.iter().any(|folder| span.starts_with(folder));
     (begins || span.ends_with(SOURCE)) && !span.contains([' ', '*', '{'])
-}
-
-fn without_code_spans(line: &str) -> String {
-    line.split('`').step_by(2).collect::<Vec<_>>().join("`")
-}
-
-/// The targets of inline links and images, and of a link definition.
-fn links(line: &str) -> Vec<String> {
-    let inline = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    let definition =
-        line.starts_with('[').then(|| line.split_once("]: ")).flatten().map(|(_, target)| target);
-    let targets = inline.chain(definition).filter_map(|target| target.split_whitespace().next());
-    targets.map(|target| target.trim_matches(['<', '>']).to_owned()).collect()
 }
 
 /// The path that the relative `path` names from `page`.

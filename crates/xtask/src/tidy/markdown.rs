@@ -1,8 +1,10 @@
 //! Markdown pages: one title each, and how their text is read.
 //!
-//! [`prose`] gives the lines outside fenced code blocks, [`anchors`] the names under which a page's headings can be linked.
+//! [`events`] parses a page, and [`anchors`] gives the names under which a page's headings can be linked.
 
 use std::collections::BTreeSet;
+
+use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
 use super::Problem;
 use crate::repository::{File, Repository};
@@ -17,9 +19,11 @@ pub(super) fn pages(repository: &Repository) -> impl Iterator<Item = &File> {
 }
 
 fn check_title(page: &File) -> Option<Problem> {
-    let titles: Vec<usize> = prose(&page.text)
-        .filter(|(_, line)| line.starts_with("# "))
-        .map(|(number, _)| number)
+    let titles: Vec<usize> = events(&page.text)
+        .filter(|(_, event)| {
+            matches!(event, Event::Start(Tag::Heading { level: HeadingLevel::H1, .. }))
+        })
+        .map(|(offset, _)| line_at(&page.text, offset))
         .collect();
     match titles.as_slice() {
         [_] => None,
@@ -32,24 +36,19 @@ fn check_title(page: &File) -> Option<Problem> {
     }
 }
 
-/// The lines outside fenced code blocks, counted from 1.
-pub(super) fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let mut fence: Option<&str> = None;
-    text.lines().enumerate().filter_map(move |(index, line)| {
-        let mark = ["```", "~~~"].into_iter().find(|mark| line.trim_start().starts_with(mark));
-        match (mark, fence) {
-            (Some(_), None) => {
-                fence = mark;
-                None
-            }
-            (Some(mark), Some(open)) if mark == open => {
-                fence = None;
-                None
-            }
-            (_, Some(_)) => None,
-            (None, None) => Some((index + 1, line)),
-        }
-    })
+/// Parses CommonMark with tables.
+pub(super) fn parser(text: &str) -> Parser<'_> {
+    Parser::new_ext(text, Options::ENABLE_TABLES)
+}
+
+/// The elements of a page, with their offsets.
+pub(super) fn events(text: &str) -> impl Iterator<Item = (usize, Event<'_>)> {
+    parser(text).into_offset_iter().map(|(event, range)| (range.start, event))
+}
+
+/// The line of the byte at `offset`, counted from 1.
+pub(super) fn line_at(text: &str, offset: usize) -> usize {
+    text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
 }
 
 /// The anchors of a page's headings, as GitHub makes them: `## What is wrong now` is `what-is-wrong-now`.
@@ -57,12 +56,16 @@ pub(super) fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
 /// A heading that repeats an earlier one gets a number behind it, from 1.
 pub(super) fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
-    for (_, line) in prose(text) {
-        let heading = line.trim_start_matches('#');
-        if heading.len() == line.len() || !heading.starts_with(' ') {
-            continue;
-        }
-        let anchor = anchor(heading.trim());
+    let mut events = parser(text);
+    while events.any(|event| matches!(event, Event::Start(Tag::Heading { .. }))) {
+        let heading =
+            events.by_ref().take_while(|event| !matches!(event, Event::End(TagEnd::Heading(_))));
+        let anchor: String = heading
+            .filter_map(|event| match event {
+                Event::Text(text) | Event::Code(text) => Some(slug(&text)),
+                _ => None,
+            })
+            .collect();
         let numbered = (1..).map(|number| format!("{anchor}-{number}"));
         let free = std::iter::once(anchor.clone()).chain(numbered).find(|a| !anchors.contains(a));
         anchors.extend(free);
@@ -70,12 +73,8 @@ pub(super) fn anchors(text: &str) -> BTreeSet<String> {
     anchors
 }
 
-/// Lower case, a hyphen for each space, and no punctuation. Of a link only its text counts.
-fn anchor(heading: &str) -> String {
-    let mut text = String::new();
-    for (index, part) in heading.split("](").enumerate() {
-        text.push_str(if index == 0 { part } else { part.split_once(')').map_or("", |(_, p)| p) });
-    }
+/// Lower case, a hyphen for each space, and no punctuation.
+fn slug(text: &str) -> String {
     let kept = text.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect()
 }

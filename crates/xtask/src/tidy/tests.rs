@@ -222,7 +222,7 @@ fn pages_have_one_title() {
 #[test]
 fn relative_links_lead_somewhere() {
     let text = "# T\n[a](docs/A.md#part-1) ![b](img/b.svg \"t\") [c](https://example.org/c) [d](#t) [f](docs)\n\
-                [g](docs/gone.md) `[h](gone)`\n[i]: gone.md\n[j](#gone) [k](docs/A.md#gone)\n";
+                [g](docs/gone.md) `[h](gone)`\n\n[i]: gone.md\n[j](#gone) [k](docs/A.md#gone)\n";
     let files = [
         ("README.md", text),
         ("docs/A.md", "# A\n[up](../README.md) [no](README.md)\n## Part\n## Part\n"),
@@ -231,9 +231,9 @@ fn relative_links_lead_somewhere() {
     ];
     let expected = [
         "README.md:3",
-        "README.md:4",
         "README.md:5",
-        "README.md:5",
+        "README.md:6",
+        "README.md:6",
         "docs/A.md:2",
         "tool/page.md:2",
     ];
