@@ -188,11 +188,8 @@ pub(crate) fn export(name: &str, value: &str) -> String {
 
 /// `text` as one word of a POSIX shell.
 pub(crate) fn quoted(text: &str) -> String {
-    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:,@".contains(&byte)) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    let word = shlex::Quoter::new().allow_nul(true).quote(text);
+    word.expect("only a zero byte is an error").into_owned()
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Formats values, durations and timestamps for messages and JSON documents.
 
-use std::fmt::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_format::escape;
@@ -35,16 +34,10 @@ pub fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
 /// A value as a table shows it: text up to a length, anything else as the beginning of its bytes.
 pub fn brief(value: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(value) else {
-        let head = value.iter().take(VALUE_HEX_BYTES_MAX);
-        let mut out = String::from("0x");
-        for byte in head {
-            // Writing to a string cannot fail.
-            let _ = write!(out, "{byte:02x}");
-        }
-        if value.len() > VALUE_HEX_BYTES_MAX {
-            out.push('…');
-        }
-        return out;
+        return match value.split_at_checked(VALUE_HEX_BYTES_MAX) {
+            Some((head, [_, ..])) => format!("0x{}…", hex::encode(head)),
+            _ => format!("0x{}", hex::encode(value)),
+        };
     };
     let text = escape(text);
     if text.chars().count() <= VALUE_CHARS_MAX {

@@ -14,8 +14,7 @@ pub struct Password(String);
 impl Password {
     /// Generates a password with 256 random bits. It needs no quoting in URLs or shells.
     pub fn generate() -> Self {
-        let digits = atoll_quic::random_secret().map(|byte| format!("{byte:02x}"));
-        Self(format!("{PREFIX}{}", digits.concat()))
+        Self(format!("{PREFIX}{}", hex::encode(atoll_quic::random_secret())))
     }
 
     /// Returns the hash that the cluster stores for the password `text`.

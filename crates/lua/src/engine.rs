@@ -42,11 +42,6 @@ pub fn sha1(text: &[u8]) -> [u8; 20] {
     digest(&SHA1_FOR_LEGACY_USE_ONLY, text).as_ref().try_into().unwrap_or_default()
 }
 
-/// `bytes` in lower-case hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 impl LuaEngine {
     /// An engine that measures its time limit with `clock`.
     pub fn new(clock: impl Fn() -> MonoTime + Send + Sync + 'static) -> Self {
@@ -147,7 +142,7 @@ fn execute(
     })?;
     Ok(match replies::reply(&result, &mut Allowance::new(), 0)? {
         Reply::Error(text) if !is_ok => {
-            Reply::Error(format!("{text} script: {}", hex(&sha1(&script.source))))
+            Reply::Error(format!("{text} script: {}", hex::encode(sha1(&script.source))))
         }
         reply => reply,
     })
@@ -165,7 +160,7 @@ fn host_functions(lua: &Lua) -> mlua::Result<Table> {
         (
             "sha1hex",
             lua.create_function(|lua, text: LuaString| {
-                Fuel::spend(lua, 1).map(|()| hex(&sha1(&text.as_bytes())))
+                Fuel::spend(lua, 1).map(|()| hex::encode(sha1(&text.as_bytes())))
             })?,
         ),
     ])?;

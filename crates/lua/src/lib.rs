@@ -19,4 +19,4 @@ mod fuel;
 #[cfg(test)]
 mod tests;
 
-pub use engine::{LuaEngine, SOURCE_BYTES_MAX, hex, sha1};
+pub use engine::{LuaEngine, SOURCE_BYTES_MAX, sha1};

@@ -182,13 +182,9 @@ fn show(record: &Record) -> String {
 
 /// `text` as one argument of a shell command. Control characters are escaped, so that they do not reach the terminal.
 fn shell_word(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || ",_-.".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else if text.contains(char::is_control) {
-        format!("{text:?}")
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
+    match shlex::try_quote(text) {
+        Ok(word) if !text.contains(char::is_control) => word.into_owned(),
+        _ => format!("{text:?}"),
     }
 }
 
@@ -210,8 +206,8 @@ fn no_header(first: &Record, options: &LoadOptions) -> Stop {
         ),
         _ => "add a header such as `key,value`, or pass --format".to_owned(),
     };
-    let columns: Vec<&str> = options.key_names().chain(options.value_name()).collect();
-    let columns = shell_word(&columns.join(","));
+    let columns: Vec<_> = options.key_names().chain(options.value_name()).map(shell_word).collect();
+    let columns = columns.join(",");
     let headless = format!(
         "if the file has no header, list its columns in order, such as --columns {columns}"
     );

@@ -251,7 +251,7 @@ impl FieldEncoding {
             Self::Text => Ok(field),
             Self::Hex => {
                 let digits = field.strip_prefix(b"\\x").or(field.strip_prefix(b"0x"));
-                digits.unwrap_or(&field).chunks(2).map(hex_byte).collect::<Option<_>>().ok_or("hex")
+                hex::decode(digits.unwrap_or(&field)).map(Bytes::from).map_err(|_| "hex")
             }
             Self::Base64 => {
                 // PostgreSQL and MIME encoders wrap lines.
@@ -261,12 +261,6 @@ impl FieldEncoding {
             }
         }
     }
-}
-
-/// The value of exactly two hexadecimal digits.
-pub(crate) fn hex_byte(digits: &[u8]) -> Option<u8> {
-    let [high, low] = *digits else { return None };
-    u8::try_from(char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?).ok()
 }
 
 /// The position of `wanted` in `names`: an exact match, falling back to a unique match that ignores case and padding.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use atoll_client::{Client, Role};
-use atoll_node::control::pki::issue::{self, PemCertificate, Revocation, hex, rfc3339};
+use atoll_node::control::pki::issue::{self, PemCertificate, Revocation, rfc3339};
 use atoll_node::runtime::env::Env;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::time::WallTime;
@@ -122,8 +122,8 @@ pub(super) async fn revoked(args: RevokedArgs, console: &mut Console) -> Result<
     let entries = revoked.lists().iter().flat_map(|list| list.serials());
     let entries: BTreeMap<&Vec<u8>, &WallTime> = entries.collect();
     let rows = entries.into_iter().map(|(serial, since)| RevokedJson {
-        certificate: names.get(&hex(serial)).cloned(),
-        serial: hex(serial),
+        certificate: names.get(&hex::encode(serial)).cloned(),
+        serial: hex::encode(serial),
         since: rfc3339(*since),
     });
     if args.reach.output.output == ReportFormat::Json {
@@ -203,11 +203,8 @@ fn serial(text: &str) -> Result<Serial, String> {
     let digits: String = text.chars().filter(|digit| *digit != ':').collect();
     let digits = digits.strip_prefix("0x").unwrap_or(&digits).trim_start_matches('0');
     let digits = format!("{}{digits}", if digits.len().is_multiple_of(2) { "" } else { "0" });
-    let byte =
-        |at: usize| digits.get(at..at + 2).and_then(|pair| u8::from_str_radix(pair, 16).ok());
-    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-    match bytes {
-        Some(bytes) if (1..=20).contains(&bytes.len()) => Ok(Serial(bytes)),
+    match hex::decode(digits) {
+        Ok(bytes) if (1..=20).contains(&bytes.len()) => Ok(Serial(bytes)),
         _ => {
             Err("write 1 to 40 hexadecimal digits, as `atoll cert show FILE` prints them"
                 .to_owned())

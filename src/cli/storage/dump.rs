@@ -104,7 +104,7 @@ fn line(item: &Item) -> String {
             Field::Number(number) => write!(line, " {name}={number}"),
             Field::Digest(digest) => write!(line, " {name}={digest:016x}"),
             Field::Text(text) => write!(line, " {name}=\"{text}\""),
-            Field::Key(key) => write!(line, " {name}={} \"{}\"", hex(key), printable(key)),
+            Field::Key(key) => write!(line, " {name}={} \"{}\"", hex::encode(key), printable(key)),
         };
     }
     line
@@ -119,20 +119,11 @@ fn json(item: &Item) -> Value {
             Field::Number(number) => Value::from(*number),
             Field::Digest(digest) => Value::from(format!("{digest:016x}")),
             Field::Text(text) => Value::from(text.as_str()),
-            Field::Key(key) => json!({ "hex": hex(key), "text": printable(key) }),
+            Field::Key(key) => json!({ "hex": hex::encode(key), "text": printable(key) }),
         };
         object.insert((*name).to_owned(), value);
     }
     Value::Object(object)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(out, "{byte:02x}");
-    }
-    out
 }
 
 /// The letters of a key as they are, everything else as dots.

@@ -13,18 +13,14 @@ pub struct Key(hmac::Key);
 impl Key {
     /// The content of a new key file: 64 random hexadecimal digits and a newline.
     pub fn generate() -> String {
-        random().map(|byte| format!("{byte:02x}")).concat() + "\n"
+        hex::encode(random()) + "\n"
     }
 
     /// Reads a key file. White space and a byte order mark are ignored.
     pub fn parse(text: &str) -> Option<Self> {
-        let digits =
-            text.trim_start_matches('\u{feff}').chars().filter(|digit| !digit.is_whitespace());
-        let digits: Vec<u8> =
-            digits.map(|digit| digit.to_digit(16)?.try_into().ok()).collect::<Option<_>>()?;
-        let bytes: Vec<u8> =
-            digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect();
-        (digits.len() == 2 * KEY_BYTES).then(|| Self(hmac::Key::new(hmac::HMAC_SHA256, &bytes)))
+        let digits = text.trim_start_matches('\u{feff}').replace(char::is_whitespace, "");
+        let bytes = hex::decode(digits).ok().filter(|bytes| bytes.len() == KEY_BYTES)?;
+        Some(Self(hmac::Key::new(hmac::HMAC_SHA256, &bytes)))
     }
 
     /// A public fingerprint, which tells a wrong key from a damaged object.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use atoll_lua::{SOURCE_BYTES_MAX, hex, sha1};
+use atoll_lua::{SOURCE_BYTES_MAX, sha1};
 use atoll_node::request::coordinator::ScriptId;
 use atoll_node::telemetry::audit::{Action, Outcome};
 use atoll_protocol::redis::{Call, NoScripts, Script, Step};
@@ -85,7 +85,7 @@ pub(super) fn script(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
                     .await?;
                 let id = sha1(&source);
                 service.share_script(Some(id), source).await;
-                Ok(Reply::text(hex(&id)))
+                Ok(Reply::text(hex::encode(id)))
             })
         }
         (b"flush", mode) => {
@@ -135,8 +135,5 @@ fn split_keys<'a>(count: &[u8], rest: &'a [Bytes]) -> Result<(&'a [Bytes], &'a [
 }
 
 fn cached(context: &Context, sha: &[u8]) -> Option<Bytes> {
-    let (pairs, []) = sha.as_chunks::<2>() else { return None };
-    let bytes: Option<Vec<u8>> =
-        pairs.iter().map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect();
-    context.backend.service.scripts().cached(&ScriptId::try_from(bytes?).ok()?)
+    context.backend.service.scripts().cached(&ScriptId::try_from(hex::decode(sha).ok()?).ok()?)
 }

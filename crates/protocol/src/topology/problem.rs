@@ -77,7 +77,7 @@ pub(crate) fn did_you_mean<'a>(
     let tolerated = text.chars().count().div_ceil(3);
     known
         .into_iter()
-        .map(|name| (edit_distance(text, name), name))
+        .map(|name| (strsim::levenshtein(text, name), name))
         .filter(|(distance, _)| *distance <= tolerated)
         .min()
         .map(|(_, name)| name)
@@ -97,25 +97,4 @@ pub(crate) fn fix_for_unknown<'a>(
     } else {
         format!("use one of {}, or add it", known.join(", "))
     }
-}
-
-/// Levenshtein distance: letters to insert, delete or replace. Names are short, so quadratic time is acceptable.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().take(64).collect();
-    let mut costs: Vec<usize> = (0..=b.len()).collect();
-    for (row, letter) in a.chars().take(64).enumerate() {
-        let mut diagonal = row;
-        let mut left = row + 1;
-        for (cost, other) in costs.iter_mut().skip(1).zip(&b) {
-            let above = *cost;
-            let replaced = diagonal + usize::from(letter != *other);
-            diagonal = above;
-            *cost = replaced.min(above + 1).min(left + 1);
-            left = *cost;
-        }
-        if let Some(first) = costs.first_mut() {
-            *first = row + 1;
-        }
-    }
-    costs.last().copied().unwrap_or(0)
 }

@@ -7,6 +7,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
 
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{CellBody, Ledger};
@@ -27,9 +29,6 @@ const LOW_BITS: u32 = 62;
 
 /// The number of random bits between the version and the variant.
 const HIGH_BITS: u32 = 12;
-
-/// The number of hexadecimal digits in each group of the text form.
-const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 
 /// How far a client's clock may be ahead while the purge frontier is in the future. IDs from further ahead may date from the
 /// period of the wrong clock.
@@ -146,9 +145,7 @@ impl RequestId {
 
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = format!("{:032x}", self.0);
-        let mut digits = text.chars();
-        f.write_str(&GROUPS.map(|count| String::from_iter(digits.by_ref().take(count))).join("-"))
+        write!(f, "{}", Uuid::from_u128(self.0))
     }
 }
 
@@ -156,8 +153,7 @@ impl FromStr for RequestId {
     type Err = RequestIdError;
 
     fn from_str(text: &str) -> Result<Self, RequestIdError> {
-        let id: Option<Self> = u128::from_str_radix(&text.replace('-', ""), 16).ok().map(Self);
-        id.filter(|id| id.0 & MARKER_MASK == MARKER && id.to_string().eq_ignore_ascii_case(text))
-            .ok_or(RequestIdError)
+        let id = text.parse::<Hyphenated>().map_err(|_| RequestIdError)?.into_uuid().as_u128();
+        (id & MARKER_MASK == MARKER).then_some(Self(id)).ok_or(RequestIdError)
     }
 }

@@ -249,13 +249,9 @@ fn date(content: &RawValue) -> Option<String> {
 /// The bytes of a BSON binary, or the usual text of a UUID (subtype 4).
 fn binary(base64: &RawValue, subtype: &RawValue) -> Result<Cow<'static, [u8]>, String> {
     let bytes = decoded(base64)?;
-    let ("04" | "4", Ok(uuid)) = (subtype.get().trim_matches('"'), <[u8; 16]>::try_from(&*bytes))
+    let ("04" | "4", Ok(uuid)) = (subtype.get().trim_matches('"'), uuid::Uuid::from_slice(&bytes))
     else {
         return Ok(bytes);
     };
-    let mut text = format!("{:032x}", u128::from_be_bytes(uuid));
-    for at in [20, 16, 12, 8] {
-        text.insert(at, '-');
-    }
-    Ok(text.into_bytes().into())
+    Ok(uuid.to_string().into_bytes().into())
 }

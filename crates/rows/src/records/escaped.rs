@@ -12,7 +12,6 @@ use std::io::BufRead;
 use super::{Dialect, Quoting, Record};
 use crate::error::Stop;
 use crate::lines::Lines;
-use crate::options::hex_byte;
 
 /// Prefixes of the warnings that cqlsh prints to standard output, above the rows.
 const CQLSH_WARNINGS: [&str; 4] = [
@@ -125,7 +124,7 @@ fn cqlsh_escape(bytes: &mut std::slice::Iter<'_, u8>, text: &mut Vec<u8>) -> Opt
         b'r' => '\r',
         b't' => '\t',
         // A code point, not a byte.
-        b'x' => char::from(hex_byte(&[*bytes.next()?, *bytes.next()?])?),
+        b'x' => char::from(*hex::decode([*bytes.next()?, *bytes.next()?]).ok()?.first()?),
         _ => return None,
     };
     text.extend_from_slice(letter.encode_utf8(&mut [0; 2]).as_bytes());

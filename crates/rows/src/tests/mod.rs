@@ -313,7 +313,7 @@ fn what_cannot_be_stored_is_refused_with_line_cause_and_fix() {
     let long = format!("key,value\na,{}\n", "v".repeat(10_240));
     let rows: &[(&[u8], &[&str], &[&str])] = &[
         (b"id,name\na,1\n", &[], &["line 1 is `id,name`", "--key-field id ", "--columns"]),
-        (b"$id,it's\na,1\n", &[], &["--key-field '$id' ", r"--value-field 'it'\''s' "]),
+        (b"$id,it's\na,1\n", &[], &["--key-field '$id' ", r#"--value-field "it's" "#]),
         (
             b"key,value\na\nb,1,2\n,x\n",
             &[],

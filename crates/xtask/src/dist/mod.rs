@@ -206,7 +206,7 @@ pub(crate) fn stdout_of(command: &mut Command) -> io::Result<String> {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// Adds to an error what was done with which file.

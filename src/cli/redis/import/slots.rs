@@ -15,9 +15,6 @@ const PIPELINE_PROBES: usize = 1_024;
 
 const PROBE_PREFIX: &[u8] = b"atoll-slot-probe:";
 
-/// The polynomial of CRC-16/XMODEM, which maps keys to slots.
-const POLYNOMIAL: u16 = 0x1021;
-
 /// A hash slot, represented by the suffix of a key in it.
 #[derive(Clone, Copy)]
 pub(super) struct Slot([u8; 2]);
@@ -35,9 +32,8 @@ pub(super) enum State {
 impl Slot {
     pub(super) fn all() -> Vec<Self> {
         // The suffixes of two bytes yield every checksum, and are too short for a hash tag.
-        let prefix = crc16(0, PROBE_PREFIX);
         let suffixes = (0..=u16::MAX).map(u16::to_be_bytes);
-        suffixes.filter(|suffix| crc16(prefix, suffix) < SLOTS).map(Self).collect()
+        suffixes.filter(|suffix| checksum(*suffix) < SLOTS).map(Self).collect()
     }
 }
 
@@ -106,9 +102,9 @@ pub(super) async fn epoch(source: &mut Source) -> io::Result<Option<String>> {
     Ok(info.lines().find_map(|line| line.strip_prefix("cluster_my_epoch:")).map(str::to_owned))
 }
 
-fn crc16(start: u16, bytes: &[u8]) -> u16 {
-    let shift = |crc: u16, _| (crc << 1) ^ ((crc >> 15) * POLYNOMIAL);
-    bytes.iter().fold(start, |crc, byte| (0..8).fold(crc ^ (u16::from(*byte) << 8), shift))
+/// The checksum of a probe's key. Its slot is the checksum modulo the number of slots.
+fn checksum(suffix: [u8; 2]) -> u16 {
+    crc16::State::<crc16::XMODEM>::calculate(&[PROBE_PREFIX, &suffix].concat())
 }
 
 #[cfg(test)]
@@ -117,8 +113,8 @@ mod tests {
 
     #[test]
     fn every_slot_has_one_probe() {
-        assert_eq!(crc16(0, b"123456789"), 0x31C3, "the check value of CRC-16/XMODEM");
-        let number = |Slot(suffix)| crc16(0, &[PROBE_PREFIX, &suffix].concat()) % SLOTS;
+        assert_eq!(checksum(*b"ab"), 0x8784, "CRC-16/XMODEM of `atoll-slot-probe:ab`");
+        let number = |Slot(suffix)| checksum(suffix) % SLOTS;
         let mut numbers: Vec<_> = Slot::all().into_iter().map(number).collect();
         numbers.sort_unstable();
         assert!(numbers.into_iter().eq(0..SLOTS));

@@ -53,7 +53,6 @@ pub use bundle::PemCertificate;
 pub(crate) use bundle::hosts_of;
 pub use missing::{Present, issue_missing};
 pub use revoke::{Revocation, read_revoked, revoke, write_revoked};
-pub use show::hex;
 pub use show::{CertificateKind, CertificateSummary, show};
 pub use sign::{
     PemPair, cluster_of, create_ca, create_gateway_ca, issue, issue_for_gateway, reissue,

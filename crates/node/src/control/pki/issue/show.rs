@@ -140,9 +140,9 @@ fn summarize(parsed: &X509Certificate<'_>, der: &[u8]) -> CertificateSummary {
         issuer: parsed.issuer().to_string(),
         not_before: wall(parsed.validity().not_before),
         not_after: wall(parsed.validity().not_after),
-        serial: hex(&parsed.serial.to_bytes_be()),
+        serial: hex::encode(parsed.serial.to_bytes_be()),
         revoked: None,
-        fingerprint: hex(&fingerprint(der)),
+        fingerprint: hex::encode(fingerprint(der)),
     }
 }
 
@@ -164,11 +164,6 @@ pub(super) fn revoked_beside(path: &Path) -> Result<Revoked, CertError> {
     };
     Revoked::from_pem(&pem)
         .map_err(|problem| CertError::Content { path: path.clone(), problem: problem.to_string() })
-}
-
-/// Bytes as hexadecimal digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn as_rfc3339_if_any<S: Serializer>(time: &Option<WallTime>, to: S) -> Result<S::Ok, S::Error> {

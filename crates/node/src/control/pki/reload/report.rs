@@ -5,14 +5,14 @@ use atoll_quic::{fingerprint, issuer_of};
 use rustls_pki_types::CertificateDer;
 
 use super::{CLIENTS_MAX, Certificates};
-use crate::control::pki::issue::{hex, hosts_of};
+use crate::control::pki::issue::hosts_of;
 
 impl Certificates {
     /// The certificates that are loaded, which may differ from the files.
     pub(crate) fn report(&self) -> NodeCertificates {
         let own = self.inner.own.lock().clone();
         let mut report = NodeCertificates::default();
-        report.trusted = own.ca_certificates().map(|root| hex(&fingerprint(root))).collect();
+        report.trusted = own.ca_certificates().map(|root| hex::encode(fingerprint(root))).collect();
         report.issuer = own.issuer();
         report.gateway = self.inner.gateway.lock().clone();
         for (issuer, clients) in self.inner.endpoint.clients_by_issuer() {

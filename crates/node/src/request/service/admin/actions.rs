@@ -24,7 +24,6 @@ use super::action_details::{
 };
 use super::catalog::CATALOG_ACTION;
 use crate::cluster::state::View;
-use crate::control::pki::issue::hex;
 use crate::request::reports::Report;
 use crate::telemetry::audit::Action;
 
@@ -237,7 +236,7 @@ fn serials(pem: &str) -> String {
     let revoked: Revoked = Revoked::from_pem(pem.as_bytes()).unwrap_or_default();
     let mut serials: Vec<_> = revoked.lists().iter().flat_map(|list| list.serials()).collect();
     sort::by_key(&mut serials, |(_, since)| Reverse(**since));
-    serials.into_iter().map(|(serial, _)| hex(serial)).collect::<Vec<_>>().join(",")
+    serials.into_iter().map(|(serial, _)| hex::encode(serial)).collect::<Vec<_>>().join(",")
 }
 
 fn joined<'a>(names: impl IntoIterator<Item = &'a Name>) -> String {
