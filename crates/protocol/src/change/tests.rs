@@ -198,7 +198,7 @@ fn after_finalization_a_lost_majority_stays_on_record() {
     cluster.assert_repeating_changes_nothing(&remove("eu-3", Removal::Lost));
     assert_eq!((cluster.topology.losses().len(), cluster.topology.lost_majorities().len()), (0, 1));
     let document = cluster.topology.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("lost-majority.hex").trim());
     assert_eq!(cluster.make(&Change::AcknowledgeLoss).unwrap(), ["loss-acknowledged"]);
     assert_eq!(cluster.topology.lost_majorities(), []);
@@ -359,7 +359,7 @@ fn golden_bytes_of_a_document_with_intents() {
     assert!(cluster.topology.to_document().unwrap()[0] < 5, "it is written only when it is needed");
     cluster.make(&Change::RemoveDc { dc: name("us"), removal: Removal::LostWithData }).unwrap();
     let document = cluster.topology.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());
     for length in 0..document.len() {
         assert!(Topology::from_document(&document[..length]).is_err(), "{length} bytes");
@@ -458,7 +458,7 @@ fn a_restored_keyspace_gets_its_number_back_if_it_is_free() {
 fn golden_bytes_of_a_document_with_databases() {
     let topology = with_database().topology;
     let document = topology.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("databases.hex").trim());
     for released in [topology.to_client_document(), topology.to_operator_document()] {
         assert!(released.unwrap()[0] <= 2, "released clients read it");

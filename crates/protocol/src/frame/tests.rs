@@ -56,7 +56,7 @@ fn golden_bytes() {
         "76616c756521",     // payload
     ];
     let bytes = encoded(&frame(Some(Duration::from_micros(2))));
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     assert_eq!(hex, expected.concat());
 }
 

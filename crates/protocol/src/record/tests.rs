@@ -490,10 +490,6 @@ fn what_covers_nothing_is_sent() {
     assert!(!siblings.is_covered_by(&lww.version()));
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 // format: record v1
 #[test]
 fn golden_bytes() {
@@ -526,7 +522,7 @@ fn golden_bytes() {
         "01000000",
         "78", // value "x"
     ];
-    assert_eq!(hex(&sample().encode()), siblings.concat());
+    assert_eq!(hex::encode(sample().encode()), siblings.concat());
     let lww = [
         "01",
         "01",
@@ -541,8 +537,11 @@ fn golden_bytes() {
         "01000000",
         "79",
     ];
-    assert_eq!(hex(&put(Conflict::Lww, &[(dot(1, 3), value(8, "y"))]).encode()), lww.concat());
-    assert_eq!(hex(&Record::empty(Conflict::Siblings).encode()), "01000000");
+    assert_eq!(
+        hex::encode(put(Conflict::Lww, &[(dot(1, 3), value(8, "y"))]).encode()),
+        lww.concat()
+    );
+    assert_eq!(hex::encode(Record::empty(Conflict::Siblings).encode()), "01000000");
     assert_eq!(
         sample().digest(),
         0x50c7e62dd3d9992f15589349feb24e05,

@@ -89,13 +89,11 @@ fn golden_bytes() {
     let mut past = SessionPast::default();
     let seen = context(TOKEN, 0x1122, &[(0xaa, 3)]);
     past.note(&name("ks"), &Bytes::from_static(b"k"), (&seen, Conflict::Siblings));
-    let hex = past.encode().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let context = seen.encode().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = hex::encode(past.encode());
+    let context = hex::encode(seen.encode());
     let body = format!("0101000000026b7301006b27000000{context}");
-    let bytes: Vec<u8> = (0..body.len() / 2)
-        .map(|at| u8::from_str_radix(&body[2 * at..2 * at + 2], 16).unwrap())
-        .collect();
-    let sum: String = xxh3_64(&bytes).to_le_bytes().iter().map(|b| format!("{b:02x}")).collect();
+    let bytes = hex::decode(&body).unwrap();
+    let sum = hex::encode(xxh3_64(&bytes).to_le_bytes());
     assert_eq!(hex, body + &sum);
 }
 

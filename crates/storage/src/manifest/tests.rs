@@ -129,21 +129,21 @@ fn only_an_edit_with_a_quarantine_has_version_3() {
     let ranges = vec![KeyRange { first: "fig".into(), last: "kiwi".into() }];
     edit.quarantines.push(Quarantine { file_id: 5, ranges, tags: KeyTags::new(8, [9]) });
     let bytes = Bytes::from(edit.encode());
-    assert_eq!(hex(&bytes), include_str!("edit-3.hex").trim());
+    assert_eq!(hex::encode(&bytes), include_str!("edit-3.hex").trim());
     assert_eq!(Edit::decode(&bytes), Some(edit));
     assert!((0..bytes.len()).all(|cut| Edit::decode(&bytes.slice(..cut)).is_none()));
 }
 
 #[test]
 fn golden_bytes() {
-    assert_eq!(hex(&log::golden::header(7)), GOLDEN_HEADER);
+    assert_eq!(hex::encode(log::golden::header(7)), GOLDEN_HEADER);
     let mut edit = edit(&[5], vec![record(5, 0, Some("lemon")), record(6, 1, None)], 7);
     let (start, end) = (Bytes::from_static(b"fig"), Bytes::from_static(b"kiwi"));
     edit.drops.push(DroppedRange { id: 6, start, end, sequence: 300 });
     edit.retires.push(4);
     assert_eq!(Edit::decode(&Bytes::from(edit.encode())), Some(edit.clone()));
-    assert_eq!(hex(&log::golden::record(7, 24, 0, &edit.encode())), GOLDEN_RECORD);
-    assert_eq!(hex(&current::encode(0x0102)), GOLDEN_CURRENT);
+    assert_eq!(hex::encode(log::golden::record(7, 24, 0, &edit.encode())), GOLDEN_RECORD);
+    assert_eq!(hex::encode(current::encode(0x0102)), GOLDEN_CURRENT);
     assert_eq!(current::decode(&current::encode(0x0102)), Some(0x0102));
 }
 
@@ -155,10 +155,6 @@ const GOLDEN_RECORD: &str = "\
     70706c650470656172000106ac0203666967046b6977690104";
 
 const GOLDEN_CURRENT: &str = "41544f4c4c4355520100000002010000000000007b95940f";
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 #[test]
 fn a_store_of_format_1_is_refused_by_name() {

@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let encoded = encode(&[KeyHash::of(b"key"), KeyHash::of(b"")], 10);
-        let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&encoded);
         assert_eq!(hex, GOLDEN);
     }
 

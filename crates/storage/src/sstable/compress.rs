@@ -163,8 +163,7 @@ mod tests {
     const ZSTD: &str = "f000000028b52ffd20f06d00003061746f6c6c200100e750a508";
 
     fn unhex(hex: &str) -> Vec<u8> {
-        let digit = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        (0..hex.len()).step_by(2).map(digit).collect()
+        hex::decode(hex).unwrap()
     }
 
     #[test]
@@ -173,7 +172,7 @@ mod tests {
         for (compression, hex) in [(Compression::Lz4, LZ4), (Compression::Zstd, ZSTD)] {
             let mut compressor = Compressor::new(compression);
             let (_, stored) = compressor.compress(&text);
-            let now: String = stored.iter().map(|byte| format!("{byte:02x}")).collect();
+            let now = hex::encode(&stored);
             let raw = decompress(compression, Bytes::from(unhex(hex)));
             assert_eq!(raw.as_ref(), Some(&text), "{compression:?}, today: {now}");
         }

@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let encoded = FOOTER.encode();
-        let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&encoded);
         assert_eq!(hex, GOLDEN);
         assert_eq!(Footer::decode(&encoded, 7, FOOTER.end()), Ok(FOOTER));
         assert!(Footer::decode(&encoded, 8, FOOTER.end()).is_err());

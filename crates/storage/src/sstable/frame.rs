@@ -143,7 +143,7 @@ mod tests {
     fn golden_bytes() {
         let mut out = Vec::new();
         let bytes = seal(&mut out, b"payload", Compression::None, BlockKind::Data, SEED);
-        let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&out);
         assert_eq!((bytes, hex.as_str()), (7 + TRAILER_BYTES, "7061796c6f6164010076815995"));
         let opened = open(Bytes::from(out), BlockKind::Data, SEED);
         assert_eq!(opened, Ok(Bytes::from_static(b"payload")));

@@ -239,7 +239,7 @@ mod tests {
         builder.add(b"apple", 20);
         builder.add(b"apricot 12", 300);
         let encoded = builder.finish();
-        let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&encoded);
         assert_eq!(hex, GOLDEN);
         let index = IndexBlock::decode(Bytes::from(encoded)).unwrap();
         let second = Handle { ordinal: 3, offset: 120, bytes: 300, key_last: b"apricot 12" };

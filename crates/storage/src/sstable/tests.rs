@@ -398,8 +398,7 @@ fn a_block_of_another_table_is_refused() {
 #[test]
 fn a_table_of_version_1_is_refused_by_name() {
     let bench = Bench::new(Compression::None, 0);
-    let digit = |at: usize| u8::from_str_radix(&VERSION_1[at..at + 2], 16).unwrap();
-    let bytes: Vec<u8> = (0..VERSION_1.len()).step_by(2).map(digit).collect();
+    let bytes = hex::decode(VERSION_1).unwrap();
     bench.overwrite(&bytes);
     let meta = TableMeta {
         file_id: 3,
@@ -426,7 +425,7 @@ fn golden_bytes() {
         (b"cherry".to_vec(), entry(9, Value::Put(pointer(2, 500)))),
     ];
     let meta = bench.write(&entries);
-    let hex: String = bench.bytes(&meta).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(bench.bytes(&meta));
     assert_eq!(hex, GOLDEN);
 }
 

@@ -262,7 +262,7 @@ fn a_disk_without_room_for_padding_takes_records() {
 #[test]
 fn golden_bytes() {
     let header = SegmentHeader { file_id: 7, origin: Origin::Relog, sequence_before: 0x0102 };
-    assert_eq!(hex(&header.encode()), GOLDEN_HEADER);
+    assert_eq!(hex::encode(header.encode()), GOLDEN_HEADER);
     let mut batch = Batch::new();
     batch.put(b"k", b"value");
     batch.merge(b"k", b"+");
@@ -275,7 +275,7 @@ fn golden_bytes() {
         durable_bytes: 32,
     };
     let bytes = [record.encode(7, 32, &payload), payload.clone()].concat();
-    assert_eq!(hex(&bytes), GOLDEN_RECORD);
+    assert_eq!(hex::encode(&bytes), GOLDEN_RECORD);
     assert_eq!(RecordHeader::decode(&bytes, 7, 32), Some(record));
 }
 
@@ -284,10 +284,6 @@ const GOLDEN_HEADER: &str = "41544f4c4c57414c02010000070000000000000002010000000
 const GOLDEN_RECORD: &str = "\
     415245431500000003000000030100000000000020000000000000007f5bb51f0101056b76616c75\
     650201016b2b030400676f6e65";
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 /// Without the second sync, a crash could restore the removed padding, and recovery would mistake it for damage.
 #[test]

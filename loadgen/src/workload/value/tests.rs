@@ -13,7 +13,7 @@ fn values(text: &str) -> Values {
 fn golden_bytes() {
     let origin = Origin { writer: Writer { run: 0x0102, process: 5 }, key: 3, sequence: 4 };
     let value = values("fixed:32").signed(32, origin);
-    let text: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
+    let text = hex::encode(&value);
     assert_eq!(&text[..48], "414c473102010000030000000000000004000000000005".to_owned() + "00");
     assert_eq!(value.len(), HEADER_BYTES);
 }

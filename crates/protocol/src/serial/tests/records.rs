@@ -75,9 +75,8 @@ fn only_canonical_bytes_decode() {
 #[test]
 fn the_released_bytes_still_decode() {
     let hex: String = include_str!("record.hex").split_whitespace().collect();
-    let bytes =
-        (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
-    assert_eq!(Record::decode(bytes.collect()), Ok(joined(&value(2), &Record::promising(term(4)))));
+    let bytes = hex::decode(hex).unwrap();
+    assert_eq!(Record::decode(bytes.into()), Ok(joined(&value(2), &Record::promising(term(4)))));
 }
 
 #[test]

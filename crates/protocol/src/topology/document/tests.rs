@@ -27,15 +27,11 @@ fn addition() -> Edit {
     Edit::Add { node: name("m"), dc: name("d"), rack: name("r"), address, capacity: 0 }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 // format: topology document v1
 #[test]
 fn golden_bytes_of_a_document() {
     let document = changed().to_document().unwrap();
-    assert_eq!(hex(&document), include_str!("golden.hex").trim());
+    assert_eq!(hex::encode(&document), include_str!("golden.hex").trim());
     assert_eq!(Topology::from_document(&document), Ok(changed()));
 }
 
@@ -59,7 +55,7 @@ fn moving() -> Topology {
 fn golden_bytes_of_a_document_with_owners() {
     let document = moving().to_document().unwrap();
     assert!(moving().moves().len() > 0, "it has a move");
-    assert_eq!(hex(&document), include_str!("owners.hex").trim());
+    assert_eq!(hex::encode(&document), include_str!("owners.hex").trim());
     assert_eq!(Topology::from_document(&document), Ok(moving()));
     for length in 0..document.len() {
         assert!(Topology::from_document(&document[..length]).is_err(), "{length} bytes");
@@ -81,7 +77,7 @@ fn golden_bytes_of_a_document_with_scaling() {
     ];
     let scaling = changed().after(&edits.map(scale)).unwrap();
     let document = scaling.to_document().unwrap();
-    assert_eq!(hex(&document), include_str!("scaling.hex").trim());
+    assert_eq!(hex::encode(&document), include_str!("scaling.hex").trim());
     assert_eq!(Topology::from_document(&document), Ok(scaling));
     for length in 0..document.len() {
         assert!(Topology::from_document(&document[..length]).is_err(), "{length} bytes");
@@ -111,7 +107,7 @@ fn golden_bytes_of_a_vote() {
     let ballot = Ballot { round: 2, nonce: 9 };
     let accepted = Some(Accepted { ballot, edits: vec![addition()] });
     let vote = codec::encode(&Vote { parent, promised: ballot, accepted }).unwrap();
-    assert_eq!(hex(&vote), include_str!("vote.hex").trim());
+    assert_eq!(hex::encode(&vote), include_str!("vote.hex").trim());
 }
 
 #[test]

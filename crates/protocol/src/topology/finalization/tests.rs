@@ -55,7 +55,7 @@ fn an_older_document_is_finalized_to_the_golden_bytes() {
     let topology = older.after(&[finalize(2), moved]).unwrap();
     assert_eq!(topology.require_version(ClusterVersion::V2, "this"), Ok(()));
     let document = topology.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());
     assert_eq!(topology.to_operator_document().unwrap()[0], 1);
     assert_eq!(Topology::from_document(&document), Ok(topology));

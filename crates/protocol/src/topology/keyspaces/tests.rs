@@ -125,7 +125,7 @@ fn golden_bytes_of_a_document_with_keyspaces() {
     ];
     let changed = change(&second, &edits).unwrap();
     let document = changed.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());
     assert_eq!(Topology::from_document(&document), Ok(changed));
     for length in 0..document.len() {

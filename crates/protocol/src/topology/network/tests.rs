@@ -43,7 +43,7 @@ fn local(node: &str, address: Option<&str>) -> Edit {
 fn golden_bytes_of_the_network_section() {
     let topology = founded().edited(&[limit("us", 62_500)]).unwrap();
     let document = topology.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());
     assert_eq!(topology.to_client_document().unwrap()[0], 1);
     assert_eq!(Topology::from_document(&document), Ok(topology));

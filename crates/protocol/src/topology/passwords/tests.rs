@@ -62,9 +62,7 @@ fn clients_and_operators_get_no_hash() {
 #[test]
 fn an_older_document_gains_and_loses_passwords() {
     let hex = include_str!("../../change/document.hex").trim();
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-    let old =
-        Topology::from_document(&(0..hex.len()).step_by(2).map(byte).collect::<Vec<_>>()).unwrap();
+    let old = Topology::from_document(&hex::decode(hex).unwrap()).unwrap();
     let upgraded = old.after(&[create("shop", 1)]).unwrap();
     assert_eq!(Topology::from_document(&upgraded.to_document().unwrap()).unwrap(), upgraded);
     let revoked = upgraded.after(&[revoke("shop", None)]).unwrap();
@@ -76,7 +74,7 @@ fn an_older_document_gains_and_loses_passwords() {
 #[test]
 fn golden_bytes_of_a_document_with_passwords() {
     let document = three_passwords().to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());
     assert_eq!(Topology::from_document(&document).unwrap(), three_passwords());
     for length in 0..document.len() {

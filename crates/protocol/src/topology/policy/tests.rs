@@ -30,7 +30,7 @@ fn an_older_document_is_upgraded_to_the_golden_bytes() {
     let topology: Topology =
         older.edited(&[switch(DefaultAccess::Closed), limit("shop", 500)]).unwrap();
     let document: bytes::Bytes = topology.to_document().unwrap();
-    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());
     assert_eq!(topology.to_client_document().unwrap()[0], 1);
     assert_eq!(Topology::from_document(&document), Ok(topology));

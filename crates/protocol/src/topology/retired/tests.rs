@@ -49,8 +49,7 @@ fn the_sections_of_version_3_have_the_golden_bytes() {
     let edits = [add(2..3, 100), vec![tables(TableEdit::Open([(EU, 4)].into()))]].concat();
     let mut topology = add_and_remove(&compact(1, 4), 1..2).after_proposal(&edits).unwrap();
     (topology.nodes[1], topology.membership.members[1]) = (placeholder(EU), PLACEHOLDER);
-    let hex: String =
-        topology.to_document().unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(topology.to_document().unwrap());
     assert_eq!(hex, include_str!("document.hex").trim());
     assert_round_trip(&topology);
     for map in [&[FULL_ENTRY; 2][..], &[FULL_ENTRY; 4]] {

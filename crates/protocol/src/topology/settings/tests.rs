@@ -21,8 +21,7 @@ const RELEASED: [&str; 7] = [
 ];
 
 fn bytes_of(hex: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-    (0..hex.trim().len()).step_by(2).map(byte).collect()
+    hex::decode(hex.trim()).unwrap()
 }
 
 fn open(hex: &str) -> Topology {

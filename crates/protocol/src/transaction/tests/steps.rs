@@ -206,10 +206,7 @@ fn stored_locks_and_decisions_still_decode() {
     assert_eq!(fixtures.len(), expected.len());
     for (hex, record) in fixtures.into_iter().zip(expected) {
         let hex: String = hex.split_whitespace().collect();
-        let bytes: Bytes = (0..hex.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-            .collect();
+        let bytes = Bytes::from(hex::decode(hex).unwrap());
         assert_eq!(format!("{:x}", record.encode()), hex);
         assert_eq!(Record::decode(bytes.clone()), Ok(record));
         assert!((0..bytes.len()).all(|at| Record::decode(bytes.slice(..at)).is_err()));

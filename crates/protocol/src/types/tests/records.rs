@@ -20,7 +20,7 @@ fn sample() -> Record {
 #[test]
 fn golden_bytes_of_a_typed_record() {
     let bytes = sample().encode();
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     assert_eq!(hex, String::from_iter(include_str!("record.hex").split_whitespace()));
     assert_eq!(bytes.len(), sample().encoded_len());
     assert_eq!(Record::decode(bytes).unwrap(), sample());
@@ -56,8 +56,7 @@ fn golden_bytes_of_an_expiry_history() {
     replicas.clock = 60;
     replicas.run(0, "sadd k b");
     replicas.run(0, "pexpireat k 90");
-    let hex: String =
-        replicas.stored[0].encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(replicas.stored[0].encode());
     assert_eq!(hex, String::from_iter(include_str!("lineage-2.hex").split_whitespace()));
     replicas.assert_converges_to("set a b");
 }
@@ -69,7 +68,7 @@ fn golden_bytes_of_a_native_deletion() {
     replicas.put_natively(0, "v");
     replicas.delete_with_context(0);
     let bytes = replicas.stored[0].encode();
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     assert_eq!(hex, String::from_iter(include_str!("lineage-3.hex").split_whitespace()));
     assert_eq!(Record::decode(bytes).unwrap(), replicas.stored[0]);
 }

@@ -27,10 +27,6 @@ fn seal(body: &[u8]) -> Vec<u8> {
     [body, &sum[..4]].concat()
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 // format: context v1
 #[test]
 fn golden_bytes() {
@@ -46,7 +42,7 @@ fn golden_bytes() {
         "0100000000000000",
         "fed2354b", // checksum
     ];
-    assert_eq!(hex(&bytes), expected.concat());
+    assert_eq!(hex::encode(&bytes), expected.concat());
 }
 
 #[test]

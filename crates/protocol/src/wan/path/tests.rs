@@ -157,7 +157,7 @@ fn bundle_format_1_is_stable() {
     bundle.header.receipts = [Some(9), None, None];
     bundle.header.codec = Some(crate::wan::Codec::Zstd);
     let frame = bundle.into_frame();
-    let hex: String = frame.meta.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&frame.meta);
     let expected = "0102000000 0100000000 010900000000000000 00 00 01 0100000000000000 0030000000000000 444e000000000000 01";
     assert_eq!((frame.kind, frame.request, hex), (6, 2, expected.replace(' ', "")));
 }
@@ -180,7 +180,7 @@ fn extensions_5_to_8_are_stable() {
         ..Extensions::NONE
     };
     let meta = PeerRequest::Status.encode_meta(&extensions).unwrap();
-    let hex: String = meta.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&meta);
     let expected = "03000000 050000000000 068000000000 07000a000000 0100000000000000 0400 \
         080023000000 0100000000000000 01 0200000000000000 0100000000000000 0300 0000000000000000";
     assert_eq!(hex, expected.replace(' ', ""));

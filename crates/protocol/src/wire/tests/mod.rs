@@ -690,10 +690,9 @@ fn messages_within_messages_are_complete() {
 /// Pins the encoding of hot-path messages, which nodes of different builds exchange.
 #[test]
 fn golden_bytes_of_hot_messages() {
-    let hex = |bytes: Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let applied =
         PeerNotice::Applied { operation: OperationId(0x77), outcome: ApplyOutcome::Refused };
-    assert_eq!(hex(codec::encode(&applied).unwrap()), "01000000770000000000000001000000");
+    assert_eq!(hex::encode(codec::encode(&applied).unwrap()), "01000000770000000000000001000000");
     let (keyspace, key, level) = (name("ks"), bytes("k"), Level::One);
     let get = GetRequest { keyspace, key, level, at_least: None };
     let expected = [
@@ -706,7 +705,7 @@ fn golden_bytes_of_hot_messages() {
         "4f4e45", // level, by name
         "00",     // no session
     ];
-    assert_eq!(hex(codec::encode(&Request::Get(get)).unwrap()), expected.concat());
+    assert_eq!(hex::encode(codec::encode(&Request::Get(get)).unwrap()), expected.concat());
 }
 
 /// New variants must be appended, so that old and new nodes stay compatible.
@@ -731,13 +730,12 @@ fn variants_keep_their_numbers() {
 
 #[test]
 fn golden_bytes_of_a_storage_report() {
-    let hex = |bytes: Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let spans = SyncSpans { count: 1, p50_us: 2, p99_us: 3, max_us: 4 };
     let sync = SyncStatus { kind: SyncKind::Other, since_start: spans, last_minute: spans };
-    let number = |number: u64| hex(Bytes::copy_from_slice(&number.to_le_bytes()));
+    let number = |number: u64| hex::encode(number.to_le_bytes());
     let spans = [1, 2, 3, 4].map(number).concat();
     let expected = ["04000000", &spans, &spans].concat();
-    assert_eq!(hex(codec::encode(&sync).unwrap()), expected);
+    assert_eq!(hex::encode(codec::encode(&sync).unwrap()), expected);
     // The expected size is the list of levels (16 bytes each), the list of 5 sync reports (68 bytes each), and 36 numbers of 8
     // bytes. Each list has an 8-byte length.
     let status = codec::encode(&storage()).unwrap();

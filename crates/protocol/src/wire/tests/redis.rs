@@ -111,7 +111,7 @@ pub(super) fn lines<T: Serialize + DeserializeOwned + PartialEq>(values: &[T]) -
     let line = |value| {
         let encoded = codec::encode_payload(value).unwrap();
         assert!(codec::decode_payload::<T>(&encoded).unwrap() == *value);
-        encoded.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n"
+        hex::encode(&encoded) + "\n"
     };
     values.iter().map(line).collect()
 }

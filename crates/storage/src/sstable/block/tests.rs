@@ -59,7 +59,7 @@ fn golden_bytes_of_every_kind() {
         .map(|((key, value), sequence)| (*key, Entry { sequence, value: value.clone() }))
         .collect();
     let block = build(&entries);
-    let hex: String = block.payload.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&block.payload);
     assert_eq!(hex, GOLDEN);
     let expected: Vec<_> = entries.into_iter().map(|(key, entry)| (key.to_vec(), entry)).collect();
     assert_eq!(walk(&block), expected);

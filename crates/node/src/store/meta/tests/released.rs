@@ -33,8 +33,7 @@ fn a_changed_topology_and_a_vote_are_read() {
 #[test]
 fn a_partial_frontier_of_cluster_version_7_is_read() {
     let hex = include_str!("partial-frontier.hex").trim();
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-    let stored: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+    let stored = hex::decode(hex).unwrap();
     let mut frontier = PurgeFrontier::at(WallTime::from_micros(5));
     frontier.raise(Incarnation(7), 9);
     let partial = PartialFrontier::new(frontier, vec![(Token(16), Token(32))]);
