@@ -44,6 +44,11 @@ impl Prng {
         Self::stream(self.bits(), label)
     }
 
+    /// The same stream, for the distributions of `rand_distr`. Their samples may change with that crate's version.
+    pub fn generator(&mut self) -> &mut impl Rng {
+        &mut self.generator
+    }
+
     /// 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.generator.next_u64()
