@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use atoll_admin::documents::audit::{AuditDocument, AuditEvent, AuditFilter, fetch};
 use atoll_client::{Client, Name, Role};
 use atoll_node::runtime::env::RealEnv;
-use atoll_protocol::units::parse_span;
+use atoll_protocol::units::{Precision, format_timestamp, parse_span, parse_timestamp_or_utc};
 use clap::Args;
 
 use super::common::ReachArgs;
@@ -113,13 +113,13 @@ impl Time {
             Self::At(time) => time,
             Self::Ago(age) => UNIX_EPOCH + now.saturating_sub(age),
         };
-        humantime::format_rfc3339_micros(time).to_string()
+        format_timestamp(time, Precision::Micros)
     }
 }
 
 fn parse_time(text: &str) -> Result<Time, &'static str> {
-    humantime::parse_rfc3339_weak(text)
-        .or_else(|_| humantime::parse_rfc3339_weak(&format!("{text} 00:00:00")))
+    parse_timestamp_or_utc(text)
+        .or_else(|_| parse_timestamp_or_utc(&format!("{text} 00:00:00")))
         .map(Time::At)
         .or_else(|_| parse_span(text).map(Time::Ago))
         .map_err(|_| "write an age such as 2h, or a time in UTC such as 2026-03-01T12:00:00Z")

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_format::escape;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::units::{Precision, format_timestamp};
 
 /// Longest value shown in a table, in characters: with its facts beside it, it still fits a wide terminal.
 const VALUE_CHARS_MAX: usize = 60;
@@ -75,12 +76,12 @@ pub fn micros(span: Duration) -> u64 {
 
 /// A timestamp as RFC 3339 in UTC with milliseconds.
 pub fn moment(at: SystemTime) -> String {
-    // The formatter knows years up to 9999 and panics beyond.
+    // RFC 3339 ends with the year 9999.
     let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
     if at > last {
         return "after the year 9999".to_owned();
     }
-    humantime::format_rfc3339_millis(at.max(UNIX_EPOCH)).to_string()
+    format_timestamp(at, Precision::Millis)
 }
 
 /// Like [`moment`], for a node's clock.

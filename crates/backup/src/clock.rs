@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use atoll_protocol::time::WallTime;
+use atoll_protocol::units::format_span;
 
 use crate::format::Manifest;
 
@@ -39,9 +40,8 @@ impl Manifest {
         let offset = self.clock_offset()?;
         let difference = Duration::from_secs(offset.unsigned_abs() / 1_000_000);
         let direction = if offset > 0 { "ahead of" } else { "behind" };
-        (difference > tolerance).then(|| {
-            format!("{} {direction} the cluster's", humantime::format_duration(difference))
-        })
+        (difference > tolerance)
+            .then(|| format!("{} {direction} the cluster's", format_span(difference)))
     }
 
     pub(crate) fn on_cluster_clock(&self, time: WallTime) -> WallTime {

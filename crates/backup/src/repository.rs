@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::units::format_span;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 
@@ -232,7 +233,7 @@ impl Repository {
                 "check the store's address, credentials, permissions and free space",
             ),
             None => (
-                format!("no answer within {}", humantime::format_duration(self.timeout)),
+                format!("no answer within {}", format_span(self.timeout)),
                 "check the store and the network, or raise --timeout",
             ),
         };

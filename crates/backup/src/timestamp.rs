@@ -4,11 +4,9 @@ use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_protocol::time::WallTime;
+use atoll_protocol::units::{Precision, format_timestamp};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-/// The end of the year 9999, which is the last time that RFC 3339 can express.
-const MICROS_MAX: u64 = 253_402_300_799_999_999;
 
 /// The time to restore to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +43,7 @@ impl FromStr for RestoreTime {
 
 /// Formats a time in UTC, exactly enough to be parsed as the same [`RestoreTime`].
 pub fn format_time(time: WallTime) -> String {
-    let since_epoch = Duration::from_micros(time.as_micros().min(MICROS_MAX));
-    humantime::format_rfc3339_micros(UNIX_EPOCH + since_epoch).to_string()
+    format_timestamp(UNIX_EPOCH + Duration::from_micros(time.as_micros()), Precision::Micros)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use atoll_admin::documents::access::{self, AccessDocument};
 use atoll_admin::documents::audit::{self, AuditDocument, AuditFilter};
 use atoll_admin::documents::top::{self, TopDocument};
 use atoll_gateway::console::{Call, Route, RouteError};
+use atoll_protocol::units::{Precision, format_timestamp, parse_timestamp};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -98,10 +99,7 @@ fn limit(wanted: Option<usize>) -> Result<usize, RouteError> {
 
 /// Nodes compare times as text, so they need the precision of the records.
 fn time(parameter: &str, text: &str) -> Result<String, RouteError> {
-    let time = humantime::parse_rfc3339(text).map_err(|error| {
-        RouteError::Invalid(format!(
-            "`{parameter}` is not valid: {error}; write a time in UTC, such as 2026-01-31T08:00:00Z"
-        ))
-    })?;
-    Ok(humantime::format_rfc3339_micros(time).to_string())
+    let time = parse_timestamp(text)
+        .map_err(|error| RouteError::Invalid(format!("`{parameter}` is not valid: {error}")))?;
+    Ok(format_timestamp(time, Precision::Micros))
 }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use atoll_protocol::units::parse_span;
 use atoll_sim::batch::mutants::needs;
 use atoll_sim::plan::{FileError, Plan, Tier};
 use atoll_sim::run::{FailureKind, Layout, Trace};
@@ -64,7 +65,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "S", default_value_t = 0)]
     pub(crate) from: u64,
     /// Stop starting new seeds after this duration, such as `5m`
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     pub(crate) time: Option<Duration>,
     /// Run every seed twice and compare the traces
     #[arg(long)]
@@ -103,7 +104,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
     /// CPU time limit of each run; the wall-clock limit is 15 times as long
-    #[arg(long, value_name = "SPAN", default_value = RUN_LIMIT, value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = RUN_LIMIT, value_parser = parse_span)]
     pub(crate) limit: Duration,
 }
 
@@ -161,7 +162,7 @@ pub(crate) struct ShrinkArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     pub(crate) runs: u32,
     /// CPU time limit of each run; the wall-clock limit is 15 times as long
-    #[arg(long, value_name = "SPAN", default_value = RUN_LIMIT, value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = RUN_LIMIT, value_parser = parse_span)]
     pub(crate) limit: Duration,
 }
 
@@ -235,7 +236,7 @@ pub(crate) struct MutantsArgs {
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub(crate) seeds: u64,
     /// Time limit per mutant
-    #[arg(long, value_name = "SPAN", default_value = "30m", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = "30m", value_parser = parse_span)]
     pub(crate) time_per: Duration,
     /// Layer at which the network is simulated
     #[arg(long, value_enum, default_value_t = TierName::Messages)]

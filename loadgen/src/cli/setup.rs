@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::Level;
+use atoll_protocol::units::{Precision, format_timestamp};
 
 use super::args::{
     ChoiceArgs, ExtentArgs, MeasuredArgs, PaceArgs, ShardArgs, TargetArgs, WatchArgs, WorkloadArgs,
@@ -143,7 +144,7 @@ fn start_problem(start: u64) -> Option<String> {
     let now = clock::wall();
     let is_valid =
         Duration::from_secs(start).checked_sub(now).is_some_and(|left| left <= START_AHEAD_MAX);
-    let now = humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + now);
+    let now = format_timestamp(std::time::UNIX_EPOCH + now, Precision::Seconds);
     (!is_valid).then(|| {
         format!("--start-at must be within the next 24 hours; this machine's clock shows {now}")
     })
@@ -203,7 +204,7 @@ pub(super) fn nodes(args: &WatchArgs) -> Result<Vec<NodeSource>, Error> {
 pub(super) fn folder(asked: Option<PathBuf>, shard: Option<Shard>) -> PathBuf {
     asked.unwrap_or_else(|| {
         let now = std::time::UNIX_EPOCH + clock::wall();
-        let text = humantime::format_rfc3339_seconds(now).to_string();
+        let text = format_timestamp(now, Precision::Seconds);
         let part = shard.map(|shard| format!("-shard-{}", shard.number)).unwrap_or_default();
         PathBuf::from("out").join(text.replace(':', "") + &part)
     })

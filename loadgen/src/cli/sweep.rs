@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::units::{Precision, format_timestamp};
+
 use super::args::{Format, SweepArgs};
 use super::setup::{PlanOptions, folder, prepare};
 use super::show::FAILED;
@@ -32,8 +34,7 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
     let mut sweep = Sweep {
         schema: SCHEMA.to_owned(),
         kind: "sweep".to_owned(),
-        began: humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + crate::clock::wall())
-            .to_string(),
+        began: format_timestamp(std::time::UNIX_EPOCH + crate::clock::wall(), Precision::Seconds),
         machine: crate::system::machine(),
         plan: (*plan).clone(),
         range: args.rates,

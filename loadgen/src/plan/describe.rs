@@ -1,5 +1,7 @@
 //! The settings of a plan as text, for pages and for the differences between runs.
 
+use atoll_protocol::units::format_span;
+
 use super::{Answers, Check, Pace, Plan, Writes};
 use crate::units::{floor, grouped};
 
@@ -25,14 +27,13 @@ impl Plan {
             [] => "Atoll's SDK".to_owned(),
             endpoints => endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         };
-        let span = |span| humantime::format_duration(span).to_string();
         let checks = if workload.verify { "--verify" } else { "--validate" };
         vec![
             ("pace", Some(self.describe_pace())),
             ("target", Some(store)),
             ("keyspace", target.has_levels().then(|| target.keyspace.clone())),
             ("level", target.has_levels().then(|| workload.levels.describe(&workload.mix))),
-            ("deadline", Some(span(target.deadline()))),
+            ("deadline", Some(format_span(target.deadline()))),
             ("mix", Some(workload.mix.to_string())),
             ("batch", workload.has_batches().then(|| format!("{} keys", workload.batch))),
             ("keys", Some(grouped(workload.keys))),
@@ -45,7 +46,7 @@ impl Plan {
             ),
             ("popularity", Some(workload.distribution.to_string())),
             ("values", Some(workload.lengths.to_string())),
-            ("TTL", workload.ttl().map(span)),
+            ("TTL", workload.ttl().map(format_span)),
             ("writes", (workload.writes == Writes::Blind).then(|| "blind".to_owned())),
             ("checks", (workload.check == Check::Values).then(|| checks.to_owned())),
             ("clients", target.endpoints.is_empty().then(|| target.dcs.join(","))),

@@ -8,6 +8,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use atoll_protocol::units::{Precision, format_timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::measure::{Facts, Interval, Phase, Sample, Verification};
@@ -210,7 +211,7 @@ impl Report {
             schema: SCHEMA.to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: option_env!("ATOLL_COMMIT").map(str::to_owned),
-            began: humantime::format_rfc3339_millis(UNIX_EPOCH + began).to_string(),
+            began: format_timestamp(UNIX_EPOCH + began, Precision::Millis),
             began_unix: began.as_secs_f64(),
             machine,
             plan,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use atoll_client::units::{parse_positive_span, parse_size, parse_span};
 pub(crate) use atoll_format::size;
+use atoll_protocol::units::parse_timestamp;
 
 #[cfg(test)]
 mod tests;
@@ -65,7 +66,7 @@ pub(crate) fn positive_span(text: &str) -> Result<Duration, String> {
 
 /// Parses a time in UTC, or Unix seconds.
 pub(crate) fn moment(text: &str) -> Result<u64, String> {
-    let dated = || humantime::parse_rfc3339(text).ok()?.duration_since(std::time::UNIX_EPOCH).ok();
+    let dated = || parse_timestamp(text).ok()?.duration_since(std::time::UNIX_EPOCH).ok();
     let seconds = text.parse().ok().or_else(|| Some(dated()?.as_secs()));
     seconds.ok_or_else(|| {
         format!(

@@ -9,6 +9,7 @@ use atoll_admin::operator::PendingFactors;
 use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceReport, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
+use atoll_protocol::units::format_span;
 use atoll_protocol::wire::methods::{ClientPolicy, KeyspaceSize, ResidencyReport, ResidencyState};
 use serde::Serialize;
 
@@ -172,10 +173,7 @@ pub(super) fn print_report(
     console
         .data(with_access(&table(&[&report.definition], settings), [Access::of(report, policy)]))?;
     if !extended.keep_deletions.is_zero() {
-        console.data(format!(
-            "keep_deletions: {}",
-            humantime::format_duration(extended.keep_deletions)
-        ))?;
+        console.data(format!("keep_deletions: {}", format_span(extended.keep_deletions)))?;
     }
     if let Some(rule) = rule {
         extended.others.residency = None;
@@ -287,7 +285,7 @@ pub(super) fn table(keyspaces: &[&KeyspaceDefinition], settings: &SettingsById) 
     for keyspace in keyspaces {
         let replicas = keyspace.replication_factor.iter();
         let replicas: Vec<String> = replicas.map(|(dc, count)| format!("{dc}={count}")).collect();
-        let ttl = keyspace.ttl.map(|ttl| humantime::format_duration(ttl).to_string());
+        let ttl = keyspace.ttl.map(format_span);
         table.row([
             keyspace.name.to_string(),
             kind::of(keyspace, settings).name().to_owned(),

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::time::WallTime;
-use atoll_protocol::units::parse_span;
+use atoll_protocol::units::{parse_span, parse_timestamp_or_utc};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -45,7 +45,7 @@ pub(super) fn parse_moment(text: &str) -> Result<Moment, String> {
     if let Some(age) = age_of_day(text) {
         return Ok(Moment::TimeOfDay(age));
     }
-    let at = humantime::parse_rfc3339_weak(text);
+    let at = parse_timestamp_or_utc(text);
     at.map(Moment::At).map_err(|_| {
         "write 2h from now, 18:00 of the day in UTC, or 2027-01-31T18:00:00Z".to_owned()
     })
@@ -67,7 +67,10 @@ mod tests {
     #[test]
     fn moments_are_read_as_people_write_them() {
         let at = |text: &str| {
-            let since = humantime::parse_rfc3339(text).unwrap().duration_since(UNIX_EPOCH).unwrap();
+            let since = atoll_protocol::units::parse_timestamp(text)
+                .unwrap()
+                .duration_since(UNIX_EPOCH)
+                .unwrap();
             WallTime::from_micros(0).after(since)
         };
         let now = at("2026-12-24T17:30:00Z");

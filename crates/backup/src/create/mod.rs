@@ -20,6 +20,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::units::{Precision, format_timestamp};
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
@@ -167,9 +168,11 @@ pub(crate) fn create_anchored<'a>(
 
 /// Such as `20261227T231500.123Z-7f3a`.
 pub(crate) fn backup_id(started: WallTime, random: u64) -> String {
-    let time =
-        humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_micros(started.as_micros()));
-    format!("{}-{:04x}", time.to_string().replace(['-', ':'], ""), random >> 48)
+    let time = format_timestamp(
+        UNIX_EPOCH + Duration::from_micros(started.as_micros()),
+        Precision::Millis,
+    );
+    format!("{}-{:04x}", time.replace(['-', ':'], ""), random >> 48)
 }
 
 impl Job<'_> {

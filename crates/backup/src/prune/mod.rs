@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::time::WallTime;
+use atoll_protocol::units::format_span;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
@@ -244,7 +245,7 @@ impl Job<'_> {
             .find(|lock| !timeout.is_zero() && self.now <= lock.modified.after(timeout))
             && !seeded_bug(Mutant::PruneIgnoresMarker)
         {
-            let (name, timeout) = (&held.name, humantime::format_duration(timeout));
+            let (name, timeout) = (&held.name, format_span(timeout));
             return Ok(Some(format!(
                 "the backup with {name} is running, or was killed within the last {timeout} (--lock-timeout)"
             )));

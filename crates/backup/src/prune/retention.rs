@@ -138,7 +138,7 @@ mod tests {
         ];
         let wall = |text| {
             WallTime::default().after(
-                humantime::parse_rfc3339_weak(&format!("{text}:00"))
+                atoll_protocol::units::parse_timestamp_or_utc(&format!("{text}:00"))
                     .unwrap()
                     .duration_since(std::time::UNIX_EPOCH)
                     .unwrap(),

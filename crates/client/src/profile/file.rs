@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::units::{expand_home, is_host_and_port, parse_positive_span};
+use atoll_protocol::units::{expand_home, format_span, is_host_and_port, parse_positive_span};
 use atoll_quic::{CredentialPaths, read_config_file};
 use serde::{Deserialize, Serialize};
 
@@ -190,9 +190,7 @@ impl ProfileFile {
             admin_certificate: self.admin.as_ref().map(|admin| utf8(&admin.certificate)),
             admin_key: self.admin.as_ref().map(|admin| utf8(&admin.key)),
             level: self.level.map(|level| level.to_string()),
-            deadline: self
-                .deadline
-                .map(|deadline| humantime::format_duration(deadline).to_string()),
+            deadline: self.deadline.map(format_span),
         };
         toml::to_string(&raw).expect("strings and lists of strings are always TOML")
     }

@@ -1,15 +1,13 @@
 //! Bytes, values and times in JSON. As in `atoll export`, bytes that are not UTF-8 go into a member with the suffix `_base64`.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use atoll_client::{Collection, ValueType, Versions};
+use atoll_protocol::units::{Precision, format_timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
-
-/// The last second of the year 9999, where RFC 3339 ends.
-const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
 
 /// One value of a key.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -144,7 +142,7 @@ pub(super) fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
 }
 
 pub(super) fn rfc3339(time: SystemTime) -> String {
-    humantime::format_rfc3339_micros(time.clamp(UNIX_EPOCH, UNIX_EPOCH + TIME_MAX)).to_string()
+    format_timestamp(time, Precision::Micros)
 }
 
 pub(super) fn encode(document: &impl Serialize) -> Vec<u8> {

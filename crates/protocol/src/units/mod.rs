@@ -1,10 +1,11 @@
-//! Parsers for sizes, durations, keywords and addresses, shared by the command line, configuration, topology and profile.
+//! Parsers for sizes, durations, times, keywords and addresses, shared by the command line, configuration, topology and profile.
 //!
 //! | what | forms |
 //! |---|---|
 //! | size | `4096`, `4k`, `32MiB`, `1.5 GB`: bytes, powers of 1 024 |
 //! | rate | `50Mbit/s`: bits, powers of 1 000; `6MiB/s`: bytes, powers of 1 024 |
 //! | span | `500ms`, `30s`, `1h 30m`, `7d`, in any case: `30M` are minutes, months are written out |
+//! | time | `2027-01-31T18:00:00Z`: RFC 3339 |
 //! | word | any case; `-`, `_` and spaces do not matter |
 //! | address | `db-1.example:7400`, `10.0.0.1:7400`, `[::1]:7400` |
 //!
@@ -14,15 +15,17 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde::de::{Deserializer, Error, Visitor};
+
+mod span;
+mod timestamp;
 
 #[cfg(test)]
 mod tests;
 
-/// The longest accepted duration: a century.
-const SPAN_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+pub use span::{format_span, parse_positive_span, parse_span};
+pub use timestamp::{Precision, format_timestamp, parse_timestamp, parse_timestamp_or_utc};
 
 /// The maximum number of input characters quoted in an error.
 const SHOWN_CHARS_MAX: usize = 64;
@@ -43,36 +46,6 @@ impl UnitError {
     }
 }
 
-/// Parses a duration.
-///
-/// # Errors
-/// The text is not a number with a unit, or exceeds a century.
-pub fn parse_span(text: &str) -> Result<Duration, UnitError> {
-    let text = text.trim();
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-        let wanted = "a time span, because it has no unit: write one such as 500ms, 30s, 5m or 7d";
-        return if text == "0" { Ok(Duration::ZERO) } else { Err(UnitError::new(text, wanted)) };
-    }
-    // Convert to lower case, because `humantime` parses `M` as months.
-    match humantime::parse_duration(&text.to_ascii_lowercase()) {
-        Ok(span) if span <= SPAN_MAX => Ok(span),
-        Ok(_) => Err(UnitError::new(text, "a time span of at most a century")),
-        Err(_) => Err(UnitError::new(text, "a time span: write one such as 500ms, 30s, 5m or 7d")),
-    }
-}
-
-/// Parses a nonzero duration.
-///
-/// # Errors
-/// As [`parse_span`], and for zero.
-pub fn parse_positive_span(text: &str) -> Result<Duration, UnitError> {
-    let span = parse_span(text)?;
-    if span.is_zero() {
-        return Err(UnitError::new(text, "a time span above zero, such as 500ms, 30s, 5m or 7d"));
-    }
-    Ok(span)
-}
-
 /// Reads a number of bytes.
 ///
 /// # Errors
@@ -90,17 +63,15 @@ pub fn parse_size(text: &str) -> Result<u64, UnitError> {
         "t" | "tb" | "tib" => 40,
         _ => return Err(error()),
     };
+    scaled(number, 1 << shift).and_then(|bytes| u64::try_from(bytes).ok()).ok_or_else(error)
+}
+
+/// A decimal number times `factor`, if the product is whole.
+fn scaled(number: &str, factor: u128) -> Option<u128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = format!("{whole}{fraction}");
-    let places = u32::try_from(fraction.len()).map_err(|_| error())?;
-    let digits: u128 = digits.parse().map_err(|_| error())?;
-    let parts = 10_u128.checked_pow(places).ok_or_else(error)?;
-    let scaled = digits.checked_mul(1 << shift).ok_or_else(error)?;
-    if !scaled.is_multiple_of(parts) {
-        return Err(error());
-    }
-    debug_assert!(fraction.is_empty() || parts > 1, "a point is followed by digits that scale");
-    u64::try_from(scaled / parts).map_err(|_| error())
+    let product = format!("{whole}{fraction}").parse::<u128>().ok()?.checked_mul(factor)?;
+    let parts = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    product.is_multiple_of(parts).then(|| product / parts)
 }
 
 /// Reads a data rate as bytes per second, rounded down.

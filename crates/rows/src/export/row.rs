@@ -6,8 +6,9 @@
 //! - What `atoll export` writes, `atoll load` reads back: keys and values to the byte, siblings, and expiry to the microsecond.
 //! - Equal keys give equal rows, whatever cluster they are in.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+use atoll_protocol::units::{Precision, format_timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -181,9 +182,7 @@ fn bytes(text: &str) -> Result<Bytes, String> {
 
 /// A moment as exactly as nodes keep it.
 fn timestamp(at: SystemTime) -> String {
-    // The formatter knows years up to 9999.
-    let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
-    humantime::format_rfc3339_micros(at.min(last)).to_string()
+    format_timestamp(at, Precision::Micros)
 }
 
 fn moment(text: Option<String>) -> Result<Option<SystemTime>, String> {

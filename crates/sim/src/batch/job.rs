@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use atoll_protocol::units::format_span;
 use serde::{Deserialize, Serialize};
 
 use crate::check;
@@ -101,7 +102,7 @@ impl Display for RunFailure {
         match self {
             Self::Died { how, .. } => write!(f, "the run died: {how}"),
             Self::Hung { limit, .. } => {
-                write!(f, "the run did not end within {}", humantime::format_duration(*limit))
+                write!(f, "the run did not end within {}", format_span(*limit))
             }
         }
     }

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use atoll_client::admin::DatabaseReport;
 use atoll_client::{Client, Error as ClientError};
+use atoll_protocol::units::format_span;
 use clap::Args;
 use indicatif::ProgressBar;
 
@@ -99,7 +100,7 @@ pub(super) async fn import(
     if let Some(ttl) = keyspace.ttl {
         console.talk(format!(
             "warning: keys without a TTL get the database's default of {}",
-            humantime::format_duration(ttl)
+            format_span(ttl)
         ));
     }
     let timeout = args.reach.connect.deadline.unwrap_or(TIMEOUT);

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
-use humantime::format_duration;
+use atoll_protocol::units::format_span;
 use tokio::time::{Instant, sleep};
 
 use super::transport::Transient;
@@ -55,7 +55,7 @@ impl Retry {
             let (since, budget) = *first_failure.get_or_insert((now, budget));
             let left = budget.saturating_sub(now - since);
             if left.is_zero() {
-                let timeout = format_duration(self.timeout);
+                let timeout = format_span(self.timeout);
                 let text = format!("still failing after --timeout {timeout}: {}", flatten(error));
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text));
             }

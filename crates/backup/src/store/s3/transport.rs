@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use atoll_protocol::units::parse_span;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt;
@@ -155,7 +156,7 @@ fn builder(options: &ClientOptions) -> reqwest::Result<ClientBuilder> {
         .http1_only()
         .https_only(!is_on(options, Key::AllowHttp))
         .danger_accept_invalid_certs(is_on(options, Key::AllowInvalidCertificates));
-    if let Some(Ok(limit)) = get(Key::ConnectTimeout).as_deref().map(humantime::parse_duration) {
+    if let Some(Ok(limit)) = get(Key::ConnectTimeout).as_deref().map(parse_span) {
         builder = builder.connect_timeout(limit);
     }
     if let Some(url) = get(Key::ProxyUrl) {

@@ -10,6 +10,7 @@ use atoll_protocol::clocks::{ClockAnchor, agree, agreed, base};
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::units::format_span;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::runtime::env::Env;
@@ -123,7 +124,7 @@ impl Clocks {
 fn distance(clock: i64, right: i64) -> String {
     let apart = Duration::from_secs(clock.abs_diff(right) / 1_000_000);
     let side = if clock > right { "ahead of" } else { "behind" };
-    format!("{} {side}", humantime::format_duration(apart))
+    format!("{} {side}", format_span(apart))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::units::{expand_home, parse_positive_span};
+use atoll_protocol::units::{expand_home, format_span, parse_positive_span};
 use serde::{Deserialize, Serialize};
 
 use super::take_address;
@@ -167,7 +167,7 @@ impl GatewayConfig {
             key: self.tls.as_ref().map(|tls| tls.key.clone()),
             allow_plaintext: self.allow_plaintext,
             connections_max: Some(self.connections_max),
-            idle_timeout: Some(humantime::format_duration(self.idle_timeout).to_string()),
+            idle_timeout: Some(format_span(self.idle_timeout)),
             console_hosts: self.console_hosts.clone(),
             tls_version_min: self.tls.as_ref().map(|_| self.tls_version_min),
             session_bytes_max: self.session_bytes_max,

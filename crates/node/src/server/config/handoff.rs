@@ -9,7 +9,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use atoll_protocol::units::{deserialize_size, parse_span};
+use atoll_protocol::units::{deserialize_size, format_span, parse_span};
 use serde::{Deserialize, Serialize};
 
 /// The default of `hint_bytes_max`. It holds about ten million hints, which is more keys than most nodes have.
@@ -56,7 +56,7 @@ impl HandoffConfig {
     pub fn to_raw(&self) -> RawHandoff {
         RawHandoff {
             hint_bytes_max: Some(self.hint_bytes_max),
-            hint_age_max: Some(humantime::format_duration(self.hint_age_max).to_string()),
+            hint_age_max: Some(format_span(self.hint_age_max)),
         }
     }
 }
@@ -79,8 +79,8 @@ impl RawHandoff {
             Some((_, Ok(age))) if HINT_AGE.contains(&age) => config.hint_age_max = age,
             Some((text, _)) => problems.push(format!(
                 "  handoff.hint_age_max: `{text}` is not a time span from {} to {}; 24h suits most clusters",
-                humantime::format_duration(*HINT_AGE.start()),
-                humantime::format_duration(*HINT_AGE.end())
+                format_span(*HINT_AGE.start()),
+                format_span(*HINT_AGE.end())
             )),
         }
         config

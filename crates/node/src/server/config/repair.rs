@@ -9,7 +9,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use atoll_protocol::units::parse_span;
+use atoll_protocol::units::{format_span, parse_span};
 use serde::{Deserialize, Serialize};
 
 /// The default anti-entropy cycle. Comparing identical partitions is cheap, and known differences are repaired sooner anyway.
@@ -53,7 +53,7 @@ impl Default for RepairConfig {
 impl RepairConfig {
     /// Converts the section to its file form, for display.
     pub fn to_raw(&self) -> RawRepair {
-        let text = |span| Some(humantime::format_duration(span).to_string());
+        let text = |span| Some(format_span(span));
         RawRepair { cycle: text(self.cycle), purge_after: text(self.purge_after) }
     }
 }
@@ -68,9 +68,9 @@ impl RawRepair {
                 _ => {
                     problems.push(format!(
                         "  repair.{name}: `{text}` is not a time span from {} to {}; {} suits most clusters",
-                        humantime::format_duration(*range.start()),
-                        humantime::format_duration(*range.end()),
-                        humantime::format_duration(usual),
+                        format_span(*range.start()),
+                        format_span(*range.end()),
+                        format_span(usual),
                     ));
                     usual
                 }

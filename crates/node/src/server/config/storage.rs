@@ -19,7 +19,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::units::{deserialize_size, is_word, parse_positive_span};
+use atoll_protocol::units::{deserialize_size, format_span, is_word, parse_positive_span};
 use atoll_storage::{Durability as StorageDurability, Options};
 use serde::{Deserialize, Serialize};
 
@@ -183,9 +183,7 @@ impl StorageConfig {
     pub fn to_raw(&self) -> RawStorage {
         let (durability, sync_interval) = match self.durability {
             Durability::Fsync => ("fsync", None),
-            Durability::Periodic(interval) => {
-                ("periodic", Some(humantime::format_duration(interval).to_string()))
-            }
+            Durability::Periodic(interval) => ("periodic", Some(format_span(interval))),
         };
         RawStorage {
             durability: Some(durability.to_owned()),

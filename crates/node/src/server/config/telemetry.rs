@@ -16,7 +16,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use atoll_protocol::units::parse_span;
+use atoll_protocol::units::{format_span, parse_span};
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::EnvFilter;
 
@@ -104,8 +104,8 @@ impl TelemetryConfig {
                 .as_ref()
                 .and_then(Collector::headers_file)
                 .map(Path::to_owned),
-            interval: Some(humantime::format_duration(self.interval).to_string()),
-            slow_request: Some(humantime::format_duration(slow).to_string()),
+            interval: Some(format_span(self.interval)),
+            slow_request: Some(format_span(slow)),
             log_level: self.log_level.clone(),
             log_keys: Some(self.traces.keys == KeyNames::Key),
         }

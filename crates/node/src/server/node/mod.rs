@@ -42,6 +42,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::topology::Topology;
+use atoll_protocol::units::format_span;
 use atoll_storage::{Disk, Engine};
 
 use crate::cluster::membership::{Detection, Membership};
@@ -282,7 +283,7 @@ impl Node {
     async fn founded(&self) {
         if self.directory.is_on_hold() {
             if !self.directory.awaits_cluster() {
-                tracing::info!(wait = %humantime::format_duration(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");
+                tracing::info!(wait = %format_span(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");
             }
             let Deps { env, replica, cluster, conditions, .. } = &self.deps;
             tokio::select! {

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 
 use atoll_protocol::identity::Role;
+use atoll_protocol::units::format_span;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -144,7 +145,7 @@ fn sanitize(value: &mut Value) {
     if value.get("nanos").is_some()
         && let Ok(duration) = serde_json::from_value(value.clone())
     {
-        *value = humantime::format_duration(duration).to_string().into();
+        *value = format_span(duration).into();
     }
     if let Some(keyspace) = value.get_mut("keyspace")
         && let Some(id) = keyspace.as_u64()

@@ -23,6 +23,7 @@ use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::units::{Precision, format_timestamp};
 use atoll_protocol::wire::methods::{AuditPage, AuditRecord, GetAudit};
 use atoll_protocol::wire::to_json;
 use atoll_storage::Disk;
@@ -51,9 +52,6 @@ const REFUSALS_MAX: usize = 64;
 
 /// The most unwritten bytes of one stream: about 8,000 actions.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
-
-/// The end of the year 9999, since 1970. Later times cannot be formatted.
-const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
 
 /// The audit log of one node. Cheap to clone.
 #[derive(Clone)]
@@ -293,8 +291,7 @@ impl State {
 
 /// A time in the form of [`AuditRecord::time`].
 pub(crate) fn format_time(time: WallTime) -> String {
-    let elapsed: Duration = Duration::from_micros(time.as_micros()).min(TIME_MAX);
-    humantime::format_rfc3339_micros(UNIX_EPOCH + elapsed).to_string()
+    format_timestamp(UNIX_EPOCH + Duration::from_micros(time.as_micros()), Precision::Micros)
 }
 
 fn line_of(record: &AuditRecord) -> Vec<u8> {

@@ -29,6 +29,7 @@ use std::time::Duration;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::units::format_span;
 use atoll_protocol::wire::{Datagram, Pool};
 use bytes::Bytes;
 use foca::{OwnedNotification, State, Timer};
@@ -175,7 +176,7 @@ impl Detector {
         tracing::warn!(
             late_ms = late.as_millis(),
             "this process stood still: no node is judged for {}",
-            humantime::format_duration(GRACE_PERIOD)
+            format_span(GRACE_PERIOD)
         );
         self.silence.restart(now.after(GRACE_PERIOD));
         self.publish_at = Some(now);

@@ -39,6 +39,7 @@ use std::time::Duration;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::units::{Precision, format_timestamp};
 
 mod missing;
 mod revoke;
@@ -249,7 +250,7 @@ pub fn rfc3339(time: WallTime) -> String {
     match std::time::UNIX_EPOCH.checked_add(since_epoch) {
         // The formatter, like X.509, supports years up to 9999.
         Some(moment) if time.as_micros() < YEAR_10000_MICROS => {
-            humantime::format_rfc3339_seconds(moment).to_string()
+            format_timestamp(moment, Precision::Seconds)
         }
         Some(_) | None => "after the year 9999".to_owned(),
     }

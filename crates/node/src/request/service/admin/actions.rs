@@ -12,10 +12,10 @@ use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{
     DatabaseEdit, Datacenters, Edit, KeyspaceEdit, PasswordEdit, describe_datacenters,
 };
+use atoll_protocol::units::format_span;
 use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace};
 use atoll_protocol::wire::{Call, Effect, FaultCommand, HintsCommand, Method, RepairCommand};
 use atoll_quic::Revoked;
-use humantime::format_duration;
 use serde_json::{Value, json};
 
 use super::AdminRequest;
@@ -141,7 +141,7 @@ fn of_change(change: &Change, view: &View) -> Action {
             of_keyspace_edits(edits).on(keyspace).with_all(&json!({"replication_factor": factors}))
         }
         Change::DropKeyspace { keyspace, keep } => {
-            Action::new("keyspace.drop").on(keyspace).with("keep", format_duration(*keep))
+            Action::new("keyspace.drop").on(keyspace).with("keep", format_span(*keep))
         }
         Change::Password(PasswordEdit::Create { name, hash, .. }) => {
             Action::new("password.create").on(name).with("id", hash.id())
