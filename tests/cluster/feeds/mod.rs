@@ -1,6 +1,7 @@
 //! Change feeds through the SDK.
 
 mod commands;
+mod load;
 mod mirrors;
 
 use std::collections::BTreeMap;

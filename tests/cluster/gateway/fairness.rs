@@ -106,6 +106,35 @@ async fn a_light_redis_client_has_no_failure_beside_a_noisy_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn pipelines_that_wait_for_a_rate_limit_lock_no_other_client_out() {
+    let (cluster, light, noisy) = shared_node().await;
+    atoll(&cluster.cli(), "client limit noisy 1").await;
+    until("the limit applies", async || {
+        let response = noisy.get(&format!("{KEYS}/small?timeout=100ms")).await;
+        if response.status == 429 { Ok(()) } else { Err(response.head) }
+    })
+    .await;
+    let address = listener(&cluster, "redis").await;
+    let gets = noisy.head(&format!("GET {KEYS}/small")).repeat(16);
+    let mut leaked = Vec::new();
+    for _ in 0..3 * CONNECTIONS_MAX {
+        // The gateways may refuse or close the noisy client's connections.
+        let mut http = noisy.connect().await;
+        drop(http.write_all(gets.as_bytes()).await);
+        leaked.push(http);
+        if let Ok(mut redis) = noisy.redis(&address).await {
+            drop(redis.write_all("GET small\r\n".repeat(16).as_bytes()).await);
+            leaked.push(redis);
+        }
+
+        light.get(&format!("{KEYS}/small")).await.is(200);
+        let mut redis = light.redis(&address).await.unwrap();
+        assert_eq!(command(&mut redis, "STRLEN small").await, ":1");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_rate_limit_is_a_retryable_error_in_each_protocol() {
     let (cluster, light, noisy) = shared_node().await;
     atoll(&cluster.cli(), "client limit noisy 1").await;
