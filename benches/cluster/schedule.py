@@ -1,9 +1,9 @@
-"""Simulates a node on more cores than this machine has, from a profile of `wire`.
+"""Simulates a node on more cores than this machine has, from a profile of three nodes.
 
-    target/release/wire run periodic --in-flight 512 --rounds 1 --seconds 30 &
-    # While it sends the requests of interest, with the process IDs of its nodes:
-    perf record -F 299 --call-graph dwarf,8192 -o wire.data -p PID,PID,PID -- sleep 5
-    perf script --no-inline -i wire.data -F ip,sym | python3 benches/cluster/schedule.py
+    loadgen run --mix get=1 --level QUORUM --keys 10k --value fixed:1k --closed 512 &
+    # While it runs, with the process IDs of the nodes:
+    perf record -F 299 --call-graph dwarf,8192 -o nodes.data -p PID,PID,PID -- sleep 5
+    perf script --no-inline -i nodes.data -F ip,sym | python3 benches/cluster/schedule.py
 
 1. Each sample belongs to the task that was running. That gives each task's share of a request.
 2. Requests pass these tasks in turn. A task runs on one core at a time, and a free core takes the

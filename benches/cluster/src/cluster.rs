@@ -22,21 +22,6 @@ pub struct DevCluster {
     cluster: atoll_launcher::DevCluster,
 }
 
-/// Whether latency between datacenters is emulated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wan {
-    /// With the round-trip times of the topology.
-    Emulated,
-    /// Without added latency.
-    None,
-}
-
-impl Wan {
-    fn flag(self) -> Option<&'static str> {
-        (self == Self::Emulated).then_some("--wan")
-    }
-}
-
 /// A node and where it belongs.
 #[derive(Clone, Debug)]
 pub struct Node {
@@ -52,13 +37,8 @@ pub struct Node {
 
 impl DevCluster {
     /// Starts a cluster in `dir`, which must not exist. Its log is `DIR.log`.
-    pub async fn start(
-        atoll: &Path,
-        (topology, wan): (&Path, Wan),
-        dir: &Path,
-    ) -> Result<Self, Failure> {
-        let flags: Vec<&str> = wan.flag().into_iter().collect();
-        let cluster = atoll_launcher::DevCluster::start(atoll, topology, dir, &flags).await?;
+    pub async fn start(atoll: &Path, topology: &Path, dir: &Path) -> Result<Self, Failure> {
+        let cluster = atoll_launcher::DevCluster::start(atoll, topology, dir, &[]).await?;
         let cluster = Self { atoll: atoll.to_owned(), cluster };
         cluster.wait_until_up().await?;
         Ok(cluster)
@@ -189,11 +169,6 @@ impl DevCluster {
         let entry = roster.iter().find(|entry| entry["id"] == node);
         let pid = entry.and_then(|entry| entry["pid"].as_i64()).ok_or("the node does not run")?;
         Ok(Pid::from_raw(i32::try_from(pid)?).ok_or("no such process")?)
-    }
-
-    /// The processes of all nodes.
-    pub fn pids(&self) -> Result<Vec<Pid>, Failure> {
-        self.nodes()?.iter().map(|node| self.pid(&node.id)).collect()
     }
 
     fn roster(&self) -> Result<Vec<Value>, Failure> {

@@ -26,14 +26,6 @@ impl CpuTime {
         Ok(Self { micros })
     }
 
-    /// That of `pids` and of this process together.
-    ///
-    /// # Errors
-    /// A process is gone.
-    pub fn with_own(pids: &[Pid]) -> Result<Self, Failure> {
-        Ok(Self { micros: Self::of(pids)?.micros + of_file("/proc/self/stat")? })
-    }
-
     /// Microseconds since `earlier`.
     pub fn micros_since(&self, earlier: &Self) -> f64 {
         self.micros - earlier.micros

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub use cluster::{DevCluster, NODE_MEMORY, Node, Wan, one_datacenter};
+pub use cluster::{DevCluster, NODE_MEMORY, Node, one_datacenter};
 pub use cpu::{CpuTime, median};
 pub use data::{KEY_PREFIX, fill, key, value};
 pub use loadgen::{Load, Report, Running, UNTIL_STOPPED};

@@ -46,14 +46,10 @@ pub struct Report {
     pub failed: u64,
     /// The same during the warm-up.
     pub warm_up_failed: u64,
-    /// Puts that first had to read the context of their key.
-    pub context_reads: u64,
     /// The median latency of successful requests; with several operations, the highest.
     pub p50_micros: f64,
     /// Their p99, in the same way.
     pub p99_micros: f64,
-    /// The CPU time of `loadgen` itself.
-    pub cpu_micros: f64,
     /// The first error of each second that had one, without consecutive repeats.
     pub errors: Vec<String>,
 }
@@ -183,30 +179,23 @@ impl Report {
                 Some(f64::max(highest, series["latency_ms"][quantile].as_f64()? * 1e3))
             })
         };
-        let (mut cpu_micros, mut warm_up_failed, mut errors) = (0.0, 0, Vec::new());
+        let (mut warm_up_failed, mut errors) = (0, Vec::new());
         for interval in report["intervals"].as_array()? {
             if interval["phase"] == "warmup" {
                 warm_up_failed += failed(&interval["sample"])?;
-            } else {
-                cpu_micros += interval["usage"]["cpu_seconds"].as_f64()? * 1e6;
             }
             let tallies = interval["sample"]["series"].as_object()?.values();
             errors.extend(tallies.filter_map(|tally| tally["first_error"].as_str()));
         }
         errors.dedup();
         let total = &report["total"];
-        let tallies = total["series"].as_object()?.values();
         Some(Self {
             rate: summary["throughput"].as_f64()?,
             requests: total["arrivals"].as_u64()?,
             failed: failed(total)?,
             warm_up_failed,
-            context_reads: tallies
-                .map(|tally| tally["context_reads"].as_u64())
-                .sum::<Option<_>>()?,
             p50_micros: latency("p50")?,
             p99_micros: latency("p99")?,
-            cpu_micros,
             errors: errors.into_iter().map(str::to_owned).collect(),
         })
     }

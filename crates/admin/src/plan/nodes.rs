@@ -15,7 +15,7 @@ use crate::documents::storage::value_sizes;
 /// Less than that tells nothing of how fast a node copies.
 const COPIED_MIN: u64 = 4 * 1_024 * 1_024;
 
-/// What a node with few requests copies in a second, if none has copied anything yet. Source: `wire run joins`.
+/// What a node with few requests copies in a second, if none has copied anything yet. Source: the joins in `docs/deploy/planning.md`.
 const RATE_GUESSED: u64 = 48 * 1_024 * 1_024;
 
 /// Which side rests for requests while a node copies.

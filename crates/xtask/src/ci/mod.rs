@@ -82,7 +82,7 @@ fn tenth(commit: &str, day: u64) -> u64 {
 
 /// Prints the last lines, and returns whether the run passed.
 fn conclude(outcomes: &[Outcome], scope: Scope) -> bool {
-    let quick = output(outcomes, &[plan::QUICK, plan::BENCH_TESTS]);
+    let quick = output(outcomes, &[plan::QUICK]);
     let not_run = tiers::not_run(&quick, &output(outcomes, &Part::ALL.map(Part::name)));
     // After a failed build, this would list every slow test.
     if outcomes.iter().all(|step| step.finished.is_some()) {

@@ -12,7 +12,6 @@ use super::lanes::{Lane, Priority, Step};
 use crate::slow::{self, Part};
 
 pub(super) const QUICK: &str = "quick-tier";
-pub(super) const BENCH_TESTS: &str = "bench-tests";
 const TOOLS: &str = "tools";
 const BUILD: &str = "build";
 const OPTIMIZED: &str = "optimized-build";
@@ -56,11 +55,9 @@ pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
     // Only `.ci/run` sets the variable.
     let tools = Step::new(TOOLS, r#"[ -z "$ATOLL_CI_CACHE" ] || .ci/install "$ATOLL_CI_CACHE""#);
     // Its providers have a start timeout, so it cannot be idle. It uses the core that is free while the node is optimized.
-    let terraform = Step::new("terraform", "terraform/tests/run quick").after("rivals");
+    let terraform = Step::new("terraform", "terraform/tests/run quick").after("client-tests");
     let first_lints = first_lints().into_iter().map(|step| step.after("python-package"));
-    // The quick tier leaves out `benches/cluster`. These tests have no timeouts, and `--workspace` reuses the first build.
-    let bench_tests = Step::new(BENCH_TESTS, "cargo test --workspace --bin=healing").needs(BUILD);
-    let lints = lints().into_iter().chain([bench_tests]).map(|step| step.after(OPTIMIZED));
+    let lints = lints().into_iter() .map(|step| step.after(OPTIMIZED));
     vec![
         normal([unoptimized(scope), optimized(scope, tenth)].concat()),
         normal([vec![tools], source_checks(), vec![terraform]].concat()),
@@ -105,11 +102,10 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
     if scope == Scope::All {
         steps.push(Step::new("upgrade-test", r#""$XTASK" upgrade-test"#).needs(BUILD));
         let benches =
-            "--bin=wire --bin=costs --bin=healing --bin=failover --bin=fairness --bin=feeds";
+            "--bin=costs --bin=healing --bin=failover";
         steps.push(Step::new("bench-programs", format!("cargo build --workspace {benches}")));
-        steps.push(other_workspace("bench-engines", "benches/rivals", "build -p engines"));
+        steps.push(Step::new("bench-engines", r#"benches/rivals/install "$TARGET_DIR/rivals""#));
     }
-    steps.push(other_workspace("rivals", "benches/rivals", "test -p engines"));
     steps
 }
 

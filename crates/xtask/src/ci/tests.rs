@@ -74,8 +74,8 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     assert_eq!(added(Scope::WithoutTests, Scope::Full), "");
     assert_eq!(
         added(Scope::Full, Scope::WithoutTests),
-        "bench-tests black-box build client-tests components crash-images exclusive models mutants optimized-build \
-         python-package quic-seeds quick-tier rivals scenarios seeds terraform tools"
+        "black-box build client-tests components crash-images exclusive models mutants optimized-build \
+         python-package quic-seeds quick-tier scenarios seeds terraform tools"
     );
 }
 
@@ -106,7 +106,6 @@ fn every_step_says_what_it_runs() {
         "cargo test --workspace --no-fail-fast",
         "monitoring/tests/run quick",
         "tests/linearizability/run quick",
-        "cargo test -p engines",
         "terraform/tests/run quick",
         "run --from 2100 --seeds 300",
         "run --tier quic --seeds 40",
@@ -125,24 +124,17 @@ fn every_step_says_what_it_runs() {
 }
 
 #[test]
-fn every_unit_test_of_the_cluster_benchmarks_has_a_step() {
-    let mut steps = plan::lanes(Scope::Full, 0).into_iter().flat_map(|lane| lane.steps);
-    let line = steps.find(|step| step.name == plan::BENCH_TESTS).unwrap().line;
-    let package = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/cluster"));
-    let programs = line.split(' ').filter_map(|word| word.strip_prefix("--bin="));
-    let tested: Vec<_> = programs.map(|name| package.join("src/bin").join(name)).collect();
-    let mut pending = vec![package.join("src")];
-    let mut files_with_tests = 0;
+fn the_benchmarks_have_no_unit_tests_since_no_step_would_run_them() {
+    let benches = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches"));
+    let mut pending = vec![benches.join("cluster/src"), benches.join("rivals/src")];
     while let Some(path) = pending.pop() {
         if path.is_dir() {
             pending.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-        } else if std::fs::read_to_string(&path).unwrap().contains("test]") {
-            let is_tested = tested.iter().any(|program| path.starts_with(program));
-            assert!(is_tested, "`{line}` does not run the tests in {}", path.display());
-            files_with_tests += 1;
+        } else {
+            let text = std::fs::read_to_string(&path).unwrap();
+            assert!(!text.contains("test]"), "no step runs the tests in {}", path.display());
         }
     }
-    assert!(files_with_tests > 0);
 }
 
 #[test]
@@ -152,7 +144,7 @@ fn no_build_or_other_normal_step_runs_beside_tests_with_timeouts() {
         let lanes =
             plan::lanes(scope, 0).into_iter().filter(|lane| lane.priority == Priority::Normal);
         let normal: Vec<_> = lanes.flat_map(|lane| lane.steps).map(|step| step.name).collect();
-        for test in [plan::QUICK, "rivals", "black-box", "exclusive", "components", "mutants"] {
+        for test in [plan::QUICK, "client-tests", "black-box", "exclusive", "components", "mutants"] {
             assert!(normal.contains(&test) && before[test].contains("tools"), "{test}");
             for other in normal.iter().filter(|other| **other != test) {
                 assert!(
@@ -194,9 +186,6 @@ fn a_run_passes_only_if_all_tests_ran() {
     assert!(passes("test a ... ignored", "test a ... ok"));
     assert!(!passes("test a ... ignored", "test b ... ok"));
     assert!(!passes("", ""));
-    let ignored = Step::new(plan::BENCH_TESTS, "echo test b ... ignored");
-    let steps = vec![Step::new(plan::QUICK, "echo test a ... ok"), ignored];
-    assert!(!conclude(&run("tiers", vec![steps]), Scope::Full));
 }
 
 #[test]

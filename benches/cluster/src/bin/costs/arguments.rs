@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use rig::{DevCluster, Failure, Load, NODE_MEMORY, Wan};
+use rig::{DevCluster, Failure, Load, NODE_MEMORY};
 
 /// The node that [`RunArguments::on_one_node`] starts.
 pub(crate) const NODE: &str = "eu-1";
@@ -89,8 +89,7 @@ impl RunArguments {
     ) -> Result<DevCluster, Failure> {
         let file = self.dir.join(format!("{name}.toml"));
         std::fs::write(&file, topology)?;
-        let cluster =
-            DevCluster::start(&self.atoll, (&file, Wan::None), &self.folder(name)).await?;
+        let cluster = DevCluster::start(&self.atoll, &file, &self.folder(name)).await?;
         cluster.configure("storage", settings).await?;
         Ok(cluster)
     }

@@ -1,4 +1,4 @@
-//! Measures what a node's data, idle clients, cold values and cores cost. `costs.md` has the method and the targets.
+//! Measures what a node's data, idle clients, cold values and cores cost. `benches/cluster/README.md` has the method and the targets.
 
 mod arguments;
 mod cold;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use clap::ValueEnum;
-use rig::{DevCluster, Failure, Wan, one_datacenter};
+use rig::{DevCluster, Failure, one_datacenter};
 use rustix::process::{Signal, kill_process};
 use tempfile::TempDir;
 
@@ -108,8 +108,7 @@ impl Lab {
         fs::write(&wrapper, WRAPPER.replace("@VICTIM@", VICTIM))?;
         fs::set_permissions(&wrapper, Permissions::from_mode(0o755))?;
         fs::write(&topology, one_datacenter(3))?;
-        let cluster =
-            DevCluster::start(&wrapper, (&topology, Wan::None), &dir.join("cluster")).await?;
+        let cluster = DevCluster::start(&wrapper, &topology, &dir.join("cluster")).await?;
         if tools.fault == Fault::FullDisk {
             cluster.control("stop", VICTIM).await?;
             run(&cluster.folder(VICTIM), "mv data ../../../disk && ln -s ../../../disk/data")?;

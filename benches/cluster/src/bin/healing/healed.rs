@@ -1,15 +1,15 @@
-//! What is left to heal: hints, comparisons, and keys whose replicas differ.
+//! What is left to heal: hints, and keys whose replicas differ.
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, HintsCommand, RepairCommand, ReplicaState};
+use atoll_client::{Client, HintsCommand, ReplicaState};
 use rig::{Failure, pause};
 
 /// Longest wait for replicas to become equal.
 const HEALING_MAX: Duration = Duration::from_secs(300);
 
 /// `explain` requests in flight: a node refuses more on one connection.
-pub(crate) const EXPLAINS_MAX: usize = 8;
+const EXPLAINS_MAX: usize = 8;
 
 /// Waits until `condition` holds.
 pub(crate) async fn until<F: Future<Output = Result<bool, Failure>>>(
@@ -31,16 +31,6 @@ pub(crate) async fn waiting(client: &Client) -> Result<u64, Failure> {
     let count = |report: &atoll_client::HintsReport| match &report.told {
         Ok(status) => status.waiting.iter().map(|waiting| waiting.hints).sum(),
         Err(_) => 1,
-    };
-    Ok(reports.iter().map(count).sum())
-}
-
-/// Comparisons that wait at all nodes; a node that does not answer, or has compared nothing, counts as one.
-pub(crate) async fn pending(client: &Client) -> Result<u64, Failure> {
-    let reports = client.repair(RepairCommand::Status).await?;
-    let count = |report: &atoll_client::RepairReport| match &report.told {
-        Ok(status) if status.last_round.is_some() => status.pending,
-        _ => 1,
     };
     Ok(reports.iter().map(count).sum())
 }

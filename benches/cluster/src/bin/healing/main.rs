@@ -2,15 +2,12 @@
 //!
 //! The load is an open loop: latency counts from the scheduled start of a request, so a stall shows in every request that
 //! waited for it. Requests beyond the in-flight limit are dropped, and count as errors.
-//!
-//! `recreate` measures no latencies: it looks for deleted values that reappear.
 
 mod changes;
 mod healed;
 mod load;
 mod records;
 mod recovery;
-mod recreate;
 
 use std::path::{Path, PathBuf};
 
@@ -18,8 +15,7 @@ use clap::{Parser, Subcommand};
 
 use changes::Changing;
 use recovery::Recovery;
-use recreate::Recreation;
-use rig::{DevCluster, Failure, Wan};
+use rig::{DevCluster, Failure};
 
 /// Measures how a cluster heals under load.
 #[derive(Debug, Parser)]
@@ -40,8 +36,6 @@ struct Arguments {
 /// What to measure.
 #[derive(Clone, Debug, Subcommand)]
 enum Case {
-    /// Keys are deleted and recreated while nodes are killed, frozen and cut off; no deleted value may reappear
-    Recreate(Recreation),
     /// The topology of a full cluster changes
     Change(Changing),
     /// Each job that restores redundancy runs beside writers
@@ -55,7 +49,6 @@ async fn main() -> Result<(), Failure> {
 
 async fn run(arguments: Arguments) -> Result<(), Failure> {
     match &arguments.case {
-        Case::Recreate(options) => recreate(&arguments, options).await,
         Case::Change(options) => change(&arguments, options).await,
         Case::Recovery(options) => {
             options.run(&arguments.atoll, &arguments.dir, arguments.value_bytes).await
@@ -63,18 +56,9 @@ async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-async fn recreate(arguments: &Arguments, options: &Recreation) -> Result<(), Failure> {
-    let topology = options.write_topology(&arguments.dir)?;
-    let planned = (topology.as_path(), options.wan());
-    let mut cluster = DevCluster::start(&arguments.atoll, planned, &arguments.dir).await?;
-    let outcome = recreate::run(options, &cluster).await;
-    cluster.stop().await?;
-    outcome
-}
-
 async fn change(arguments: &Arguments, options: &Changing) -> Result<(), Failure> {
-    let planned = (Path::new(options.topology()), Wan::None);
-    let mut cluster = DevCluster::start(&arguments.atoll, planned, &arguments.dir).await?;
+    let topology = Path::new(options.topology());
+    let mut cluster = DevCluster::start(&arguments.atoll, topology, &arguments.dir).await?;
     let outcome = options.run(&cluster, arguments.value_bytes).await;
     cluster.stop().await?;
     outcome

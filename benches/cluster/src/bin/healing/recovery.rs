@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use atoll_client::Client;
 use clap::{Args, ValueEnum};
-use rig::{DevCluster, Failure, Load, Report, Wan, fill, one_datacenter, pause};
+use rig::{DevCluster, Failure, Load, Report, fill, one_datacenter, pause};
 
 use crate::healed::{until, waiting};
 
@@ -107,7 +107,7 @@ impl Recovery {
         fs::write(&topology, one_datacenter(3))?;
         for (number, traffic) in self.loads.iter().enumerate() {
             let dir = dir.join(number.to_string());
-            let mut cluster = DevCluster::start(atoll, (&topology, Wan::None), &dir).await?;
+            let mut cluster = DevCluster::start(atoll, &topology, &dir).await?;
             let admin = cluster.admin().await?;
             let run = Run { options: self, cluster: &cluster, admin, value_bytes };
             let outcome = run.jobs_beside(&jobs, *traffic).await;
