@@ -11,35 +11,32 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from clusters import DevCluster, one_datacenter
+
 IOPS = 3000
 BYTES_PER_SECOND = 125 << 20
-TOPOLOGY = """cluster = "disk"
-partitions = 256
-dc = [{ name = "eu", replication_factor = 1 }]
-node = [{ id = "eu-1", dc = "eu", rack = "a" }]
-"""
+TOPOLOGY = "partitions = 256\n" + one_datacenter(1)
+TIMEOUT_SECONDS = 1800
 
 
 def run(*command: str | Path) -> None:
     """Run a command, and discard its output."""
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=1800)
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
 
 
-def wait_until_sorted() -> None:
-    """Wait until the node has rewritten its values."""
-    for _ in range(1800):
-        report = subprocess.check_output(["atoll", "status", "--storage", "-o", "json"])
-        node = json.loads(report)["nodes"][0]
-        if node["unsorted_bytes"] + node["memtable_bytes"] <= 1 << 20:
-            return
-        time.sleep(1)
-    raise TimeoutError("the values were not sorted")
+def is_sorted(cluster: DevCluster) -> bool:
+    """Whether the node has rewritten its values."""
+    [node] = cluster.report("status", "--storage")["nodes"]
+    return bool(node["unsorted_bytes"] + node["memtable_bytes"] <= 1 << 20)
 
 
 def evict(directory: Path) -> None:
@@ -70,21 +67,21 @@ def beside_requests(data: list[str], seed: int, work: Callable[[], None]) -> tup
     return seconds, max(one["latency_ms"]["p99"] for one in series)
 
 
-def measure(cluster: Path, group: Path, records: int) -> None:
+def measure(cluster: DevCluster, group: Path, records: int) -> None:
     """Load the node, limit its disk, and print the results."""
     data = ["--keys", str(records), "--value", "json:1k"]
     run("loadgen", "load", *data)
-    wait_until_sorted()
-    device = f"{os.major(cluster.stat().st_dev)}:{os.minor(cluster.stat().st_dev)}"
+    cluster.until("sorted values", lambda: is_sorted(cluster))
+    storage = cluster.home / "nodes/eu-1/data/storage"
+    device = f"{os.major(storage.stat().st_dev)}:{os.minor(storage.stat().st_dev)}"
     (group / "blkio.throttle.read_iops_device").write_text(f"{device} {IOPS}")
     (group / "blkio.throttle.read_bps_device").write_text(f"{device} {BYTES_PER_SECOND}")
-    pid = json.loads((cluster / "nodes.json").read_text())[0]["pid"]
-    (group / "cgroup.procs").write_text(str(pid))
-    threading.Thread(target=evict, args=(cluster / "nodes/eu-1/data/storage",), daemon=True).start()
+    (group / "cgroup.procs").write_text(str(cluster.pids()[0]))
+    threading.Thread(target=evict, args=(storage,), daemon=True).start()
 
     def join() -> None:
-        run("atoll", "dev", "--dir", cluster, "add")
-        run("atoll", "topology", "show", "--wait")
+        cluster.dev("add")
+        cluster.atoll("topology", "show", "--wait")
 
     _, baseline = beside_requests(data, 1, lambda: time.sleep(10))
     print(f"requests alone: p99 {baseline:.1f} ms")
@@ -104,22 +101,18 @@ def main() -> None:
     parser.add_argument("binaries", type=Path, help="the directory of atoll and loadgen")
     parser.add_argument("--records", type=int, default=400_000)
     arguments = parser.parse_args()
-    os.environ["PATH"] = f"{arguments.binaries.resolve()}:{os.environ['PATH']}"
+    program = arguments.binaries.resolve() / "atoll"
+    os.environ["PATH"] = f"{program.parent}:{os.environ['PATH']}"
     with contextlib.ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="atoll-cloud-disk.")))
         stack.enter_context(contextlib.chdir(root))
-        os.environ["ATOLL_PROFILE"] = str(root / "cluster/client.toml")
-        Path("topology.toml").write_text(TOPOLOGY)
         group = Path("/sys/fs/cgroup/blkio", root.name)
         group.mkdir()
         stack.callback(group.rmdir)
-        log = stack.enter_context(Path("log").open("w"))
-        command = ["atoll", "dev", "--dir", "cluster", "--topology", "topology.toml"]
-        dev = stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
-        stack.callback(dev.send_signal, signal.SIGINT)
-        while "ready" not in Path("log").read_text() and dev.poll() is None:
-            time.sleep(0.2)
-        measure(root / "cluster", group, arguments.records)
+        cluster = DevCluster(program, root, TIMEOUT_SECONDS, TOPOLOGY)
+        stack.callback(cluster.close)
+        os.environ["ATOLL_PROFILE"] = str(cluster.profile)
+        measure(cluster, group, arguments.records)
 
 
 if __name__ == "__main__":

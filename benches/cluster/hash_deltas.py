@@ -7,17 +7,20 @@ headers, and without the idle traffic. Exits with 1 if an edit costs 3,000 bytes
 """
 
 import argparse
-import json
 import random
-import shlex
-import subprocess
+import socket
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
+from urllib.parse import urlsplit
 
-from large_collections import Redis
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from clusters import DevCluster
 
 DATACENTERS = ["ap", "eu", "us"]
 FIELDS = [f"field-{number:04}" for number in range(1_000)]
@@ -28,29 +31,43 @@ START_SECONDS_MAX = 120
 PAUSE_SECONDS = 4
 
 
+class Redis:
+    """A connection for commands with one-line replies."""
+
+    def __init__(self, url: str) -> None:
+        """Connect, log in, and select the database."""
+        parts = urlsplit(url)
+        self.stream = socket.create_connection((parts.hostname, parts.port or 0)).makefile("rwb")
+        self.call(["AUTH", parts.password or ""])
+        self.call(["SELECT", parts.path[1:]])
+
+    def call(self, words: Sequence[str]) -> None:
+        """Run one command."""
+        body = "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+        self.stream.write(f"*{len(words)}\r\n{body}".encode())
+        self.stream.flush()
+        if (reply := self.stream.readline())[:1] not in (b"+", b":"):
+            raise RuntimeError(reply)
+
+
 class Benchmark:
     """The clients of a running cluster."""
 
-    def __init__(self, options: argparse.Namespace, directory: Path) -> None:
+    def __init__(self, options: argparse.Namespace, cluster: DevCluster) -> None:
         """Create the database, and connect to each datacenter."""
         self.options = options
-        self.profile = ["--profile", str(directory / "client.toml"), "--deadline", "10s"]
+        self.cluster = cluster
         kind = ["--available", "--data-types"] if options.counters else ["--available"]
-        self.atoll("redis", "create", DATABASE, "hashes", *kind, *self.profile)
+        cluster.atoll("redis", "create", DATABASE, "hashes", *kind, "--deadline", "10s")
         self.clients: list[Redis] = []
         for dc in DATACENTERS:
-            words = shlex.split(self.atoll("dev", "env", "--dir", str(directory), "--dc", dc))
-            url = dict(word.split("=", 1) for word in words if "=" in word)["ATOLL_REDIS"]
+            url = cluster.exports("--dc", dc)["ATOLL_REDIS"]
             self.clients.append(Redis(f"{url.rpartition('/')[0]}/{DATABASE}"))
-
-    def atoll(self, *words: str) -> str:
-        """Run a command, and return its output."""
-        return subprocess.check_output([self.options.atoll, *words], text=True)
 
     def sample(self) -> tuple[float, int]:
         """Pause, and return the time and the bytes that all links have carried."""
         time.sleep(PAUSE_SECONDS)
-        links = json.loads(self.atoll("status", "-o", "json", *self.profile))["replication"]
+        links = self.cluster.report("status", "--deadline", "10s")["replication"]
         if any(link.get("unknown_nodes") for link in links):
             sys.exit("A node did not report its traffic. Run again on a less busy machine.")
         return time.monotonic(), sum(link["sent_bytes"] for link in links)
@@ -88,29 +105,19 @@ class Benchmark:
 def main() -> None:
     """Start a cluster, measure it, and remove it."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("atoll", type=lambda path: Path(path).resolve())
+    parser.add_argument("atoll", type=Path)
     parser.add_argument("--edits", type=int, default=500, help="edits per datacenter")
     parser.add_argument("--pause-ms", type=int, default=20, help="pause after each edit")
     parser.add_argument("--counters", action="store_true", help="use HINCRBY and --data-types")
     options = parser.parse_args()
     if options.edits < 1 or options.pause_ms < 0:
         parser.error("--edits must be at least 1, and --pause-ms at least 0")
-    with tempfile.TemporaryDirectory() as home:
-        directory, log = Path(home, "cluster"), Path(home, "log")
-        with log.open("w") as file:
-            start = [options.atoll, "dev", "--wan", "--dir", directory]
-            cluster = subprocess.Popen(start, stdout=file, stderr=file)
-        try:
-            deadline = time.monotonic() + START_SECONDS_MAX
-            while "ready" not in log.read_text():
-                if cluster.poll() is not None or time.monotonic() > deadline:
-                    sys.exit(f"The cluster did not start:\n{log.read_text()}")
-                time.sleep(0.2)
-            benchmark = Benchmark(options, directory)
-            costs = [benchmark.measure(writers) for writers in (1, len(DATACENTERS))]
-        finally:
-            cluster.terminate()
-            cluster.wait()
+    with (
+        tempfile.TemporaryDirectory() as home,
+        closing(DevCluster(options.atoll, Path(home), START_SECONDS_MAX, "", "--wan")) as cluster,
+    ):
+        benchmark = Benchmark(options, cluster)
+        costs = [benchmark.measure(writers) for writers in (1, len(DATACENTERS))]
     if max(costs) >= BYTES_PER_EDIT_MAX:
         sys.exit(f"An edit must cost less than {BYTES_PER_EDIT_MAX} bytes.")
 

@@ -17,10 +17,12 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 sys.path.append(str(Path(__file__).resolve().parents[1] / "performance"))
 
-from harness import CORES, Sample, Shapes, alternate, fastest, note, run, scratch
-from store_atoll import EXIT_MISSED, Atoll, one_datacenter
+from clusters import note, one_datacenter
+from harness import CORES, Sample, Shapes, alternate, fastest, run, scratch
+from store_atoll import EXIT_MISSED, Atoll
 from store_etcd import Members
 
 TARGET = 1.0
@@ -66,12 +68,18 @@ class Bank(Atoll):
 
     def __init__(self, stack: ExitStack, build: Path, topology: str, *options: str) -> None:
         super().__init__(stack, build, topology, *options)
-        self.command("keyspace", "create", "bank", "--kind", "serial")
+        self.atoll("keyspace", "create", "bank", "--kind", "serial")
 
     def transfer(self, options: str, seconds: float, *environment: str) -> Any:
         """The report of one run of loadgen."""
         self.runs += 1
-        command = ["env", self.profile, *environment, str(self.build / "loadgen"), "run"]
+        command = [
+            "env",
+            f"ATOLL_PROFILE={self.profile}",
+            *environment,
+            str(self.build / "loadgen"),
+            "run",
+        ]
         command += f"--keyspace bank --mix transfer=1 --level QUORUM {options}".split()
         command += f"--warmup {WARMUP_SHARE * seconds * 1000:.0f}ms --deadline 10s".split()
         command += f"--duration {seconds * 1000:.0f}ms --seed {self.runs} --force -o json".split()

@@ -2,15 +2,14 @@
 
 import os
 import socket
-import subprocess
 import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from threading import Thread
 
+from clusters import Node, NodeCluster
 from sites import ADDRESSES, Sites
 
 WARM_UP_SECONDS = 4
@@ -23,27 +22,13 @@ POLL_SECONDS = 0.2
 VALUE_BYTES = 4000
 PIPELINE_DEPTH = 16
 QUIC_PORT, ADMIN_PORT, REDIS_PORT = 7400, 7500, 7600
-
-MEMBER = """
-[[dc]]
-name = "{site}"
-replication_factor = 1
-[[node]]
-id = "{site}-1"
-dc = "{site}"
-rack = "a"
-address = "{address}:{port}"
-"""
-
-PROFILE = f"""
-cluster = "links"
-seeds = ["{ADDRESSES["eu"]}:{QUIC_PORT}"]
-deadline = "20s"
-ca = "certs/ca.crt"
-certificate = "certs/client.crt"
-key = "certs/client.key"
-admin_certificate = "certs/admin.crt"
-admin_key = "certs/admin.key"
+SETTINGS = f"""
+[gateway]
+redis = "127.0.0.1:{REDIS_PORT}"
+redis_client = "app"
+[storage]
+durability = "periodic"
+memtable_bytes_max = "128MiB"
 """
 
 
@@ -80,50 +65,26 @@ def receive_rate(connection: socket.socket, seconds: int) -> float:
     return received / (time.monotonic() - began)
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while time.monotonic() < deadline:
-        with suppress(ConnectionRefusedError):
-            if condition():
-                return
-        time.sleep(POLL_SECONDS)
-    raise TimeoutError(f"timed out waiting for {what}")
-
-
-class Nodes:
+class Nodes(NodeCluster):
     """A cluster with one node at each site. `settings` is appended to their configuration."""
 
     def __init__(self, sites: Sites, atoll: Path, folder: Path, settings: str) -> None:
+        super().__init__(atoll, folder, TIMEOUT_SECONDS)
         self.sites = sites
-        topology = 'cluster = "links"\npartitions = 16\n' + "".join(
-            MEMBER.format(site=site, address=address, port=QUIC_PORT)
-            for site, address in ADDRESSES.items()
-        )
-        (folder / "topology.toml").write_text(topology)
-        certify = [str(atoll), "cert", "all", "--topology", "topology.toml"]
-        subprocess.run(certify, cwd=folder, check=True, capture_output=True)
-        for site in ADDRESSES:
-            (folder / f"{site}.toml").write_text(configuration(site) + settings)
+        sites.stack.callback(self.close)
+        for site, host in ADDRESSES.items():
             sites.enter(site)
-            command = [str(atoll), "node", "--watch-stdin", "--config", f"{site}.toml"]
-            with (folder / f"{site}.log").open("w") as log:
-                node = subprocess.Popen(
-                    command, cwd=folder, stdin=subprocess.PIPE, stdout=log, stderr=log
-                )
-            sites.stack.enter_context(node)
-            sites.stack.callback(node.kill)
-        wait_until(
+            self.add(Node(site, "a", f"{site}-1", QUIC_PORT, host))
+        for node in self.found(16, dict.fromkeys(ADDRESSES, 1)):
+            self.configure(node, SETTINGS + settings, ADMIN_PORT)
+            sites.enter(node.dc)
+            self.start([node])
+        self.until(
             "the nodes", lambda: all(self.get(at, "/trafficz")[0] == 200 for at in ADDRESSES)
         )
-        (folder / "client.toml").write_text(PROFILE)
         sites.enter("eu")
-        create = [str(atoll), "redis", "create", "0", "backlog", "--available"]
-        create += ["--profile", "client.toml"]
-        with (folder / "client.log").open("w") as log:
-            wait_until(
-                "the database",
-                lambda: subprocess.call(create, cwd=folder, stdout=log, stderr=log) == 0,
-            )
+        create = ["redis", "create", "0", "backlog", "--available", "--deadline", "20s"]
+        self.until("the database", lambda: self.run(*create).returncode == 0)
         # Both nodes must know the database before the outage.
         for site in ADDRESSES:
             self.write(site, 1)
@@ -168,7 +129,7 @@ class Nodes:
 
     def next_batch(self, site: str) -> tuple[float, float]:
         before = self.stored_bytes(site)
-        wait_until(f"records in {site}", lambda: self.stored_bytes(site) > before + VALUE_BYTES)
+        self.until(f"records in {site}", lambda: self.stored_bytes(site) > before + VALUE_BYTES)
         stored = self.stored_bytes(site)
         return time.monotonic(), stored
 
@@ -188,27 +149,3 @@ class Nodes:
 def set_command(key: bytes) -> bytes:
     words = [b"SET", key, os.urandom(VALUE_BYTES)]
     return b"*3\r\n" + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
-
-
-def configuration(site: str) -> str:
-    return f"""
-[node]
-id = "{site}-1"
-dc = "{site}"
-rack = "a"
-data_dir = "{site}"
-topology = "topology.toml"
-[listen]
-quic = "{ADDRESSES[site]}:{QUIC_PORT}"
-admin = "127.0.0.1:{ADMIN_PORT}"
-[tls]
-ca = "certs/ca.crt"
-certificate = "certs/{site}-1.crt"
-key = "certs/{site}-1.key"
-[gateway]
-redis = "127.0.0.1:{REDIS_PORT}"
-redis_client = "app"
-[storage]
-durability = "periodic"
-memtable_bytes_max = "128MiB"
-"""

@@ -12,8 +12,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+from clusters import Failure
 from limited import KEYSPACE, LimitedCluster
-from loopback import Failure
 
 
 def send_batch(cluster: LimitedCluster, count: int) -> Counter[str]:

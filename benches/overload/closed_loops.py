@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from batches import send_batch, send_pipeline
+from clusters import Failure, note
 from limited import LimitedCluster
-from loopback import Failure, note
 from senders import send, set_up
 from spikes import CLOSED_DEADLINE_SECONDS, wait_for_backlog
 from tally import describe, total

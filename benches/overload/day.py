@@ -9,9 +9,9 @@ from threading import Event
 from typing import Any
 
 from cells import DAY_CELL
+from clusters import Failure, note
 from day_record import SPIKE_LOAD, Census, Day, Mark, Plan, Traffic
 from limited import KEYSPACE
-from loopback import Failure, note
 from provider import ElasticCluster, Provider
 from senders import DEADLINE_SECONDS, IN_FLIGHT_MAX, loadgen, set_up, tally_of
 from spikes import find_capacity

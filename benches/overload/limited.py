@@ -12,7 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cells import Cell
-from loopback import Cluster, Failure, Node, note
+from clusters import Failure, Node, note
+from loopback import Cluster
 
 KEYSPACE = "bench"
 NODES_PER_DC = 3
@@ -72,16 +73,18 @@ class LimitedCluster(Cluster):
         subprocess.run(["cc", "-shared", "-fPIC", "-pthread", "-o", self.shim, source], check=True)
         self.disk_times.write_bytes(struct.pack("qq", 0, 0))
         dcs = ["eu", "us"] if self.cell.link_kbit else ["eu"]
-        self.founders = self.found(dict.fromkeys(dcs, NODES_PER_DC), self.cell.partitions)
+        self.founders = self.declare_founders(
+            dict.fromkeys(dcs, NODES_PER_DC), self.cell.partitions
+        )
         if self.cell.scheme in TLS_SCHEMES:
             subprocess.run(
-                [self.program, "cert", "gateway", "127.0.0.1", "--ca-dir", self.out / "certs"],
+                [self.program, "cert", "gateway", "127.0.0.1", "--ca-dir", self.home / "certs"],
                 env=self.env,
                 capture_output=True,
                 check=True,
             )
         for node in self.founders:
-            self.configure(node)
+            self.configure(node, self.settings(node))
         self.start(self.nodes)
         self.wait_healthy()
         if self.is_recent:
@@ -95,17 +98,16 @@ class LimitedCluster(Cluster):
             self.atoll("keyspace", "create", KEYSPACE, "--conflict", conflict)
         self.env["LOADGEN_PASSWORD"] = self.report("password", "create", "bench")["password"]
 
-    def configure(self, node: Node) -> None:
-        """Adds the cell's settings to the configuration that `atoll init` wrote."""
-        with self.config(node).open("a") as config:
-            if self.cell.workload == "pipeline":
-                config.write(f'[gateway]\nredis = "{node.address}"\nredis_client = "bench"\n')
-            else:
-                scheme = self.cell.scheme or "http"
-                config.write(f'[gateway]\n{TLS_SCHEMES.get(scheme, scheme)} = "{node.address}"\n')
-                config.write('memcached_client = "bench"\n' if scheme == "memcached" else "")
-                config.write(GATEWAY_TLS if scheme in TLS_SCHEMES else "")
-            config.write(UNCACHED if self.cell.workload == "get" else "")
+    def settings(self, node: Node) -> str:
+        """The cell's sections of a node's configuration."""
+        if self.cell.workload == "pipeline":
+            text = f'[gateway]\nredis = "{node.address}"\nredis_client = "bench"\n'
+        else:
+            scheme = self.cell.scheme or "http"
+            text = f'[gateway]\n{TLS_SCHEMES.get(scheme, scheme)} = "{node.address}"\n'
+            text += 'memcached_client = "bench"\n' if scheme == "memcached" else ""
+            text += GATEWAY_TLS if scheme in TLS_SCHEMES else ""
+        return text + (UNCACHED if self.cell.workload == "get" else "")
 
     def node_command(self, node: Node) -> list[str | Path]:
         disk = ["env", f"LD_PRELOAD={self.shim}", f"SLOW_DISK={self.disk_times}"]

@@ -12,9 +12,9 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+from clusters import Failure, Node, note
 from day_record import Mark
 from limited import PORTS_PER_CLUSTER, LimitedCluster
-from loopback import Failure, Node, note
 
 OUTAGE_SECONDS = 10
 ACCEPT_SECONDS = 0.5
@@ -27,22 +27,18 @@ class ElasticCluster(LimitedCluster):
     def provider_socket(self) -> str:
         return str(self.folder / "provider")
 
-    def configure(self, node: Node) -> None:
-        super().configure(node)
+    def settings(self, node: Node) -> str:
         script = Path(__file__).resolve().with_name("scale_command.py")
         command = [sys.executable, "-S", str(script), self.provider_socket]
-        with self.config(node).open("a") as config:
-            config.write(f"[scale]\ncommand = {json.dumps(command)}\n")
+        return f"{super().settings(node)}[scale]\ncommand = {json.dumps(command)}\n"
 
     def allocate(self, request: int, rack: str) -> Node:
         """Writes the folder of a joining node."""
         if len(self.nodes) == PORTS_PER_CLUSTER:
             raise Failure(f"the cluster has ordered {request} servers, and no port is left")
         node = Node("eu", rack, f"eu-s{request}", self.first_port + len(self.nodes))
-        self.nodes.append(node)
-        self._silence(node)
-        self.atoll("init", "--out", str(self.out), "--node", node.spec)
-        self.configure(node)
+        self.prepare([self.add(node)])
+        self.configure(node, self.settings(node))
         return node
 
 

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from clusters import Failure, note
 from limited import KEYSPACE, LimitedCluster
-from loopback import Failure, note
 from outcomes import BASE_LOAD, CPU_LOAD_CHECKED_MAX, OFFERED_SHARE_MIN, SUCCESSES_MIN
 from senders import DEADLINE_SECONDS, set_up
 from spikes import CLOSED_DEADLINE_SECONDS, ONSET_SECONDS, RECOVERY_SECONDS, wait_for_backlog
@@ -164,7 +164,7 @@ def _send(cluster: LimitedCluster, options: str) -> list[Counter[str]]:
     url += f"/v1/keyspaces/{KEYSPACE}/keys/" if scheme.startswith("http") else ""
     options += f" -url {url} -value {cluster.cell.value_bytes}"
     command = [*cluster.on_client_cores, str(cluster.folder / "callers"), *options.split()]
-    command += ["-ca", str(cluster.out / "certs/ca.crt")]
+    command += ["-ca", str(cluster.home / "certs/ca.crt")]
     if cluster.is_closed:
         raise Failure("the cluster was stopped")
     done = subprocess.run(command, capture_output=True, text=True, check=False)

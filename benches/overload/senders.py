@@ -6,8 +6,8 @@ import subprocess
 from dataclasses import dataclass
 from typing import Any
 
+from clusters import Failure
 from limited import KEYSPACE, LimitedCluster
-from loopback import Failure
 from tally import Tally, decode_histogram
 
 DEADLINE_SECONDS = 1

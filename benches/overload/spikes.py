@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from clusters import Failure, note
 from limited import LimitedCluster
-from loopback import Failure, note
 from outcomes import BASE_LOAD, Outcome, Second, Step
 from senders import DEADLINE_SECONDS, send, set_up
 from tally import REFUSED, UNKNOWN, Tally, total

@@ -11,8 +11,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Event
 
-from harness import VALUE_BYTES, note, run
-from store_atoll import EXIT_MISSED, Atoll, Workload, one_datacenter
+from clusters import note, one_datacenter
+from harness import VALUE_BYTES, run
+from store_atoll import EXIT_MISSED, Atoll, Workload
 from tables import Table, number
 
 APPLICATION = "run --mix get=80,put=20 --dist uniform --rate 1000 --warmup 1s --force"
@@ -32,12 +33,20 @@ def measure(build: Path, records: int, seconds: float) -> Iterator[Table]:
         memory = Path(stack.enter_context(TemporaryDirectory(dir="/dev/shm")))
         rows = cluster.folder / "rows.jsonl"
         cluster.fill(work)
-        cluster.command("export", "--file", rows)
-        cluster.command("keyspace", "create", "other")
+        cluster.atoll("export", "--file", rows)
+        cluster.atoll("keyspace", "create", "other")
         cluster.wait_for_deferred_work()
 
         def atoll(*arguments: str | Path) -> None:
-            run("chrt", "--idle", "0", "env", cluster.profile, build / "atoll", *arguments)
+            run(
+                "chrt",
+                "--idle",
+                "0",
+                "env",
+                f"ATOLL_PROFILE={cluster.profile}",
+                build / "atoll",
+                *arguments,
+            )
 
         def backup() -> None:
             shutil.rmtree(memory / "backup", ignore_errors=True)

@@ -2,9 +2,7 @@
 
 import os
 import re
-import socket
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -12,6 +10,8 @@ from dataclasses import dataclass
 from math import nan
 from pathlib import Path
 from tempfile import NamedTemporaryFile, TemporaryDirectory
+
+from clusters import cpu_seconds, note
 
 IN_FLIGHT = 64
 VALUE_BYTES = 1024
@@ -75,11 +75,6 @@ class Counted:
         return sample
 
 
-def note(text: str) -> None:
-    """Reports progress. Only tables go to stdout."""
-    print(text, file=sys.stderr, flush=True)
-
-
 def run(*command: str | Path, stdin: str = "", allowed: Sequence[int] = (0,)) -> str:
     """The output of a command that must succeed."""
     done = subprocess.run(
@@ -102,13 +97,6 @@ def figure(name: str, output: str) -> float:
     if not found:
         raise SystemExit(f"no {name} in:\n{output}")
     return float(found[1])
-
-
-def free_ports(count: int) -> list[int]:
-    """Different loopback ports that are not in use."""
-    with ExitStack() as stack:
-        probes = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [probe.getsockname()[1] for probe in probes]
 
 
 def attempts(what: str) -> Iterator[None]:
@@ -143,11 +131,6 @@ def server(command: list[str], ready: str = "") -> Iterator[subprocess.Popen[byt
             if (process.poll() or 0) > 0:
                 note(Path(log.name).read_text()[-2000:])
             process.terminate()
-
-
-def cpu_seconds(pids: Iterable[int]) -> float:
-    """The CPU time of these processes. The clock ID is that of clock_getcpuclockid(3) on Linux."""
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def background_seconds(pids: Iterable[int]) -> float:

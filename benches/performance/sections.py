@@ -14,6 +14,8 @@ from math import isnan, nan
 from pathlib import Path
 
 import bulk_latency
+import engines
+from clusters import note, one_datacenter
 from harness import (
     IN_FLIGHT,
     KEYS_AT_ONE,
@@ -29,14 +31,13 @@ from harness import (
     fastest,
     figure,
     in_turn,
-    note,
     note_burst,
     note_round,
     run,
     scratch,
     wait_for_others,
 )
-from store_atoll import Atoll, Overloaded, Workload, one_datacenter
+from store_atoll import Atoll, Overloaded, Workload
 from store_caches import RedisClient, durable_redis, memcached_gets, redis_gets
 from store_cassandra import Cassandra
 from store_etcd import Etcd
@@ -238,7 +239,7 @@ def load(bench: Bench) -> Iterator[Table]:
         running = stack.enter_context(ExitStack())
         loaded, raised = bench.clusters(running, 3), bench.clusters(running, 3)
         for cluster in raised.values():
-            cluster.command("keyspace", "create", "raised", "--rf", "eu=1")
+            cluster.atoll("keyspace", "create", "raised", "--rf", "eu=1")
         return running, loaded, raised
 
     def measure(label: str, clusters: dict[str, Atoll], *command: str | Path) -> None:
@@ -273,8 +274,8 @@ def load(bench: Bench) -> Iterator[Table]:
             collect()
             if index == 0:  # Every build can read a backup of the oldest one.
                 oldest = loaded.get(BASELINE, loaded[ATOLL])
-                oldest.command("backup", "keygen", folder / "key")
-                oldest.command("backup", "create", *backup)
+                oldest.atoll("backup", "keygen", folder / "key")
+                oldest.atoll("backup", "create", *backup)
             list(pool.map(Atoll.wait_until_settled, raised.values()))
             alter = ("keyspace", "alter", "raised", "--rf", "eu=3")
             measure("replication factor from 1 to 3", raised, *alter)
@@ -330,7 +331,7 @@ def regions(bench: Bench) -> Iterator[Table]:
         siblings = Workload("get", "LOCAL_QUORUM", KEYS_SIBLINGS)
         rows = {"siblings": siblings}
         for kind in ("lww", "merged", "serial"):
-            cluster.command("keyspace", "create", kind, "--kind", kind)
+            cluster.atoll("keyspace", "create", kind, "--kind", kind)
             level = "QUORUM" if kind == "serial" else siblings.level
             rows[kind] = Workload("get", level, KEYS_REGIONS, kind)
         for work in rows.values():
@@ -366,7 +367,7 @@ def large(bench: Bench) -> Iterator[Table]:
         add("put at `QUORUM`, 512 in flight", cluster.settled(cluster.fill(work), bench.records))
         add("`atoll export --fast`", timed("export", "--fast", "--file", cluster.folder / "rows"))
         (cluster.folder / "rows").unlink()
-        cluster.command("backup", "keygen", cluster.folder / "key")
+        cluster.atoll("backup", "keygen", cluster.folder / "key")
         add("full backup", timed("backup", "create", *repository))
         add("get at `QUORUM`, files in the page cache", gets())
         _evict(cluster.home)
@@ -389,15 +390,32 @@ def bulk(bench: Bench) -> Iterator[Table]:
     return bulk_latency.measure(bench.builds[ATOLL], bench.records, 10 * bench.seconds)
 
 
+def engine(bench: Bench) -> Iterator[Table]:
+    """The storage engine against RocksDB."""
+    if name := bench.rivals.get("rocksdb"):
+        yield engines.compare(name, bench.rounds, bench.records, bench.seconds / 2)
+
+
 SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
     section.__name__: section
-    for section in (requests, redis, builds, load, compaction, regions, large, bulk, cassandra)
+    for section in (
+        requests,
+        redis,
+        builds,
+        load,
+        compaction,
+        regions,
+        large,
+        bulk,
+        cassandra,
+        engine,
+    )
 }
 
 
 def order_pipelines(cluster: Atoll, client: RedisClient) -> None:
     """Makes the pipelines of the serial database ordered."""
-    cluster.command("keyspace", "alter", "redis", "--pipelines", "ordered")
+    cluster.atoll("keyspace", "alter", "redis", "--pipelines", "ordered")
     for _ in attempts("ordered pipelines"):
         if "pipelines=ordered" in run("redis-cli", *client.connection, "info", "atoll"):
             return

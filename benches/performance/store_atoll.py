@@ -2,11 +2,10 @@
 
 import json
 import re
-import shlex
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -14,7 +13,9 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+from clusters import DevCluster, cpu_seconds, note
 from harness import (
+    COMMAND_SECONDS_MAX,
     CORES,
     IN_FLIGHT,
     VALUE_BYTES,
@@ -22,12 +23,9 @@ from harness import (
     Shapes,
     attempts,
     background_seconds,
-    cpu_seconds,
-    note,
     register,
     run,
     scratch,
-    server,
     stay_idle,
 )
 
@@ -61,59 +59,26 @@ class Overloaded(SystemExit):
     """Requests failed, or loadgen could not keep its rate."""
 
 
-def one_datacenter(nodes: int) -> str:
-    """A topology in which every node has every key."""
-    return f'cluster = "bench"\n[[dc]]\nname = "eu"\nreplication_factor = {nodes}\n' + "".join(
-        f'[[node]]\nid = "eu-{n}"\ndc = "eu"\nrack = "r{n}"\n' for n in range(1, nodes + 1)
-    )
-
-
-class Atoll:
+class Atoll(DevCluster):
     """A new cluster, which runs until `stack` closes."""
 
     def __init__(self, stack: ExitStack, build: Path, topology: str, *options: str) -> None:
+        super().__init__(build / "atoll", scratch(stack), COMMAND_SECONDS_MAX, topology, *options)
+        stack.callback(self.close)
         self.build = build
-        self.folder = scratch(stack)
-        self.home = self.folder / "cluster"
-        self.profile = f"ATOLL_PROFILE={self.home / 'client.toml'}"
         self.runs = 0
         # The nodes' CPU time when the last measured run ended.
         self.cpu_after_run = 0.0
-        file = self.folder / "topology.toml"
-        file.write_text(topology)
-        command = [str(build / "atoll"), "dev", "--topology", str(file), "--dir", str(self.home)]
-        stack.enter_context(server([*command, "--no-restart", *options], "curl"))
         register(stack, self.pids)
         if len(self.nodes()) > 1:  # A single node already has the defaults.
             self._use_default_memory()
-
-    def nodes(self) -> Any:
-        """The name, process and data directory of each node."""
-        return json.loads((self.home / "nodes.json").read_text())
-
-    def pids(self) -> list[int]:
-        """The processes of the running nodes."""
-        return [node["pid"] for node in self.nodes() if node["pid"]]
-
-    def command(self, *arguments: str | Path) -> str:
-        """The output of `atoll`."""
-        return run("env", self.profile, self.build / "atoll", *arguments)
-
-    def dev(self, *arguments: str) -> str:
-        """The output of `atoll dev`."""
-        return self.command("dev", *arguments, "--dir", self.home)
-
-    def exports(self, *options: str) -> dict[str, str]:
-        """The URLs and the password. The first call creates the Redis databases."""
-        words = shlex.split(self.dev("env", *options))
-        return dict(word.split("=", 1) for word in words if "=" in word)
 
     def timed(self, records: int, *arguments: str | Path) -> Sample:
         """Measures a command that handles this many records."""
         pids = self.pids()
         before, background = cpu_seconds(pids), background_seconds(pids)
         start = time.monotonic()
-        self.command(*arguments)
+        self.atoll(*arguments)
         rate = records / (time.monotonic() - start)
         self.cpu_after_run = cpu_seconds(pids)
         spent = self.cpu_after_run - before
@@ -126,7 +91,7 @@ class Atoll:
 
     def storage(self) -> Any:
         """The state and the counters of each node's storage engine."""
-        return json.loads(self.command("status", "--storage", "-o", "json"))["nodes"]
+        return self.report("status", "--storage")["nodes"]
 
     def wait_until_settled(self) -> None:
         """Waits until the nodes have flushed and sorted all values, and are idle."""
@@ -188,7 +153,7 @@ class Atoll:
     def loadgen_command(self, options: str, threads: int = CORES) -> list[str]:
         """The command of the next run, which has its own seed and prints a JSON report."""
         self.runs += 1
-        command = ["env", self.profile, f"TOKIO_WORKER_THREADS={threads}"]
+        command = ["env", f"ATOLL_PROFILE={self.profile}", f"TOKIO_WORKER_THREADS={threads}"]
         command += [str(self.build / "loadgen"), *options.split()]
         command += ["--out", str(self.folder / f"run-{self.runs}")]
         return command + f"--seed {self.runs} --deadline 10s -o json".split()
@@ -240,10 +205,7 @@ class Atoll:
         for dc in sorted({node["dc"] for node in self.nodes()}):
             self.dev("stop", dc)
             self.dev("start", dc)
-        for _ in attempts("all nodes to be up"):
-            with suppress(SystemExit):
-                self.command("status", "--check")
-                break
+        self.wait_healthy()
 
 
 def _is_sorted(node: Any) -> bool:

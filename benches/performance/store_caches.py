@@ -6,6 +6,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 
+from clusters import free_ports
 from harness import (
     COMMAND_SECONDS_MAX,
     CORES,
@@ -19,7 +20,6 @@ from harness import (
     attempts,
     background_seconds,
     figure,
-    free_ports,
     metered,
     register,
     run,

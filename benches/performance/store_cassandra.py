@@ -9,6 +9,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
+from clusters import cpu_seconds, free_ports, note
 from harness import (
     IN_FLIGHT,
     KEYS_REPLICATED,
@@ -17,11 +18,8 @@ from harness import (
     Sample,
     Shapes,
     attempts,
-    cpu_seconds,
     figure,
-    free_ports,
     metered,
-    note,
     register,
     scratch,
     server,

@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Any
 
+from clusters import free_ports
 from harness import (
     IN_FLIGHT,
     KEYS_REPLICATED,
@@ -17,7 +18,6 @@ from harness import (
     Shapes,
     attempts,
     figure,
-    free_ports,
     metered,
     register,
     scratch,

@@ -97,7 +97,12 @@ def cpu(*samples: Sample) -> str:
 
 def ratio(ours: Sequence[Sample], theirs: Sequence[Sample], member: str = "rate") -> str:
     """The median and the range of the ratios within a round."""
-    ratios = [getattr(a, member) / getattr(b, member) for a, b in zip(ours, theirs, strict=True)]
+    pairs = zip(ours, theirs, strict=True)
+    return spread([getattr(a, member) / getattr(b, member) for a, b in pairs])
+
+
+def spread(ratios: Sequence[float]) -> str:
+    """Their median and range."""
     if any(map(isnan, ratios)):
         return "–"
     return f"{number(median(ratios))} ({number(min(ratios))} to {number(max(ratios))})"

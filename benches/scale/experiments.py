@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 
-from loopback import RACKS, Cluster, Failure, Node, Usage, note, repeated
+from clusters import Failure, Node, note
+from loopback import RACKS, Cluster, Usage, repeated
 from writers import Writers
 
 DCS = ("eu", "us", "ap")
@@ -33,7 +34,7 @@ class Size:
 
     def found(self, cluster: Cluster) -> list[Node]:
         sizes = {dc: len(range(at, self.nodes, self.datacenters)) for at, dc in enumerate(self.dcs)}
-        return cluster.found(sizes, self.partitions)
+        return cluster.declare_founders(sizes, self.partitions)
 
 
 def life(cluster: Cluster, size: Size) -> Figures:
@@ -47,7 +48,7 @@ def life(cluster: Cluster, size: Size) -> Figures:
     cluster.wait_finalized()
     writers = Writers(cluster, gateways)
     with writers:
-        added = cluster.prepare(size.dcs * len(RACKS))
+        added = cluster.prepare([cluster.declare(dc) for dc in size.dcs * len(RACKS)])
         rack = [node for node in cluster.nodes if (node.dc, node.rack) == (DCS[0], RACKS[-1])]
         rest = [node for node in added if node not in rack]
         for name, step, nodes in [
@@ -91,7 +92,7 @@ def traffic(cluster: Cluster, size: Size) -> Figures:
     """bytes sent to add an empty node, and then to create a password"""
     start_together(cluster, size.found(cluster))
     cluster.wait_finalized()
-    (new,) = cluster.prepare(DCS[:1])
+    (new,) = cluster.prepare([cluster.declare(DCS[0])])
     wait_quiet(cluster)
     note(f"adding {new.name}")
     before, first = cluster.usage(), epochs(cluster, cluster.nodes[0])
@@ -190,7 +191,7 @@ def has_settled(cluster: Cluster, members: list[Node]) -> bool:
 
 def epochs(cluster: Cluster, node: Node) -> int:
     """The topologies that `node` has logged. Asking it would add traffic."""
-    return cluster.log(node).read_text(errors="replace").count(EPOCH_MESSAGE)
+    return cluster.log(node.name).read_text(errors="replace").count(EPOCH_MESSAGE)
 
 
 def wait_quiet(cluster: Cluster) -> Usage:

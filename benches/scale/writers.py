@@ -7,7 +7,8 @@ from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 from itertools import count
 
-from loopback import Cluster, Failure, Node, note
+from clusters import Failure, Node, note
+from loopback import Cluster
 
 PAUSE_SECONDS = 0.1
 TIMEOUT_SECONDS = 5

@@ -22,6 +22,10 @@ import urllib.parse
 import urllib.request
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
+sys.path.append(str(REPOSITORY / "benches"))
+
+from clusters import Node, NodeCluster, free_ports
+
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 NODES = {"eu-1": "eu", "eu-2": "eu", "eu-3": "eu", "us-1": "us"}
 REPLICAS = {"eu": 3, "us": 1}
@@ -45,16 +49,6 @@ key = "../certs/gateway.key"
 """
 
 
-def free_ports(kind, count):
-    sockets = [socket.socket(socket.AF_INET, kind) for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
-
-
 def until(what, missing, patience=PATIENCE):
     """Waits until `missing` returns nothing."""
     end = time.monotonic() + patience
@@ -64,76 +58,62 @@ def until(what, missing, patience=PATIENCE):
         time.sleep(0.5)
 
 
-class Cluster:
+class Cluster(NodeCluster):
     def __init__(self, folder):
-        self.folder, self.processes = folder, {}
-        self.quic = dict(zip(NODES, free_ports(socket.SOCK_DGRAM, len(NODES))))
-        self.admin = dict(zip(NODES, free_ports(socket.SOCK_STREAM, len(NODES))))
-        topology = 'cluster = "live"\npartitions = 16\n'
-        topology += "".join(f'[[dc]]\nname = "{dc}"\nreplication_factor = {count}\n' for dc, count in REPLICAS.items())
-        for name, dc in NODES.items():
-            topology += f'[[node]]\nid = "{name}"\ndc = "{dc}"\nrack = "{name}"\naddress = "127.0.0.1:{self.quic[name]}"\n'
-        (folder / "topology.toml").write_text(topology)
-        self.atoll("cert", "ca", "--cluster", "live", "--days", "60", check=True)
+        super().__init__(PROGRAM, folder, 10 * PATIENCE)
+        self.clients = {}
+        self.admin = dict(zip(NODES, free_ports(len(NODES))))
+        ports = free_ports(len(NODES), socket.SOCK_DGRAM)
+        self.named = {name: self.add(Node(dc, name, name, port)) for (name, dc), port in zip(NODES.items(), ports)}
+        for node in self.found(16, REPLICAS):
+            self.configure(node, SETTINGS, self.admin[node.name])
+            # All nodes share the certificates that `issue` replaces.
+            shutil.rmtree(self.home / node.name / "certs")
+            (self.home / node.name / "certs").symlink_to("../certs")
+        self.use_client('dc = "eu"')
+        shutil.rmtree(self.home / "certs")
+        self.atoll("cert", "ca", "--cluster", "local", "--dir", self.home / "certs", "--days", "60")
         self.issue("--days", "5")
-        seeds = json.dumps([f"127.0.0.1:{port}" for port in self.quic.values()])
-        (folder / "client.toml").write_text(
-            f'cluster = "live"\nseeds = {seeds}\ndc = "eu"\nca = "certs/ca.crt"\n'
-            'certificate = "certs/client.crt"\nkey = "certs/client.key"\n'
-            'admin_certificate = "certs/admin.crt"\nadmin_key = "certs/admin.key"\n')
-        for name, dc in NODES.items():
-            (folder / name).mkdir()
-            (folder / name / "atoll.toml").write_text(
-                f'[node]\nid = "{name}"\ndc = "{dc}"\nrack = "{name}"\ndata_dir = "data"\ntopology = "../topology.toml"\n'
-                f'[listen]\nquic = "127.0.0.1:{self.quic[name]}"\nadmin = "127.0.0.1:{self.admin[name]}"\n'
-                f'[tls]\nca = "../certs/ca.crt"\ncertificate = "../certs/{name}.crt"\nkey = "../certs/{name}.key"\n{SETTINGS}')
 
     def issue(self, *options):
-        self.atoll("cert", "all", "--topology", "topology.toml", *options, check=True)
-        self.atoll("cert", "gateway", "localhost", "--cluster", "live", *options, check=True)
+        self.atoll("cert", "all", "--topology", "topology.toml", "--dir", self.home / "certs", *options)
+        self.atoll("cert", "gateway", "localhost", "--ca-dir", self.home / "certs", *options)
 
     def connect(self) -> None:
         """Starts a client that stays connected while it waits for input."""
-        self.processes["client"] = subprocess.Popen([PROGRAM, "load", "-", "--profile", self.folder / "client.toml"], stdin=subprocess.PIPE)
+        self.clients["client"] = subprocess.Popen([PROGRAM, "load", "-", "--profile", self.profile], stdin=subprocess.PIPE)
 
     def flood(self):
         """Starts a client that keeps a megabyte of incompressible writes to both datacenters in flight."""
         rows = self.folder / "flood.tsv"
         rows.write_text("key\tvalue\n" + "".join(f"flood-{n}\t{os.urandom(1000).hex()}\n" for n in range(30_000)))
-        self.processes["flood"] = subprocess.Popen(
-            [PROGRAM, "load", rows, "--level", "EACH_QUORUM", "--concurrency", "1000", "--profile", self.folder / "client.toml"])
+        self.clients["flood"] = subprocess.Popen(
+            [PROGRAM, "load", rows, "--level", "EACH_QUORUM", "--concurrency", "1000", "--profile", self.profile])
 
-    def atoll(self, *arguments, **options):
-        environment = os.environ | {"ATOLL_PROFILE": str(self.folder / "client.toml")}
-        return subprocess.run([PROGRAM, *arguments], cwd=self.folder, env=environment, capture_output=True, text=True, **options)
-
-    def start(self, *names, **environment):
-        for name in names:
-            with open(self.folder / name / "log", "ab") as log:
-                self.processes[name] = subprocess.Popen(
-                    [PROGRAM, "node", "--config", self.folder / name / "atoll.toml", "--allow-faults"],
-                    stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=os.environ | environment)
+    def resume(self, *names, **environment):
+        self.start([self.named[name] for name in names], "--allow-faults", **environment)
 
     def stop(self, *names, how=signal.SIGTERM):
-        for name in names:
-            self.processes[name].send_signal(how)
-        for name in names:
-            self.processes.pop(name).wait()
+        self.kill([self.named[name] for name in names], how)
+
+    def disconnect(self, name):
+        with self.clients.pop(name) as client:
+            client.kill()
 
     def problems(self):
         """What `atoll status` says while something is wrong."""
-        status = self.atoll("status", "--check")
+        status = self.run("status", "--check")
         return status.returncode and status.stdout + status.stderr
 
     def write(self, count, name="rows", size=1000):
         rows = self.folder / f"{name}.tsv"
         rows.write_text("key\tvalue\n" + "".join(f"{name}-{n}\t{'x' * size}\n" for n in range(count)))
-        return self.atoll("load", str(rows), "--level", "LOCAL_ONE")
+        return self.run("load", str(rows), "--level", "LOCAL_ONE")
 
 
 class Prometheus:
     def __init__(self, folder, cluster):
-        port = free_ports(socket.SOCK_STREAM, 1)[0]
+        port = free_ports(1)[0]
         self.url = f"http://127.0.0.1:{port}/api/v1"
         subprocess.run(["cargo", "xtask", "monitoring", "--short", folder], cwd=REPOSITORY, check=True, capture_output=True)
         targets = json.dumps([f"127.0.0.1:{port}" for port in cluster.admin.values()])
@@ -170,16 +150,17 @@ def main():
     with tempfile.TemporaryDirectory(prefix="atoll-monitoring-") as folder:
         folder = pathlib.Path(folder)
         cluster = Cluster(folder)
-        disk = folder / "eu-3" / "data"
+        disk = cluster.home / "eu-3" / "data"
         disk.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={SMALL_DISK}", "atoll-test", disk], check=True)
         prometheus = Prometheus(folder, cluster)
         try:
-            cluster.start(*NODES)
+            cluster.resume(*NODES)
             until("the cluster is well", cluster.problems, 60)
             watch(cluster, prometheus, disk)
         finally:
-            for process in [prometheus.process, *cluster.processes.values()]:
+            cluster.close()
+            for process in [prometheus.process, *cluster.clients.values()]:
                 process.kill()
                 process.wait()
             subprocess.run(["umount", disk], check=True)
@@ -203,38 +184,38 @@ def watch(cluster, prometheus, disk):
     def traffic():
         """Some requests, so that there are figures about them. Returns nothing."""
         for number in range(3):
-            cluster.atoll("put", f"key-{time.time_ns()}", "value", "--level", "LOCAL_QUORUM")
-            cluster.atoll("get", f"key-{number}", "--level", "LOCAL_QUORUM")
+            cluster.run("put", f"key-{time.time_ns()}", "value", "--level", "LOCAL_QUORUM")
+            cluster.run("get", f"key-{number}", "--level", "LOCAL_QUORUM")
 
     def renew():
-        cluster.stop("client", how=signal.SIGKILL)
+        cluster.disconnect("client")
         cluster.stop(*NODES)
-        shutil.rmtree(cluster.folder / "certs")
+        shutil.rmtree(cluster.home / "certs")
         cluster.issue()
-        cluster.start(*NODES)
+        cluster.resume(*NODES)
         until("the cluster is well", cluster.problems, 60)
         cluster.connect()
 
     cluster.connect()
     see("certificates of five days", "AtollCertificateExpires", "AtollGatewayCertificateExpires", "AtollClientCertificateExpires",
         "AtollCaExpires", repair=renew)
-    cluster.atoll("keyspace", "create", "carts", "--quota", "4KiB", check=True)
-    cluster.atoll("set", "large", "x" * 5_000, "-k", "carts", check=True)
+    cluster.atoll("keyspace", "create", "carts", "--quota", "4KiB")
+    cluster.atoll("set", "large", "x" * 5_000, "-k", "carts")
     see("a full keyspace", "AtollQuotaNearlyFull", "AtollQuotaFull",
-        repair=lambda: cluster.atoll("delete", "large", "-k", "carts", check=True))
+        repair=lambda: cluster.atoll("delete", "large", "-k", "carts"))
     traffic()
     check_dashboard(prometheus)
-    cluster.stop("client", how=signal.SIGKILL)
+    cluster.disconnect("client")
 
-    logs = [cluster.folder / name / "data" / "audit" for name in NODES]
+    logs = [cluster.home / name / "data" / "audit" for name in NODES]
     for log in logs:
         shutil.rmtree(log, ignore_errors=True)
         log.touch()
-    cluster.atoll("repair", "start", check=True)
+    cluster.atoll("repair", "start")
     see("an unwritable audit log", "AtollAuditLogFails", repair=lambda: [log.unlink() for log in logs])
 
-    cluster.atoll("fault", "partition", "eu", "us", check=True)
-    see("a cut link", "AtollReplicationLag", repair=lambda: cluster.atoll("fault", "heal", check=True))
+    cluster.atoll("fault", "partition", "eu", "us")
+    see("a cut link", "AtollReplicationLag", repair=lambda: cluster.atoll("fault", "heal"))
 
     filler = disk / "filler"
     with open(filler, "wb") as file:
@@ -244,21 +225,21 @@ def watch(cluster, prometheus, disk):
     see("a full disk", "AtollDiskFilling", "AtollNodeNotReady", "AtollNodeDegraded", repair=filler.unlink)
 
     cluster.stop("eu-2")
-    cluster.start("eu-2", LD_PRELOAD=FAKETIME, FAKETIME="+4s", FAKETIME_DONT_FAKE_MONOTONIC="1")
-    see("a wrong clock", "AtollClockWrong", repair=lambda: (cluster.stop("eu-2"), cluster.start("eu-2")))
+    cluster.resume("eu-2", LD_PRELOAD=FAKETIME, FAKETIME="+4s", FAKETIME_DONT_FAKE_MONOTONIC="1")
+    see("a wrong clock", "AtollClockWrong", repair=lambda: (cluster.stop("eu-2"), cluster.resume("eu-2")))
 
-    cluster.atoll("repair", "pause", check=True)
-    see("repair is paused", "AtollRepairBehind", repair=lambda: cluster.atoll("repair", "start", check=True))
+    cluster.atoll("repair", "pause")
+    see("repair is paused", "AtollRepairBehind", repair=lambda: cluster.atoll("repair", "start"))
 
     def end_flood():
-        cluster.stop("flood", how=signal.SIGKILL)
-        cluster.atoll("topology", "link", "eu", "us", "--bandwidth", "unlimited", check=True)
+        cluster.disconnect("flood")
+        cluster.atoll("topology", "link", "eu", "us", "--bandwidth", "unlimited")
 
-    cluster.atoll("topology", "link", "eu", "us", "--bandwidth", "2Mbit/s", check=True)
+    cluster.atoll("topology", "link", "eu", "us", "--bandwidth", "2Mbit/s")
     cluster.flood()
     see("a full link", "AtollOverloaded", repair=end_flood)
 
-    node = cluster.processes["eu-1"].pid
+    node = cluster.running[cluster.named["eu-1"]].pid
     slow = subprocess.Popen(["strace", "-f", "-p", str(node), "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:delay_enter=700000",
                              "-o", "/dev/null"], stderr=subprocess.DEVNULL)
     threading.Thread(target=cluster.write, args=[8_000]).start()
@@ -268,27 +249,27 @@ def watch(cluster, prometheus, disk):
                              "-o", "/dev/null"], stderr=subprocess.DEVNULL)
     see("a hung disk", "AtollDiskStalled", repair=lambda: (hung.send_signal(signal.SIGTERM), hung.wait()))
 
-    cluster.atoll("put", "deleted", "value")
-    cluster.atoll("delete", "deleted")
+    cluster.run("put", "deleted", "value")
+    cluster.run("delete", "deleted")
     cluster.stop("eu-2", "eu-3", how=signal.SIGKILL)
     cluster.write(120_000, "missed", 8)
     see("two nodes of three are dead", "AtollNodeDown", "AtollQuorumLost", "AtollRequestsFail", "AtollHintsNearlyFull",
-        "AtollPurgeBlocked", repair=lambda: cluster.start("eu-2", "eu-3"))
+        "AtollPurgeBlocked", repair=lambda: cluster.resume("eu-2", "eu-3"))
     until("the cluster is well", cluster.problems, 60)
 
     cluster.stop("eu-2", "eu-3", "us-1")
-    tables = sorted((cluster.folder / "eu-1" / "data").rglob("*.sst"), key=lambda path: path.stat().st_size)
+    tables = sorted((cluster.home / "eu-1" / "data").rglob("*.sst"), key=lambda path: path.stat().st_size)
     with open(tables[-1], "r+b") as table:
         for offset in range(100, tables[-1].stat().st_size // 2, 4_096):
             table.seek(offset)
             table.write(b"damage")
     for number in range(0, 4_000, 50):
-        cluster.atoll("get", f"rows-{number}", "--level", "ONE")
-    see("a damaged file", "AtollFilesDamaged", repair=lambda: cluster.start("eu-2", "eu-3", "us-1"))
+        cluster.run("get", f"rows-{number}", "--level", "ONE")
+    see("a damaged file", "AtollFilesDamaged", repair=lambda: cluster.resume("eu-2", "eu-3", "us-1"))
     until("the cluster is well", cluster.problems, 60)
 
     cluster.stop(*NODES)
-    see("no node runs", "AtollNoMetrics", repair=lambda: cluster.start(*NODES))
+    see("no node runs", "AtollNoMetrics", repair=lambda: cluster.resume(*NODES))
     if unseen:
         raise SystemExit(f"monitoring: no fault was made for {sorted(unseen)}")
     print("monitoring: every alert has begun and ended", flush=True)

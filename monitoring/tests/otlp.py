@@ -15,7 +15,6 @@ import json
 import os
 import pathlib
 import re
-import socket
 import subprocess
 import sys
 import tempfile
@@ -24,6 +23,10 @@ import time
 import urllib.parse
 import urllib.request
 from typing import ClassVar
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "benches"))
+
+from clusters import DevCluster, free_ports
 
 MONITORING = pathlib.Path(__file__).resolve().parents[1]
 PROGRAM, COLLECTOR = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
@@ -53,11 +56,6 @@ class Sink(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def free_address():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return f"127.0.0.1:{server.getsockname()[1]}"
-
-
 def until(what, missing):
     deadline = time.monotonic() + 120
     while still := missing():
@@ -71,7 +69,7 @@ def start(stack, *command, **environment):
     stack.callback(process.terminate)
 
 
-def start_collector(stack, sink, scraped):
+def start_collector(stack, address, sink, scraped):
     subprocess.run(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=collector"
         " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE",
@@ -79,7 +77,6 @@ def start_collector(stack, sink, scraped):
         check=True,
         capture_output=True,
     )
-    address = free_address()
     direct = {
         "compression": "none",
         "sending_queue": {"enabled": False},
@@ -104,11 +101,6 @@ def start_collector(stack, sink, scraped):
         "service": {"extensions": ["bearertokenauth"], "pipelines": pipelines},
     }
     start(stack, COLLECTOR, "--config=env:CONFIG", CONFIG=json.dumps(config))
-    return address
-
-
-def atoll(*arguments):
-    return subprocess.run([PROGRAM, *arguments], check=False, capture_output=True, text=True)
 
 
 def put(settings, number):
@@ -140,14 +132,14 @@ def check_spans(settings):
     print(f"otlp: all {sent} traces arrived; answers: {dict(Sink.answers)}")
 
 
-def check_metrics(prometheus):
+def check_metrics(cluster, prometheus):
     def query(text):
         with urllib.request.urlopen(
             f"http://{prometheus}/api/v1/query?{urllib.parse.urlencode({'query': text})}"
         ) as answer:
             return json.load(answer)["data"]["result"]
 
-    admin = re.search(r'"admin": ?"([^"]+)"', atoll("status", "-o", "json").stdout)[1]
+    admin = re.search(r'"admin": ?"([^"]+)"', cluster.atoll("status", "-o", "json"))[1]
     with urllib.request.urlopen(f"http://{admin}/metrics") as answer:
         scraped = set(re.findall(r"^(atoll_\w+)\{", answer.read().decode(), re.MULTILINE)) - {
             "atoll_node_condition",
@@ -182,7 +174,7 @@ def main():
         os.chdir(stack.enter_context(tempfile.TemporaryDirectory(prefix="atoll-otlp-")))
         sink = http.server.HTTPServer(("127.0.0.1", 0), Sink)
         threading.Thread(target=sink.serve_forever, daemon=True).start()
-        prometheus, scraped = free_address(), free_address()
+        prometheus, scraped, collector = (f"127.0.0.1:{port}" for port in free_ports(3))
         job = {
             "job_name": "collector",
             "honor_labels": True,
@@ -198,27 +190,20 @@ def main():
             "--log.level=warn",
             f"--web.listen-address={prometheus}",
         )
-        collector = start_collector(stack, f"127.0.0.1:{sink.server_port}", scraped)
-        start(
-            stack,
-            PROGRAM,
-            "dev",
+        start_collector(stack, collector, f"127.0.0.1:{sink.server_port}", scraped)
+        os.environ.update(
             OTEL_EXPORTER_OTLP_ENDPOINT=f"https://{collector}",
             OTEL_METRIC_EXPORT_INTERVAL="2000",
             OTEL_EXPORTER_OTLP_HEADERS="Authorization=Bearer%20secret",
             OTEL_EXPORTER_OTLP_COMPRESSION="gzip",
             OTEL_EXPORTER_OTLP_CERTIFICATE=os.path.abspath("tls.crt"),
         )
-        until(
-            "the cluster is healthy",
-            lambda: (
-                atoll("status", "--check").returncode
-                or "PASSWORD" not in atoll("dev", "env").stdout
-            ),
-        )
-        check_spans(dict(re.findall(r"(\w+)='?([^'\s]+)", atoll("dev", "env").stdout)))
-        atoll("repair", "start")
-        check_metrics(prometheus)
+        cluster = DevCluster(PROGRAM, pathlib.Path(), 120)
+        stack.callback(cluster.close)
+        cluster.wait_healthy()
+        check_spans(cluster.exports())
+        cluster.atoll("repair", "start")
+        check_metrics(cluster, prometheus)
 
 
 main()

@@ -366,7 +366,7 @@ def losing_a_reply(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
 
 def add_without_reply(cluster: Cluster, sdk: Sdk, kind: str, key: str, once: str = "") -> str:
     """Return the sum, or the kind of the error."""
-    sdk.connect(cluster, [node.relayed_url for node in cluster.nodes])
+    sdk.connect(cluster, cluster.relayed_urls)
     sdk("add", kind, key, value=10)
     try:
         with losing_a_reply(cluster, sdk):
@@ -403,7 +403,7 @@ def a_lost_reply_with_a_request_id_counts_once(cluster: Cluster, sdks: list[Sdk]
 @contextmanager
 def losing_an_atomic_reply(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
     """A new client, because the previous one may avoid or wait for the node of an earlier loss."""
-    sdk.connect(cluster, [node.relayed_url for node in cluster.nodes])
+    sdk.connect(cluster, cluster.relayed_urls)
     with losing_a_reply(cluster, sdk):
         yield
 
@@ -459,7 +459,7 @@ def a_retry_at_the_quota_gets_the_first_result(cluster: Cluster, sdks: list[Sdk]
 def losing_a_reply_behind_nginx(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
     """Each loss gets a new nginx, because it avoids a node for 10 s after a failure."""
     try:
-        with nginx.running([node.relayed_url for node in cluster.nodes]) as url:
+        with nginx.running(cluster.relayed_urls) as url:
             sdk.connect(cluster, [url])
             with losing_a_reply(cluster, sdk):
                 yield
@@ -513,7 +513,7 @@ def a_rolling_restart_fails_no_call(cluster: Cluster, sdks: list[Sdk]) -> None:
         for kind in ("merged", "serial"):
             sdk.expect(sdk("get", kind, key), [str(rounds)])
 
-    cluster.wait_until_healthy()
+    cluster.wait_healthy()
     at_once(sdks, lambda sdk: sdk.connect(cluster))
     with ThreadPoolExecutor(1) as thread:
         working = thread.submit(at_once, sdks, work)
@@ -554,16 +554,16 @@ def survive(cluster: Cluster, sdks: list[Sdk], fault: signal.Signals) -> None:
         sdk.connect(cluster)
         sdk("add", "merged", f"{sdk.name}:new", value=1)
 
-    cluster.wait_until_healthy()
+    cluster.wait_healthy()
     at_once(sdks, prepare)
-    cluster.nodes[0].process.send_signal(fault)
+    cluster.running[cluster.nodes[0]].send_signal(fault)
     try:
         at_once(sdks, work)
     finally:
-        cluster.nodes[0].process.send_signal(signal.SIGCONT)
+        cluster.running[cluster.nodes[0]].send_signal(signal.SIGCONT)
     if fault == signal.SIGSTOP:
         # The node now finds the requests that it was sent.
-        cluster.wait_until_healthy()
+        cluster.wait_healthy()
         at_once(sdks, verify)
 
 

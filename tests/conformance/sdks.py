@@ -55,7 +55,7 @@ class Sdk:
 
     def connect(self, cluster: Cluster, urls: list[str] | None = None) -> None:
         """Replace the client. An HTTP client then prefers the first node."""
-        gateways = ",".join(urls or [f"http://{node.http}" for node in cluster.nodes])
+        gateways = ",".join(urls or cluster.urls)
         self("connect", "", profile=cluster.profile, gateways=gateways, password=cluster.password)
 
     def __call__(self, op: str, keyspace: str, key: str = "", **arguments: object) -> list[str]:
