@@ -12,4 +12,3 @@ pub mod demo;
 pub mod dev;
 mod databases;
 mod join;
-

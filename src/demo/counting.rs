@@ -12,7 +12,7 @@ use super::cluster::{DemoCluster, LOST, RETRY_MAX};
 use super::reporter::Reporter;
 use crate::dev::{FaultOrder, apply};
 
-/// The keyspace with data types.
+/// The merged keyspace.
 const COUNTERS: &str = "counters";
 
 /// The shared counter.

@@ -671,7 +671,7 @@ atoll_seeded_bug::mutants! {
         "a sum omits the session's own additions";
 
     /// A write looks up how far a counter may be compacted only after reading the record, which may be outdated by then
-    /// (`request/coordinator/edits/available`).
+    /// (`request/coordinator/edits/non_serial`).
     /// Circumstance: a late write is fetched while the get of another write waits for a replica.
     SettledReadAfterGet = "settled-read-after-get", "Atoll design", "P1", Tests("atoll_node", "a_settled_time_never_applies"),
         "a tally is folded from an outdated record";

@@ -63,17 +63,17 @@ atoll_seeded_bug::mutants! {
     WanQueueUnbounded = "wan-queue-unbounded", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
         "the replication backlog grows in memory";
 
-    /// With data types, a put replaces a string that its context does not cover (`protocol/types/round`).
+    /// In a merged keyspace, a put replaces a string that its context does not cover (`protocol/types/round`).
     /// Circumstance: another write between a client's read and its put.
     UnseenStringReplaced = "unseen-string-replaced", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
         "concurrent updates lose changes in a healthy datacenter";
 
-    /// With data types, a touch is accepted whatever it has read (`protocol/types/touches`).
+    /// In a merged keyspace, a touch is accepted whatever it has read (`protocol/types/touches`).
 /// Circumstance: another write and then a touch, between a client's read and its put.
 TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
         "an update erases a write that it has not seen";
 
-    /// With data types, the removal of a field counts as a touch (`protocol/types/round`).
+    /// In a merged keyspace, the removal of a field counts as a touch (`protocol/types/round`).
     /// Circumstance: a removal between a client's read and its put.
     RemovalIsTouch = "removal-is-touch", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
         "a stale put brings back a removed member";
@@ -88,7 +88,7 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     ExpiredDroppedByClock = "expired-dropped-by-clock", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::"),
         "a cart that a slow node renewed loses its items";
 
-    /// With data types, a read of a missing key returns an empty context (`protocol/version`).
+    /// In a merged keyspace, a read of a missing key returns an empty context (`protocol/version`).
     /// Circumstance: another client creates the key between that read and the put.
     MissingKeyContextEmpty = "missing-key-context-empty", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
         "initializing a counter erases additions";

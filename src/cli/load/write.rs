@@ -4,7 +4,7 @@
 //! 2. Each row is written over what its key has: over what a get sees, or over the row before it. The first attempt is shared
 //!    with other rows, and retries are single requests.
 //! 3. A put that failed for the moment is repeated after a pause, with the same context: if the first attempt was applied
-//!    after all, nothing that came in between is overwritten. The exception is a keyspace with data types, where a put
+//!    after all, nothing that came in between is overwritten. The exception is a merged keyspace, where a put
 //!    replaces the whole value.
 //! 4. When a row fails for good nothing more is begun; those under way are waited for, and what is done is written down.
 //!
@@ -329,7 +329,7 @@ impl Loader<'_> {
     /// Writes the first value of `row` over what `context` covers.
     async fn replace(&self, row: &Row, context: &Context) -> Result<Written, ClientError> {
         match self.put(row, row.first()).after(context).await {
-            // A busy counter would outdate every new context too. With data types, a put without one replaces the whole value.
+            // A busy counter would outdate every new context too. In a merged keyspace, a put without one replaces the whole value.
             Err(error) if error.code() == Some(ErrorCode::StaleContext) => {
                 self.put(row, row.first()).await
             }

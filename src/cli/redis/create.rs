@@ -46,7 +46,7 @@ pub(super) struct CreateArgs {
     /// With each, MSET, RENAME and MULTI over several keys run key by key. With refuse, they are transactions in a serial database, and refused in others [default: refuse, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = ["refuse", "each"])]
     across_keys: Option<String>,
-    /// With local, an available database checks SET NX in one region, so two callers can both win [default: refuse, or unchanged]
+    /// With local, a database that is not serial checks SET NX in one region, so two callers can both win [default: refuse, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = ["refuse", "local"])]
     if_absent: Option<String>,
     /// With concurrent, a connection's commands for different keys share round trips between regions, but can overtake each other [default: ordered for a new serial database, concurrent for a new available one, or unchanged]
@@ -240,7 +240,7 @@ fn notes(
         Kind::Serial => (topology.dcs().len() > 1).then(|| {
             format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --kind siblings", round_trips(keyspace, topology))
         }),
-        Kind::Siblings => Some("this is an available database: requests do not wait for other regions; counters, locks, lists and scripts are refused; --kind merged has counters".to_owned()),
+        Kind::Siblings => Some("this is a siblings database: requests do not wait for other regions; counters, locks, lists and scripts are refused; --kind merged has counters".to_owned()),
         Kind::Merged => Some("this is a merged database: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),
         Kind::Lww => Some("it is an lww keyspace: only strings work, and the last write wins".to_owned()),
     };

@@ -70,7 +70,7 @@ pub(super) fn explain(kind: Kind, mode: Pipelines) -> &'static str {
             "ordered pipelines: a connection's commands take effect in order, as in Redis; across regions, each further key of a pipeline adds its own round trips"
         }
         (Pipelines::Ordered, _) => {
-            "ordered pipelines in an available database: a connection's commands run in order, with round trips within the region for each key; other regions may see another order"
+            "ordered pipelines outside a serial database: a connection's commands run in order, with round trips within the region for each key; other regions may see another order"
         }
         _ => {
             "concurrent pipelines: commands for different keys share their round trips, but can overtake each other; never pipeline a lock with the data that it protects"

@@ -1,4 +1,4 @@
-//! Gets, scans, mirrors, exports and backups all have the merged values of a keyspace with data types.
+//! Gets, scans, mirrors, exports and backups all have the merged values of a merged keyspace.
 
 use std::collections::BTreeMap;
 use std::path::Path;

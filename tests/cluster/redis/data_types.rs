@@ -1,4 +1,4 @@
-//! Which commands an available database with data types accepts.
+//! Which commands a merged database accepts.
 
 use super::{atoll, single_with_data_types};
 

@@ -54,7 +54,7 @@ async fn single(settings: &str) -> (Cluster, Gateways) {
     single_with(settings, "redis create 0 app").await
 }
 
-/// One node with open gateways, whose database 0 accepts every command that an available database can.
+/// One node with open gateways, whose database 0 accepts every command that a siblings database can.
 async fn single_with_data_types() -> (Cluster, Gateways) {
     let create = "redis create 0 app --available --data-types --if-absent local --across-keys each";
     single_with(OPEN, create).await

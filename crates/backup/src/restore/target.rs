@@ -87,7 +87,7 @@ impl Job<'_> {
                 .is_some_and(KeyspaceSettings::is_merged))
     }
 
-    /// Fails with `fix` if the saved keyspace has data types and `target` does not.
+    /// Fails with `fix` if the saved keyspace is merged and `target` is not.
     pub(super) async fn check_data_types(
         &self,
         target: &Target<'_>,

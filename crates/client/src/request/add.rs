@@ -18,7 +18,7 @@ use crate::versions::Written;
 ///
 /// A counter is a signed 64-bit integer stored as decimal text. A missing key counts as 0.
 ///
-/// Requires a serial keyspace, or one with data types. With data types, every datacenter can add
+/// Requires a serial keyspace, or a merged one. In a merged keyspace, every datacenter can add
 /// while it is cut off. The returned sum is then neither unique nor complete, and bounds are refused.
 ///
 /// ```no_run
@@ -29,7 +29,7 @@ use crate::versions::Written;
 /// ```
 ///
 /// # Errors
-/// - [`Error::OutOfBounds`] if the sum would overflow or violate a bound. With data types, an
+/// - [`Error::OutOfBounds`] if the sum would overflow or violate a bound. In a merged keyspace, an
 ///   overflow has the code [`ErrorCode::OutOfRange`] instead.
 /// - [`Error::NotAnInteger`] if the key holds another kind of value.
 /// - Any error of a [`Put`](crate::Put). If [`Error::may_have_applied`] is true, a retry may count
@@ -84,7 +84,7 @@ impl Add {
     /// Makes the addition safe to retry: all attempts with this ID count once. The client then
     /// retries unknown outcomes within the deadline, and you can retry later with the same ID.
     ///
-    /// Requires a keyspace with data types. A key holds at most 1,024 unexpired IDs, and refuses
+    /// Requires a merged keyspace. A key holds at most 1,024 unexpired IDs, and refuses
     /// more with [`ErrorCode::TooManyTallies`]. After ten minutes a retry fails with
     /// [`ErrorCode::RequestExpired`], whether or not an earlier attempt has counted.
     pub fn once(mut self, id: RequestId) -> Self {

@@ -20,7 +20,7 @@ use crate::versions::{Deleted, Versions};
 ///
 /// With a context, it deletes the versions that the context covers. Without one, it reads the key
 /// and deletes the values that it found, or succeeds without writing if there are none. A delete in
-/// an `lww` keyspace, or with a precondition, skips the read. With data types, a delete also removes
+/// an `lww` keyspace, or with a precondition, skips the read. In a merged keyspace, a delete also removes
 /// writes that reach its replicas between the two steps.
 ///
 /// ```no_run

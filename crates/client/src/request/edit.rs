@@ -25,7 +25,7 @@ use crate::versions::Written;
 /// [`edit_set`](crate::Keyspace::edit_set) or [`edit_sorted_set`](crate::Keyspace::edit_sorted_set).
 /// Await it to get [`Edited`].
 ///
-/// Requires a keyspace with data types, where concurrent edits merge, or a serial keyspace. An edit
+/// Requires a merged keyspace, where concurrent edits merge, or a serial keyspace. An edit
 /// has 1 to 4,096 changes, which apply in order. A missing key counts as empty, and removing the
 /// last element deletes the key.
 ///
@@ -199,7 +199,7 @@ impl Edited {
         self.sum_text(field.as_ref())?.parse().ok()
     }
 
-    /// Returns the value after each addition, in order, as decimal text. With data types, a sum
+    /// Returns the value after each addition, in order, as decimal text. In a merged keyspace, a sum
     /// lacks the additions that have not yet arrived from other datacenters.
     pub fn sums(&self) -> &[String] {
         &self.sums

@@ -424,7 +424,7 @@ impl Target {
         Ok(written)
     }
 
-    /// Overwrites a key with data types that has changed since the read of `write`'s context. A
+    /// Overwrites a merged key that has changed since the read of `write`'s context. A
     /// busy counter would change again after another read, so the node replaces whatever it holds.
     async fn put_over_changes(&self, write: Write, limits: Limits) -> Result<Written, Error> {
         let context: Option<Context> = write.context.as_ref().and_then(Context::emptied);

@@ -23,7 +23,7 @@ use crate::versions::Written;
 ///
 /// In a `siblings` keyspace, a set reads the key and replaces all values that it found. Sequential
 /// sets leave one value, while a write that arrives between the two steps remains as a sibling. A
-/// set in an `lww` keyspace, or with a precondition, skips the read. With data types, a set also
+/// set in an `lww` keyspace, or with a precondition, skips the read. In a merged keyspace, a set also
 /// replaces writes that reach its replicas between the two steps.
 ///
 /// Use [`Keyspace::put`](crate::Keyspace::put) with a context if the application must see a value

@@ -1,4 +1,4 @@
-//! Edits, request IDs, and overwrites of keys with data types.
+//! Edits, request IDs, and overwrites of merged keys.
 
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::{EditAction, FieldEdit};

@@ -81,7 +81,7 @@ async fn check_finalize(cluster: &Cluster) -> Result<()> {
     check_status(cluster, "finalized", &[]).await
 }
 
-/// The old command line must be able to count in a keyspace with data types.
+/// The old command line must be able to count in a merged keyspace.
 async fn check_data_types(cluster: &Cluster) -> Result<()> {
     cluster.programs(Build::New).stdout(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
     cluster.healthy().await;

@@ -1,5 +1,5 @@
 //! `If-Match` and `If-None-Match` (RFC 9110, section 13). The entity tag of a serial key is its version.
-//! `Idempotency-Key` is here too: with data types, it makes an addition conditional on not having been counted.
+//! `Idempotency-Key` is here too: in a merged keyspace, it makes an addition conditional on not having been counted.
 //!
 //! Invariant: a precondition of a write is enforced or refused, never ignored. Reads ignore them, as they are not cacheable.
 

@@ -67,7 +67,7 @@ impl Record {
         least_recent.or(known.map(|(_, actor)| actor))
     }
 
-    /// The incarnation for a put to a key with data types. `context` must cover all its writes, so that the put adds to the
+    /// The incarnation for a put to a merged key. `context` must cover all its writes, so that the put adds to the
     /// latest state of that incarnation's counter totals.
     pub fn informed_actor(&self, life: Incarnation, context: &Context) -> Option<Incarnation> {
         actors(life)

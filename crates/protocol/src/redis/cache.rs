@@ -179,7 +179,7 @@ fn create_counter(key: &mut Key, first: u64, delta: i128, exptime: i64) -> Outco
     if key.journal.is_none() {
         return key.set(Value::String(text.clone(), 0), expiry).map(|()| text);
     }
-    // With data types, assign the value before this request and then add to it. If several regions create the counter, the
+    // In a merged keyspace, assign the value before this request and then add to it. If several regions create the counter, the
     // assignment applies once, and each request counts. The draft keeps a failed addition from leaving the assignment behind.
     let base = i128::from(first).saturating_sub(delta).clamp(0, i128::from(u64::MAX));
     let mut draft: Key = key.clone();

@@ -65,7 +65,7 @@ pub(super) fn zadd(key: &mut Key, args: &[Bytes]) -> Outcome {
         }
         last = Some(score);
         counted += usize::from(old != Some(score) && (ch || old.is_none()));
-        // With data types, rewrite an unchanged score too: another region may be removing the member concurrently.
+        // In a merged keyspace, rewrite an unchanged score too: another region may be removing the member concurrently.
         if old != Some(score) || key.journal.is_some() {
             new.insert(member.clone(), number::score_text(score));
         }

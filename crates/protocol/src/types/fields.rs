@@ -96,7 +96,7 @@ impl MergedFields {
         Self { data, origins, own: None, expires_at, expired: encode_expired(value_type, expired) }
     }
 
-    /// Merges the fields of `cells` with data types. Their merged `ledger` tells when the key was created, so its lifetime need
+    /// Merges the fields of merged `cells`. Their merged `ledger` tells when the key was created, so its lifetime need
     /// not be inferred.
     pub(super) fn alive_in(
         ledger: &Ledger,
@@ -261,7 +261,7 @@ fn surviving_copies<'a, T>(
     all.chunk_by(|left, right| identity(left) == identity(right)).filter_map(survivor).collect()
 }
 
-/// The type of collection that holds the assigned values of a key's fields. Lists are never written with data types.
+/// The type of collection that holds the assigned values of a key's fields. Lists are never written in a merged keyspace.
 pub(super) fn layout_of(value_type: ValueType) -> ValueType {
     match value_type {
         ValueType::String(_) => ValueType::Hash,

@@ -1,4 +1,4 @@
-//! What the operations of a round have done to a key with data types, field by field.
+//! What the operations of a round have done to a merged key, field by field.
 //!
 //! The new value alone does not tell an assignment from an addition, and they merge differently.
 //!

@@ -53,7 +53,7 @@ pub struct Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Written {
     Nothing,
-    /// These fields were written, and others may have been removed. The names are recorded only in an available database.
+    /// These fields were written, and others may have been removed. The names are recorded only in a siblings database.
     Fields(ValueType, BTreeSet<Bytes>),
     Whole,
 }
@@ -187,7 +187,7 @@ impl Key {
         Ok(())
     }
 
-    /// Writes `sum` as the result of an addition to `field`. With data types, the difference merges with concurrent additions.
+    /// Writes `sum` as the result of an addition to `field`. In a merged keyspace, the difference merges with concurrent additions.
     pub(crate) fn add(&mut self, field: Field, sum: Bytes, range: Range) -> Outcome<()> {
         let Some(journal) = &self.journal else { return self.assign(&field, sum) };
         let amount = journal.amount(&field, self.field(&field).as_ref(), &sum);

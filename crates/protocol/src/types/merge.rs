@@ -4,7 +4,7 @@
 //! - A cell that changed only the expiry is ordered like the write whose value it copies, so it never wins over another value.
 //! - Of concurrent expiries of one value, the latest applies.
 //! - Siblings that only native clients wrote expire and are purged one by one, so the newest live one is shown.
-//! - A key with data types also has per-writer counter totals, and its own rule for expiry (`tallied.rs`).
+//! - A merged key also has per-writer counter totals, and its own rule for expiry (`tallied.rs`).
 //!
 //! Invariant: the result depends only on the set of cells, so it converges as records do.
 
@@ -121,7 +121,7 @@ impl<'a> Merged<'a> {
     /// The update that stores `key`, which was built from [`cell`](Self::cell).
     pub fn update(&self, key: &Key) -> Update {
         assert!(!self.record.is_serial(), "a serial key is written by its proposer");
-        debug_assert!(!self.record.is_mergeable(), "a key with data types is written by a round");
+        debug_assert!(!self.record.is_mergeable(), "a merged key is written by a round");
         let Cell { expires_at, body, .. } = key.to_cell();
         assert_eq!(body.is_deletion(), !key.exists(), "the cell stores the key");
         let is_lww = self.record.conflict() == Conflict::Lww;
@@ -205,7 +205,7 @@ impl<'a> Merged<'a> {
 }
 
 /// The values of `record` at `now` without merge metadata, for clients that know types: the merged collection, or all strings.
-/// Written as siblings in the order of their timestamps, they show the same value. A key with data types has at most one.
+/// Written as siblings in the order of their timestamps, they show the same value. A merged key has at most one.
 pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
     if !record.is_typed() {
         return native_values(record, now);

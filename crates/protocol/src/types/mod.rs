@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! serial keyspace      cell ───────────────▶ Key ─ operations ─▶ replies, next cell    (`serial::Proposal`)
-//! available keyspace   siblings ─ Merged ──▶ Key ─ operations ─▶ replies, put or touch
-//! with data types      siblings ─ Tallied ─▶ Key ─ operations ─▶ replies, put          (`Round`)
+//! siblings keyspace    siblings ─ Merged ──▶ Key ─ operations ─▶ replies, put or touch
+//! merged keyspace      siblings ─ Tallied ─▶ Key ─ operations ─▶ replies, put          (`Round`)
 //! ```
 
 mod round;

@@ -1,4 +1,4 @@
-//! One write to a key with data types: the merged siblings, the operations on them, and the next cell.
+//! One write to a merged key: the merged siblings, the operations on them, and the next cell.
 //!
 //! Invariant: a cell carries the per-writer counter totals of every cell that its context covers, or their compacted sum.
 
@@ -41,7 +41,7 @@ const UNLIMITED: Rules = Rules {
     default_ttl: None,
 };
 
-/// Operations on one key with data types, which are stored as one write.
+/// Operations on one merged key, which are stored as one write.
 #[derive(Debug)]
 pub struct Round {
     pub(crate) key: Key,

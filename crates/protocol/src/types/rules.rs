@@ -143,15 +143,15 @@ impl Rules {
             Requirement::Merged => (NOT_ATOMIC, ", or one with --kind merged"),
             Requirement::Any | Requirement::Fields | Requirement::Existence => return Ok(()),
         };
-        let article = if self.kind == Kind::Merged { "a" } else { "an" };
+        let article = if self.kind == Kind::Lww { "an" } else { "a" };
         Err(Reply::error(format_args!(
             "'{command}' is refused in {article} {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
-            if self.kind == Kind::Merged { self.kind.name() } else { self.kind.json_value() }
+            self.kind.name()
         )))
     }
 }
 
-/// Why a command needs a serial database even with data types.
+/// Why a command needs a serial database even in a merged one.
 fn why_unmergeable(command: &str) -> &'static str {
     match command {
         "spop" | "zpopmin" | "zpopmax" | "zmpop" | "getdel" | "getset" | "set" => {

@@ -1,4 +1,4 @@
-//! One value from the siblings of a key with data types.
+//! One value from the siblings of a merged key.
 //!
 //! 1. Each cell is split into its assigned values, the *bases*, and each writer's total of additions, the *tallies*. A string is
 //!    a hash with one field.

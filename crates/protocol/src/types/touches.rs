@@ -1,4 +1,4 @@
-//! Which contexts may replace a key with data types.
+//! Which contexts may replace a merged key.
 //!
 //! A touch writes a new cell, like every other change. That cell names the writes whose contents it shows, so a context that covers
 //! them stays valid.

@@ -144,7 +144,7 @@ impl Context {
         Self { token, ..Self::default() }
     }
 
-    /// This context as the result of a read of a key with data types. It is never [empty](Self::is_empty): that of a missing key
+    /// This context as the result of a read of a merged key. It is never [empty](Self::is_empty): that of a missing key
     /// gets the lowest timestamp.
     #[must_use]
     pub fn into_read(mut self) -> Self {
@@ -154,7 +154,7 @@ impl Context {
         self
     }
 
-    /// Whether it has neither entries nor a timestamp. With data types, a put with such a context replaces everything.
+    /// Whether it has neither entries nor a timestamp. In a merged keyspace, a put with such a context replaces everything.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.timestamp == Timestamp::default()
     }

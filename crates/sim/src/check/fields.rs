@@ -1,4 +1,4 @@
-//! Checks that a hash, set or string of an available Redis database behaves as an observed-remove map (I35): a removal deletes
+//! Checks that a hash, set or string of a siblings Redis database behaves as an observed-remove map (I35): a removal deletes
 //! exactly the fields that it has seen.
 //!
 //! Each field is added once, and each operation returns the fields that it found. So the history says exactly what an acknowledged

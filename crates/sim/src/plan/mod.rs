@@ -262,9 +262,9 @@ pub struct DataFeatures {
     pub serial_clients: u32,
     /// The number of further clients that run transactions in that keyspace.
     pub transaction_clients: u32,
-    /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
+    /// The number of Redis clients. They are a subset of the serial clients, or use a siblings database if there are none.
     pub redis_clients: u32,
-    /// The number of clients that use counters in a keyspace with data types.  They need cluster version 5.
+    /// The number of clients that use counters in a merged keyspace.  They need cluster version 5.
     pub counter_clients: u32,
     /// The number of messages that each node publishes in one burst; 0 disables the publish and subscribe workload.
     pub publish_burst: u32,

@@ -14,8 +14,8 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{GetRequest, Reply, Request};
 use bytes::Bytes;
 
-use super::data_types;
 use super::epochs::RETRY_DELAY;
+use super::merged;
 use super::phases::LWW;
 use super::recovery::{Doing, Operator, wait_for, wait_until_settled};
 use super::status::check_status_of_reads;
@@ -130,7 +130,7 @@ fn set_factors(world: &World, factor: u8) -> Vec<Change> {
     let names = [DEFAULT_KEYSPACE_NAME]
         .into_iter()
         .chain((world.plan().workload.lww_keys > 0).then_some(LWW))
-        .chain((world.plan().workload.data.counter_clients > 0).then_some(data_types::KEYSPACE));
+        .chain((world.plan().workload.data.counter_clients > 0).then_some(merged::KEYSPACE));
     let change = |name| {
         Some(Change::Keyspace {
             keyspace: Name::new(name).ok()?,

@@ -27,7 +27,7 @@ mod pubsub;
 mod feeds;
 mod barrier;
 mod serial;
-mod data_types;
+mod merged;
 mod keyspaces;
 mod epochs;
 mod factors;

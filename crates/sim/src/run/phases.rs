@@ -25,7 +25,6 @@ use super::alterations::{Altered, alter_keyspaces, check_altered};
 use super::backups::{Backups, check_backups, read_typed, take_backups};
 use super::barrier::{Barrier, check_barrier, start_barrier};
 use super::churn::retire_nodes;
-use super::data_types;
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::feeds::{Feeds, check_feeds, draw_rollback, start_feeds};
@@ -34,6 +33,7 @@ use super::flood::{end_flood, prepare_flood, start_flood};
 use super::keyspaces::{SharedLedger, check_keyspaces, create_keyspaces};
 use super::load::Load;
 use super::losses::{Losses, check_losses, lose_machines};
+use super::merged;
 use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::quotas::Tenant;
@@ -285,7 +285,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let typed: Vec<_> = serial
         .keyspace()
         .into_iter()
-        .chain(counters.as_ref().map(|_| data_types::keyspace()))
+        .chain(counters.as_ref().map(|_| merged::keyspace()))
         .collect();
     let mut backups: Vec<_> = take_backups(world, span).into_iter().collect();
     backups.extend(typed.iter().filter_map(|name| read_typed(world, name.clone(), span)));

@@ -152,7 +152,7 @@ impl Scenario {
         self
     }
 
-    /// Four more clients send Redis requests: for serial keys if there are `serial_clients`, or else to an available database.
+    /// Four more clients send Redis requests: for serial keys if there are `serial_clients`, or else to a siblings database.
     pub(crate) fn with_redis(mut self, serial_clients: u32) -> Self {
         let workload = &mut self.plan.workload;
         (workload.data.serial_clients, workload.data.redis_clients) = (serial_clients, 4);

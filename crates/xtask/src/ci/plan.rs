@@ -57,7 +57,7 @@ pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
     // Its providers have a start timeout, so it cannot be idle. It uses the core that is free while the node is optimized.
     let terraform = Step::new("terraform", "terraform/tests/run quick").after("client-tests");
     let first_lints = first_lints().into_iter().map(|step| step.after("python-package"));
-    let lints = lints().into_iter() .map(|step| step.after(OPTIMIZED));
+    let lints = lints().into_iter().map(|step| step.after(OPTIMIZED));
     vec![
         normal([unoptimized(scope), optimized(scope, tenth)].concat()),
         normal([vec![tools], source_checks(), vec![terraform]].concat()),
@@ -101,8 +101,7 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
     ]);
     if scope == Scope::All {
         steps.push(Step::new("upgrade-test", r#""$XTASK" upgrade-test"#).needs(BUILD));
-        let benches =
-            "--bin=costs --bin=healing --bin=failover";
+        let benches = "--bin=costs --bin=healing --bin=failover";
         steps.push(Step::new("bench-programs", format!("cargo build --workspace {benches}")));
         steps.push(Step::new("bench-engines", r#"benches/rivals/install "$TARGET_DIR/rivals""#));
     }

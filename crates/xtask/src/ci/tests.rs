@@ -144,7 +144,8 @@ fn no_build_or_other_normal_step_runs_beside_tests_with_timeouts() {
         let lanes =
             plan::lanes(scope, 0).into_iter().filter(|lane| lane.priority == Priority::Normal);
         let normal: Vec<_> = lanes.flat_map(|lane| lane.steps).map(|step| step.name).collect();
-        for test in [plan::QUICK, "client-tests", "black-box", "exclusive", "components", "mutants"] {
+        for test in [plan::QUICK, "client-tests", "black-box", "exclusive", "components", "mutants"]
+        {
             assert!(normal.contains(&test) && before[test].contains("tools"), "{test}");
             for other in normal.iter().filter(|other| **other != test) {
                 assert!(

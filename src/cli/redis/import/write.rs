@@ -83,7 +83,7 @@ impl Writer {
             return Err(ClientError::ConditionFailed { current: None });
         }
         match put.resolves(&found).await {
-            // The keyspace has data types, and a client has written the key since the get.
+            // The keyspace is merged, and a client has written the key since the get.
             Err(error) if error.code() == Some(ErrorCode::StaleContext) => {
                 if self.replaces {
                     self.put(entry).await.map(drop)

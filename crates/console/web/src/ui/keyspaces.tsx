@@ -16,7 +16,7 @@ export interface Choice {
   scope: Scope;
 }
 
-/** How concurrent writes are handled. A keyspace with data types stores siblings, but shows only their merged value. */
+/** How concurrent writes are handled. A merged keyspace stores siblings, but shows only their merged value. */
 export function conflictMode({ conflict, data_types }: Keyspace): string {
   return data_types ? "merged" : conflict;
 }

@@ -4,7 +4,7 @@
 //! minted after the purge round, for up to `purge_after`. The leader fetches such writes before it sweeps Redis records, so that
 //! the deleted fields do not return.
 //!
-//! With data types, a key can expire although one of its siblings does not. The leader deletes such a key, and a later sweep purges it.
+//! In a merged keyspace, a key can expire although one of its siblings does not. The leader deletes such a key, and a later sweep purges it.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ const DELETIONS_MAX: usize = 64;
 
 /// Writes the deletions that a sweep needs, and ends abandoned transactions. The coordinator implements it.
 pub(crate) trait KeySweeper: Send + Sync {
-    /// Deletes a key with data types, unless it has a value.
+    /// Deletes a merged key, unless it has a value.
     fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// Begins to resolve the attempt of `lock`, and to remove that lock from `key`.

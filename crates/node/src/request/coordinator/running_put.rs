@@ -389,7 +389,7 @@ impl RunningPut {
     /// The context for the acknowledgement: the versions that the client has now seen.
     fn seen(&self, record: &Record, cells: usize) -> Context {
         let context = &self.operation.context;
-        // With data types, a put also replaces the cells that the client has not read.
+        // In a merged keyspace, a put also replaces the cells that the client has not read.
         let has_replaced_all = cells == 1 && record.is_mergeable();
         if has_replaced_all || cells > 1 && seeded_bug(Mutant::AckCoversRecord) {
             return record.context(context.token());

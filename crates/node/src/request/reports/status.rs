@@ -185,7 +185,7 @@ impl Reports {
         suspicions.suspicions.iter().filter_map(status).collect()
     }
 
-    /// The state of one key at every replica. The payload has the metadata size of each version with data types.
+    /// The state of one key at every replica. The payload has the metadata size of each merged version.
     pub(crate) async fn explain(
         &self,
         keyspace: &Name,
@@ -311,7 +311,7 @@ fn may_fit(view: &View, up: usize) -> bool {
     up * (peers + up * CONNECTION_BYTES) <= META_BYTES_MAX
 }
 
-/// Encodes the metadata size of each cell with data types. Empty without such cells.
+/// Encodes the metadata size of each merged cell. Empty without such cells.
 fn metadata_sizes<'a>(records: impl Iterator<Item = &'a Record>) -> Bytes {
     let cells = records.flat_map(Record::cells).filter(|(_, cell)| cell.body.is_mergeable());
     let sizes: VecMap<Dot, u64> =

@@ -153,8 +153,6 @@ impl GatewayHost {
         self.service.console_logins()
     }
 
-    }
-
     /// The client name of the password with this hash, in the current topology.
     pub fn password_owner(&self, hash: &PasswordHash) -> Option<Name> {
         self.deps.cluster.view().topology.password_owner(hash).cloned()

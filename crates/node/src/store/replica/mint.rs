@@ -79,7 +79,7 @@ pub enum MintError {
     /// The write includes an edit whose request ID has expired, or may have been forgotten.
     #[error("a request ID expired before the write began")]
     RequestExpired,
-    /// The put cannot replace the value of a key with data types.
+    /// The put cannot replace the value of a merged key.
     #[error("{0}")]
     NotReplaced(Box<Failure>),
     /// The local record cannot be read, or the disk rejects writes.
@@ -129,7 +129,7 @@ pub(super) fn mint(
     add_cell(record, request, life, counter, timestamp, time.now)
 }
 
-/// Like [`mint`], for a key with data types. A plain put or delete replaces the whole of `record`, and cancels its additions.
+/// Like [`mint`], for a merged key. A plain put or delete replaces the whole of `record`, and cancels its additions.
 pub(super) fn mint_mergeable(
     version: ClusterVersion,
     record: &mut Record,

@@ -180,12 +180,12 @@ pub trait Minter: Send + Sync {
     /// Receives the outcome of the local write.
     fn settled(self: Arc<Self>, outcome: WriteOutcome);
 
-    /// Whether the keyspace of the put has data types.
+    /// Whether the keyspace of the put is merged.
     fn is_merged(&self) -> bool {
         false
     }
 
-    /// The cluster version, which selects the format of a cell with data types.
+    /// The cluster version, which selects the format of a merged cell.
     fn cluster_version(&self) -> ClusterVersion {
         ClusterVersion::V5
     }

@@ -60,7 +60,7 @@ impl ClusterVersion {
     pub const V3: Self = Self(3);
     /// Storage quotas, and the formats and rules for reclaiming space.
     pub const V4: Self = Self(4);
-    /// Keyspaces with data types, and their records.
+    /// Merged keyspaces, and their records.
     pub const V5: Self = Self(5);
     /// Recovery from several failures: votes go to serving nodes, and compaction continues around damage.
     pub const V6: Self = Self(6);

@@ -127,7 +127,10 @@ impl Topology {
         let mut changed = parse(&Value::from_iter(members).to_string())?;
         changed.check_extended()?;
         if self.is_merged(keyspace) && changed.data_types.is_none() {
-            return Err(Refusal::new("data types cannot be turned off", "create a new keyspace"));
+            return Err(Refusal::new(
+                "a merged keyspace cannot change its kind",
+                "create a new keyspace",
+            ));
         }
         let keep = changed.keep_deletions.unwrap_or_default();
         if keep < self.keep_deletions(keyspace) {

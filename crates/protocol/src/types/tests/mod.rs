@@ -30,7 +30,7 @@ struct Replicas {
     frontier: PurgeFrontier,
     /// The time in milliseconds, which also serves as the counter of the last dot.
     clock: u64,
-    /// The version in which keys with data types are written.
+    /// The version in which merged keys are written.
     cluster: ClusterVersion,
 }
 

@@ -55,7 +55,7 @@ fn a_database_refuses_what_it_cannot_promise() {
         let action = CacheAction::Store(mode, "v".into(), 0);
         Operation::Single(Step::Cache(Box::new(CacheCommand { action, cas, exptime: None })))
     };
-    // The four signs tell whether the operation is allowed (`+`) in an available database without and with `--if-absent local`,
+    // The four signs tell whether the operation is allowed (`+`) in a siblings database without and with `--if-absent local`,
     // and then in an `lww` database without and with it.
     let table = [
         ("++++", command("set k nx ex 9")),

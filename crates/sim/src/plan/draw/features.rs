@@ -66,11 +66,11 @@ features! {
     TABLE_DAMAGE = "table_damage", 150, [];
     /// Conditional writes, counters and leases in a serial keyspace.
     SERIAL = "serial", 220, [];
-    /// Hashes and sets in an available Redis database; with [`SERIAL`], Redis commands and scripts on the serial keys.
+    /// Hashes and sets in a siblings Redis database; with [`SERIAL`], Redis commands and scripts on the serial keys.
     REDIS = "redis", 200, [];
     /// The run ends with additions whose request IDs are new, and must be accepted.
     REQUEST_IDS = "request_ids", 60, [DATA_TYPES];
-    /// Counters in a keyspace with data types.
+    /// Counters in a merged keyspace.
     DATA_TYPES = "data_types", 160, [];
     /// A publisher and subscribers at every node.
     PUBSUB = "pubsub", 100, [];

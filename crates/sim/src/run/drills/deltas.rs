@@ -72,7 +72,7 @@ pub(super) fn edit_one_hash(world: &mut World) -> Option<()> {
     })
 }
 
-/// Creates an available database with the hash, and waits for its replication.
+/// Creates a siblings database with the hash, and waits for its replication.
 fn create_hash(world: &mut World) -> Option<StoredKey> {
     let keyspace = wanted(&world.topology, name(KEYSPACE), (Conflict::Siblings, RECORD_BYTES_MAX));
     command(world, FOUNDER, creation(&keyspace))?;

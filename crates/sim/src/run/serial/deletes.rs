@@ -1,4 +1,4 @@
-//! I53: in an available Redis database, a native delete races with a change of expiry.
+//! I53: in a siblings Redis database, a native delete races with a change of expiry.
 //!
 //! Each key gets two native values, one after the other. Then one node changes its expiry, while another deletes it with the context
 //! of the first or of the second put. Only the latter removes the key.
@@ -14,9 +14,9 @@ use bytes::Bytes;
 use futures_util::future::join;
 use parking_lot::Mutex;
 
-use super::available::keyspace;
 use super::client::SerialClient;
 use super::redis::command;
+use super::siblings::keyspace;
 use crate::run::epochs::RETRY_DELAY;
 use crate::run::visitor::PATIENCE;
 use crate::world::World;

@@ -2,7 +2,7 @@
 //!
 //! Once the cluster is at rest, every key is read and written once more, and its history is judged (I23, I25).
 //!
-//! Writes of an available Redis database take the same routes and queues, so its workload is here too (`available.rs`, I35;
+//! Writes of a siblings Redis database take the same routes and queues, so its workload is here too (`siblings.rs`, I35;
 //! `deletes.rs`, I53; `counters`, I65 to I69).
 
 mod applications;
@@ -10,7 +10,7 @@ mod transactions;
 mod counters;
 mod leases;
 mod deletes;
-mod available;
+mod siblings;
 mod workload;
 mod redis;
 mod client;
@@ -35,10 +35,10 @@ use crate::check::promise;
 use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
 use crate::plan::DataFeatures;
 use crate::world::World;
-use available::Collections;
 use client::{SerialClient, keyspace};
 pub(super) use counters::Counters;
 use deletes::Deletes;
+use siblings::Collections;
 use transactions::Transactions;
 pub(super) use transactions::WHOLE_COPIES;
 use workload::{Protocol, Workload};
@@ -57,7 +57,7 @@ impl Serial {
         match self {
             Self::None => None,
             Self::Keys(..) => Some(keyspace()),
-            Self::Collections(..) => Some(available::keyspace()),
+            Self::Collections(..) => Some(siblings::keyspace()),
         }
     }
 }
@@ -136,10 +136,10 @@ fn fetch_cluster(world: &mut World) -> Option<ClusterView> {
 }
 
 fn start_collections(world: &mut World) -> Serial {
-    let id = id_of(world, available::keyspace(), Conflict::Siblings);
+    let id = id_of(world, siblings::keyspace(), Conflict::Siblings);
     create(
         world,
-        Request::CreateKeyspace(definition(available::keyspace(), Conflict::Siblings)),
+        Request::CreateKeyspace(definition(siblings::keyspace(), Conflict::Siblings)),
         id,
     );
     let deletes = Deletes::start(world);

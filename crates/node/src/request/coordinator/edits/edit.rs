@@ -62,7 +62,7 @@ impl Edits<'_> {
         }
     }
 
-    /// Raises the TTL of a key with data types to at least `ttl`, and then reads the key.
+    /// Raises the TTL of a merged key to at least `ttl`, and then reads the key.
     pub(in crate::request::coordinator) fn touch_by_edit(
         &self,
         get: Get,

@@ -1,7 +1,7 @@
 //! Writes that depend on the current value: changes of serial keys, Redis commands and native edits. They queue at one replica.
 //!
 //! ```text
-//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise available.rs
+//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise non_serial.rs
 //!               └─▶ forward.rs ─▶ another replica
 //! ```
 //!
@@ -15,7 +15,7 @@ mod route;
 mod locks;
 mod forward;
 mod rename;
-mod available;
+mod non_serial;
 mod queue;
 #[cfg(test)]
 mod tests;

@@ -14,7 +14,7 @@ use atoll_protocol::types::{Item, ItemStatus, Reply, Rules};
 use atoll_protocol::wire::{Failure, SerialReply};
 use bytes::Bytes;
 
-use super::available::{Deletion, Draft, commands_of, unwritten};
+use super::non_serial::{Deletion, Draft, commands_of, unwritten};
 use super::{Decided, Edits, KeyChange, Preparation, RedisCall};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Get, Target, answer_of};

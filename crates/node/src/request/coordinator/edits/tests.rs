@@ -1,4 +1,4 @@
-//! Edits, puts and touches of a key with data types, on one replica, and the forwarding of changes.
+//! Edits, puts and touches of a merged key, on one replica, and the forwarding of changes.
 
 use std::time::Duration;
 

@@ -54,7 +54,7 @@ impl AdminService {
         let versions: [Option<(ClusterVersion, &str)>; 3] = [
             settings.residency.is_some().then_some((ClusterVersion::V7, "a residency rule")),
             (settings.data_types == Some(true))
-                .then_some((ClusterVersion::V5, "a keyspace with data types")),
+                .then_some((ClusterVersion::V5, "a merged keyspace")),
             (settings.quota_bytes > Some(0)).then_some((ClusterVersion::V4, "a storage quota")),
         ];
         for (version, setting) in versions.into_iter().flatten() {

@@ -33,7 +33,7 @@ impl AdminService {
     ) -> Result<u16, Failure> {
         let is_merged = request.settings.is_merged();
         if is_merged && (request.serial || request.conflict != Conflict::Siblings) {
-            let detail = "data types need the conflict mode siblings; use --kind merged or --kind serial instead: both \
+            let detail = "a merged keyspace needs the conflict mode siblings; use --kind merged or --kind serial instead: both \
                           have counters, maps and sets";
             return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
         }

@@ -222,7 +222,7 @@ impl RedisService {
         right: Right,
         deadline: MonoTime,
     ) -> Result<RedisScan, Failure> {
-        // Values are needed to filter by type. An available database always needs them, because only the merge of a key's
+        // Values are needed to filter by type. A siblings database always needs them, because only the merge of a key's
         // siblings shows whether it exists.
         let needs_values = options.type_name.is_some() || open.kind.has_siblings();
         let request = ScanRequest {

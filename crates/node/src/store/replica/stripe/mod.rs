@@ -266,7 +266,7 @@ impl Stripe {
     ) -> Result<(Minted, Write), NotMinted> {
         self.may_mint(key, space::purpose_of_put(&request.body), request.deadline)?;
         let unread = seeded_bug(Mutant::OnlyNewCellShipped) && draft.get(key).is_none();
-        // With data types, the record must be read even if its version is cached, because the new cell depends on the old value.
+        // In a merged keyspace, the record must be read even if its version is cached, because the new cell depends on the old value.
         let is_merged = minter.is_merged();
         let mut record: Record = match self.superseded_by_put(draft, key, request) {
             _ if unread => Record::empty(request.conflict),

@@ -1,4 +1,4 @@
-//! Tests of keys with data types.
+//! Tests of merged keys.
 
 mod edits;
 mod formats;

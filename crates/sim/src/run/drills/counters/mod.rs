@@ -1,4 +1,4 @@
-//! I65 to I69: concurrent writes with data types, whose results are known exactly.
+//! I65 to I69: concurrent merged writes, whose results are known exactly.
 //!
 //! A counter stores a *tally* (running total) for each writer. After a purge round, a write may begin a new *era*, in which
 //! writers start new tallies. Tallies that are three eras old are *folded*: merged into one sum.
@@ -21,7 +21,7 @@ use crate::check::sums::{COUNTED, MERGED, ONCE, RESET, WINDOW};
 use crate::exec::ProcessId;
 use crate::history::LossKind;
 use crate::record::REVERSIBLE;
-use crate::run::data_types::{Query, creation, keyspace, request_id, stored};
+use crate::run::merged::{Query, creation, keyspace, request_id, stored};
 use crate::world::World;
 pub(super) use eras::write_while_settling;
 use regions::{LEFT, NODES, RIGHT, Regions};

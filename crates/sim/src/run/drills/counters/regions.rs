@@ -14,9 +14,9 @@ use crate::check::sums::COUNTED;
 use crate::exec::{Owner, ProcessId};
 use crate::net::{Effect, FaultId, Impairment};
 use crate::run::admin::Admin;
-use crate::run::data_types::{Query, create, stored};
 use crate::run::drills::steps::require;
 use crate::run::epochs::RETRY_DELAY;
+use crate::run::merged::{Query, create, stored};
 use crate::run::visitor::PATIENCE;
 use crate::world::World;
 

@@ -13,7 +13,7 @@ use crate::check::fields::{Disks, Effect, Operation, Reach};
 use crate::check::snapshots::Snapshot;
 use crate::check::sums::{self, ADDITIONS_MAX, MERGED, ONCE, WINDOW, additions_in, amount_of};
 use crate::record::Recorder;
-use crate::run::data_types::{Query, keyspace, request_id};
+use crate::run::merged::{Query, keyspace, request_id};
 
 /// A TTL of ten years, which no wrong clock reaches.
 const LONG_TTL_SECONDS: u32 = 315_360_000;

@@ -1,4 +1,4 @@
-//! Clients of a keyspace with data types, which run beside the ordinary workload (I65 to I69).
+//! Clients of a merged keyspace, which run beside the ordinary workload (I65 to I69).
 //!
 //! They all use the same counter at the same times (*beats*), so that their writes are concurrent. They return to it later, when
 //! it may have been through a purge round or a move.
@@ -25,8 +25,8 @@ use super::client::SerialClient;
 use super::{fetch_cluster, run_to_end};
 use crate::check::fields::{Disks, Effect, Operation, Reach};
 use crate::check::sums::MERGED;
-use crate::run::data_types::{Query, create, stored};
 use crate::run::epochs::RETRY_DELAY;
+use crate::run::merged::{Query, create, stored};
 use crate::run::rest::{HEALING, await_equal_copies};
 use crate::run::visitor::PATIENCE;
 use crate::world::World;

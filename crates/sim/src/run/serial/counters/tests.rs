@@ -10,7 +10,7 @@ use atoll_protocol::version::{Dot, Timestamp};
 use super::*;
 use crate::check::snapshots::Snapshot;
 use crate::exec::Trace;
-use crate::run::data_types::keyspace;
+use crate::run::merged::keyspace;
 use crate::run::tests::{assert_clean, assert_reported, freeze, plan, started};
 
 /// Judges operations that ran one after the other, each with the sum that it found.

@@ -1,4 +1,4 @@
-//! Clients of an available Redis database. Even keys are hashes and odd keys sets, but every fourth key is a string. Strings and
+//! Clients of a siblings Redis database. Even keys are hashes and odd keys sets, but every fourth key is a string. Strings and
 //! every third key get TTLs.
 //!
 //! As in `workload.rs`, clients act on a common beat, and return to keys that may have been purged or moved meanwhile.

@@ -1,4 +1,4 @@
-//! A keyspace with data types, and requests that each return one of its numbers.
+//! A merged keyspace, and requests that each return one of its numbers.
 
 use std::time::Duration;
 

@@ -33,7 +33,7 @@ pub(super) struct Draft {
     pub(super) replies: Vec<Vec<Reply>>,
     update: Update,
     context: Context,
-    /// With data types, the context to acknowledge if nothing is written.
+    /// In a merged keyspace, the context to acknowledge if nothing is written.
     read: Option<Context>,
 }
 
@@ -262,7 +262,7 @@ pub(super) fn commands_of(request: &KeyChange) -> Commands {
     (rules, decode_operations(&request.value).unwrap_or_default())
 }
 
-/// An acknowledgement that counts no replicas. Its context is empty without data types, where clients get only Redis replies.
+/// An acknowledgement that counts no replicas. Its context is empty outside a merged keyspace, where clients get only Redis replies.
 pub(super) fn unwritten(context: Bytes, siblings: u16) -> Acknowledged {
     Acknowledged { context, siblings, acked: 0, held: 0 }
 }
