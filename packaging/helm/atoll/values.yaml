@@ -2,7 +2,7 @@
 
 # Build the image from the Containerfile, and push it to your registry. Give each build its own tag: only a change starts a rollout.
 # A new release can be rolled back until you run `atoll upgrade finalize`. The chart never does that.
-image: localhost/atoll:0.1.4
+image: localhost/atoll:0.1.5
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
