@@ -60,16 +60,6 @@ func TestSetsAndDeletesArePostsWhichProxiesDoNotRepeat(t *testing.T) {
 	expectError(t, keys.Delete(ctx, "key", atoll.IfVersion(7)), atoll.ErrConditionFailed)
 }
 
-func TestConditionThatGatewayLacksGoesToTheNextAndIsNeverDropped(t *testing.T) {
-	const detail = "operations[0]: unknown field `if_absent`, expected one of `op`, `key`"
-	old := posted(t, `"if_absent":true`, answer(400, `{"code":"invalid-request","may_have_applied":false,"detail":"`+detail+`"}`))
-	keys := gateways(t, "abab", old, old, old, posted(t, `"if_absent":true`, written))
-	_, err := keys.Set(ctx, "key", "value", atoll.IfAbsent())
-	expectError(t, err, atoll.ErrInvalid)
-	expect(t, strings.Contains(err.Error(), "upgrade its node"), true)
-	expect(t, errorOf(keys.Set(ctx, "key", "value", atoll.IfAbsent())), nil)
-}
-
 func TestRetriedBatchDoubtsItsFailedWritesOnlyAfterLostReply(t *testing.T) {
 	for expected, first := range map[string]http.HandlerFunc{
 		"1 outcome-unknown rate-limited": hangUp,

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
-	"regexp"
 	"slices"
 	"time"
 )
@@ -24,11 +23,6 @@ const (
 	backoffMin  = 50 * time.Millisecond
 	backoffMax  = time.Second
 )
-
-// How a gateway of an earlier release refuses what its batches lack. It has run none of the operations.
-var unknownInBatch = regexp.MustCompile("^operations\\[\\d+\\]: unknown (field `(if_version|if_absent|if_present|by|edit)`|variant `(add|edit)`)")
-
-var unknownTransaction = regexp.MustCompile("^(the body must be JSON .*: unknown field `atomic`|operations\\[\\d+\\]: unknown variant `check`)")
 
 // scope is what the requests of a handle share.
 type scope struct {
@@ -215,13 +209,9 @@ func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
 			return true
 		}
 	}
-	lacking := lackingFeature(failure)
-	if f.last = failure; lacking != "" {
-		f.last = ErrInvalid.with("%s is too old for %s, and wrote nothing; upgrade its node", g.url, lacking)
-		f.last.Status = failure.Status
-	}
+	f.last = failure
 	switch {
-	case lacking != "", failure.Code == errRouteNotFound:
+	case failure.Code == errRouteNotFound:
 		// During an upgrade, another gateway may have the feature.
 		c.failed(g, failure)
 		return hasOthers()
@@ -235,17 +225,6 @@ func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
 		c.failed(g, failure)
 	}
 	return true
-}
-
-func lackingFeature(failure *Error) string {
-	switch {
-	case failure.Code != ErrInvalid:
-	case unknownTransaction.MatchString(failure.Detail):
-		return "atomic batches and checks"
-	case unknownInBatch.MatchString(failure.Detail):
-		return "conditions, additions and edits in a batch"
-	}
-	return ""
 }
 
 // pause is positive after a refusal for load, and whenever every gateway has had its turn.

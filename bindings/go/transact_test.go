@@ -21,7 +21,6 @@ var (
 	committed = batch(`{}`, `{"context":"A","sum":"3"}`)
 	conflict  = failedAt(0, "condition-failed")
 	absent    = answer(404, refusal("key-not-found", 0))
-	tooOld    = answer(400, `{"code":"invalid-request","may_have_applied":false,"detail":"the body must be JSON such as {}: unknown field `+"`atomic`"+`"}`)
 )
 
 // recorder counts the IDs and bodies of requests.
@@ -90,16 +89,6 @@ func TestTheTransportHidesNoLostReply(t *testing.T) {
 	keys := gateways(t, "aab", committed, hangUp, answer(403, refusal("denied", 0)))
 	expect(t, errorOf(order(keys).RunAtomic(ctx)), nil)
 	expectError(t, errorOf(order(keys).RunAtomic(ctx)), atoll.ErrOutcomeUnknown)
-}
-
-func TestAnOldGatewayGetsNoOtherFormOfAnAtomicBatch(t *testing.T) {
-	seen, script := record(tooOld, committed, tooOld, tooOld)
-	keys := gateways(t, "abba", script...)
-	expect(t, errorOf(order(keys).RunAtomic(ctx)), nil)
-	err := errorOf(order(keys).RunAtomic(ctx))
-	expectError(t, err, atoll.ErrInvalid)
-	expect(t, strings.Contains(err.Error(), "too old for atomic batches"), true)
-	expect(t, len(seen.bodies), 1)
 }
 
 func TestWrongOptionsOfATransactionSendNothing(t *testing.T) {

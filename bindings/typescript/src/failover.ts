@@ -5,7 +5,7 @@
 // - An error says "not applied" only if that holds for every attempt.
 
 import type { Deadline } from "./deadline.js";
-import { AtollError, invalid, unknownOutcome } from "./errors.js";
+import { type AtollError, invalid, unknownOutcome } from "./errors.js";
 import type { Gateway, Outcome, Request, Sending } from "./gateway.js";
 import type { Selector } from "./selector.js";
 
@@ -17,11 +17,6 @@ const MERGE_HEDGES = 2;
 
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
-
-/** How a gateway of an earlier release refuses what its batches lack. It has run none of the operations. */
-const UNKNOWN_IN_BATCH = /^operations\[\d+\]: unknown (field `if_(version|absent|present)`|variant `(add|edit)`)/;
-const UNKNOWN_TRANSACTION =
-  /^(the body must be JSON .*: unknown field `atomic`|operations\[\d+\]: unknown variant `check`)/;
 
 export class Flight<R> {
   readonly #hedgeMs: number;
@@ -137,9 +132,8 @@ export class Flight<R> {
       this.request.feed?.refusing.add(gateway);
       if (hasOthers()) return true;
     }
-    const lacking = lackingFeature(error);
-    this.#last = lacking ? needsUpgrade(gateway, lacking, error) : error;
-    if (lacking || error.code === "route-not-found") {
+    this.#last = error;
+    if (error.code === "route-not-found") {
       // During an upgrade, another gateway may have the feature.
       selector.failed(gateway, error);
       return hasOthers();
@@ -161,15 +155,4 @@ export class Flight<R> {
     const backoffMs = Math.min(BACKOFF_MS_MIN * 2 ** rounds, BACKOFF_MS_MAX);
     return (error.retryAfterMs ?? 0) + (backoffMs * (1 + Math.random())) / 2;
   }
-}
-
-function lackingFeature({ code, message }: AtollError): string | undefined {
-  if (code !== "invalid-request") return undefined;
-  if (UNKNOWN_TRANSACTION.test(message)) return "atomic batches and checks";
-  return UNKNOWN_IN_BATCH.test(message) ? "conditions, additions and edits in a batch" : undefined;
-}
-
-function needsUpgrade({ url }: Gateway, feature: string, cause: AtollError): AtollError {
-  const detail = `${url} is too old for ${feature}, and wrote nothing; upgrade its node`;
-  return new AtollError({ code: cause.code, status: cause.status, detail }, cause);
 }

@@ -34,17 +34,6 @@ test("sets and deletes are POSTs, which a proxy does not repeat", async (t) => {
   assert.match(received[1]?.body ?? "", /"if_version":"7"/);
 });
 
-test("a condition that a gateway lacks goes to the next one, and is never dropped", async (t) => {
-  const detail = "operations[0]: unknown field `if_absent`, expected one of `op`, `key`";
-  const old = problem(400, "invalid-request", { detail, retry_after: undefined });
-  const { keys, received, asked } = await gateways(t, old, old, old, written);
-  const claim = () => keys.set("key", "value", { ifAbsent: true });
-  await assert.rejects(claim(), { code: "invalid-request", mayHaveApplied: false, message: /upgrade its node/ });
-  await claim();
-  assert.equal(asked(), "abab");
-  for (const { body } of received) assert.match(body, /"if_absent":true/);
-});
-
 test("after a lost reply, a retried batch calls no write unapplied", async (t) => {
   const { keys } = await gateways(t, hangUp, batch({ sum: "1" }, LIMITED, LIMITED));
   const results = await outcomes(keys.batch([add("x"), add("y"), { op: "get", key: "z" }]));

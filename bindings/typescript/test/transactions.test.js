@@ -17,10 +17,6 @@ const UNKNOWN = { code: "outcome-unknown", mayHaveApplied: true, operation: unde
 /** @type {(status: number, code: string, more?: object) => Answer} */
 const final = (status, code, more) => problem(status, code, { retry_after: undefined, ...more });
 const conflict = final(412, "condition-failed", { operation: 0 });
-const tooOld = final(400, "invalid-request", {
-  detail:
-    'the body must be JSON such as {"operations": []}: unknown field `atomic`, expected `operations` or `session`',
-});
 /** @type {(value: string, version: number) => Answer} */
 const found = (value, version) => ok(value, { etag: `"${version}"` });
 const missing = final(404, "key-not-found");
@@ -60,13 +56,6 @@ test("only a stored result replaces an unknown outcome", async (t) => {
     script.push(hangUp, answer);
     await assert.rejects(keys.batch(ORDER, { atomic: true }), expected);
   }
-});
-
-test("an old gateway gets no other form of an atomic batch", async (t) => {
-  const { keys, received } = await gateways(t, tooOld, committed, tooOld, tooOld);
-  await keys.batch(ORDER, { atomic: true });
-  await assert.rejects(keys.batch(ORDER, { atomic: true }), { message: /too old for atomic/, mayHaveApplied: false });
-  assert.deepEqual([received.length, new Set(received.map(({ body }) => body)).size], [4, 1]);
 });
 
 test("wrong options of an atomic batch send nothing", async (t) => {
