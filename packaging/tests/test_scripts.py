@@ -29,10 +29,8 @@ def write_stateful_set(folder: Path, metadata: dict[str, object]) -> None:
 
 
 @pytest.mark.usefixtures("network")
-@pytest.mark.parametrize(
-    ("traffic", "ready", "code"), [(200, 503, 0), (503, 200, 1), (404, 200, 0), (404, 503, 1)]
-)
-def test_the_probe_falls_back_only_on_an_older_image(traffic: int, ready: int, code: int) -> None:
+@pytest.mark.parametrize(("traffic", "ready", "code"), [(200, 503, 0), (503, 200, 1), (404, 200, 1)])
+def test_the_probe_asks_only_about_traffic(traffic: int, ready: int, code: int) -> None:
     class Admin(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.send_error({"/trafficz": traffic, "/readyz": ready}[self.path])
