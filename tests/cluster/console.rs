@@ -284,14 +284,9 @@ async fn a_reader_changes_nothing_and_sees_no_hidden_keyspace() {
     let reader = Browser(admin.0.with_password(Some(password.text().trim()))).log_in().await;
     let anonymous = Browser(admin.0.with_password(None));
     let routes = [admin.routes("/v1/admin").await, admin.routes("/v1/dev").await].concat();
-    let [types, manual] = ["crates/console/web/src/api.ts", "docs/reference/http-api.md"]
-        .map(|file| std::fs::read_to_string(format!("{ROOT}/{file}")).unwrap());
-    assert_eq!(
-        routes.len(),
-        types.matches("T /v1/admin/").chain(types.matches("T /v1/dev/")).count()
-    );
+    let manual = std::fs::read_to_string(format!("{ROOT}/docs/reference/http-api.md")).unwrap();
     for route in routes {
-        assert!(types.contains(&route) && manual.contains(&route), "{route} is not documented");
+        assert!(manual.contains(&route), "{route} is not documented");
         let on = |keyspace| {
             route.replace("{keyspace}", keyspace).replace("/replicas", "/replicas?key=k")
         };

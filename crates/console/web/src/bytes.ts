@@ -1,11 +1,15 @@
 // Keys and values, which can be any bytes, as text.
 
-import type { Content, Key } from "./api";
+import type { PageItem, Value } from "./api";
 
-function decode(text = "", base64?: string): Uint8Array<ArrayBuffer> {
+/** Exactly one of the two members is present: base64 is for bytes that are not UTF-8. */
+export type Key = Pick<PageItem, "key" | "key_base64">;
+export type Content = Pick<Value, "value" | "value_base64">;
+
+function decode(text?: string | null, base64?: string | null): Uint8Array<ArrayBuffer> {
   return base64
     ? Uint8Array.from(atob(base64), (character) => character.charCodeAt(0))
-    : new TextEncoder().encode(text);
+    : new TextEncoder().encode(text ?? "");
 }
 
 const hex = (byte: number) => byte.toString(16).padStart(2, "0");
@@ -32,14 +36,14 @@ export const contentOf = ({ text, newline }: EditableText): Content => ({ value:
 
 /** The values, one after the other on separate lines. Undefined for binary data, control characters and mixed line endings. */
 export function editableText(values: Content[]): EditableText | undefined {
-  if (values.some(({ value }) => value === undefined)) return undefined;
+  if (values.some(({ value }) => typeof value !== "string")) return undefined;
   const newline = values.some(({ value }) => value?.includes("\r")) ? "\r\n" : "\n";
-  const lines = values.flatMap(({ value = "" }) => value.split(newline));
+  const lines = values.flatMap(({ value }) => value?.split(newline) ?? []);
   return lines.some((line) => /(?!\t)\p{Cc}/u.test(line)) ? undefined : { text: lines.join("\n"), newline };
 }
 
 /** Like a key's name. Backslashes are doubled, so that different elements never look the same. */
-export function elementName(text?: string, base64?: string): string {
+export function elementName(text?: string | null, base64?: string | null): string {
   const doubled = (raw: string) => raw.replaceAll("\\", "\\\\");
   return keyName(base64 ? { key_base64: btoa(doubled(atob(base64))) } : { key: doubled(text ?? "") });
 }

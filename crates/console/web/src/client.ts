@@ -1,17 +1,18 @@
 // Typed requests to the node that served the page.
 
-import type { Level, Problem, Routes } from "./api";
+import type { Problem } from "./api";
+import type { Body, Level, Query, Reply, Route } from "./routes";
 
-type Query = Record<string, string | number | boolean | Uint8Array | undefined>;
+type Params = Record<string, string | number | boolean | Uint8Array | null | undefined>;
 
-interface Options<R extends keyof Routes> {
+interface Options<R extends Route> {
   keyspace?: string;
-  query?: Routes[R] extends { query: infer Q } ? { [Name in keyof Q]: Q[Name] | Uint8Array } : never;
-  body?: Routes[R] extends { body: infer Body } ? Body : never;
+  query?: { [Name in keyof Query<R>]: Query<R>[Name] | Uint8Array | null };
+  body?: Body<R>;
   /** Sent instead of the session's token. */
   secret?: string;
   /** The version that a serial key must have. */
-  ifMatch?: number;
+  ifMatch?: number | null;
   /** A serial key must have no value. */
   ifAbsent?: boolean;
   timeoutMs?: number;
@@ -45,15 +46,15 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-export async function call<R extends keyof Routes>(route: R, options: Options<R> = {}): Promise<Routes[R]["reply"]> {
+export async function call<R extends Route>(route: R, options: Options<R> = {}): Promise<Reply<R>> {
   const [method, path] = route.replace("{keyspace}", encodeURIComponent(options.keyspace ?? "")).split(" ");
   const secret = options.secret ?? token.get();
   const headers = new Headers({ Authorization: `Bearer ${secret}` });
   const body = options.body instanceof Blob ? options.body : JSON.stringify(options.body);
   if (typeof body === "string") headers.set("Content-Type", "application/json");
-  if (options.ifMatch !== undefined) headers.set("If-Match", `"${options.ifMatch}"`);
+  if (typeof options.ifMatch === "number") headers.set("If-Match", `"${options.ifMatch}"`);
   if (options.ifAbsent) headers.set("If-None-Match", "*");
-  const response = await fetch(path + encodeQuery((options.query ?? {}) as Query), {
+  const response = await fetch(path + encodeQuery((options.query ?? {}) as Params), {
     method,
     headers,
     body,
@@ -62,7 +63,7 @@ export async function call<R extends keyof Routes>(route: R, options: Options<R>
     const mayChange = method !== "GET" && !options.secret;
     throw new Error(`The node does not answer.${mayChange ? " It may still have received the request." : ""}`);
   });
-  if (response.ok) return response.status === 204 ? null : response.json();
+  if (response.ok) return response.status === 204 ? (null as Reply<R>) : response.json();
   if (response.status === 401 && secret === token.get()) {
     token.clear();
     dispatchEvent(new Event(SESSION_ENDED));
@@ -76,9 +77,9 @@ export interface Scope {
   level: Level;
 }
 
-function encodeQuery(query: Query): string {
+function encodeQuery(query: Params): string {
   const pairs = Object.entries(query).flatMap(([name, value]) => {
-    if (value === undefined || value === "") return [];
+    if (value === undefined || value === null || value === "") return [];
     if (typeof value !== "object") return `${name}=${encodeURIComponent(value)}`;
     return `${name}=${Array.from(value, (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("")}`;
   });

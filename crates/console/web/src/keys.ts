@@ -1,13 +1,13 @@
 // Reads and writes of one key. A write names the read that it is based on: by context, or for a serial key by `If-Match`.
 
-import type { Content, Key, Keyspace, OperationResult, Value } from "./api";
-import { keyBytes, valueBytes } from "./bytes";
+import type { BatchResult, Keyspace, Value } from "./api";
+import { type Content, type Key, keyBytes, valueBytes } from "./bytes";
 import { ApiError, call, type Scope } from "./client";
 import { secondsUntil } from "./format";
 
 const TIMEOUT = "10s";
 
-export async function readKey({ keyspace, level }: Scope, key: Key): Promise<OperationResult> {
+export async function readKey({ keyspace, level }: Scope, key: Key): Promise<BatchResult> {
   const { results } = await call("POST /v1/keyspaces/{keyspace}/batch", {
     keyspace,
     query: { level, timeout: TIMEOUT, types: true },
@@ -22,7 +22,7 @@ export async function readKey({ keyspace, level }: Scope, key: Key): Promise<Ope
 export async function writeKey(
   scope: Scope,
   key: Key,
-  read: OperationResult,
+  read: BatchResult,
   content: Content,
   sources: Value[],
 ): Promise<void> {
@@ -38,7 +38,7 @@ export async function writeKey(
 export async function createKey(
   scope: Scope,
   key: Key,
-  read: OperationResult,
+  read: BatchResult,
   content: Content,
   { conflict }: Keyspace,
 ): Promise<void> {
@@ -49,18 +49,18 @@ export async function createKey(
   }).catch(explain);
 }
 
-export async function deleteKey(scope: Scope, key: Key, read: OperationResult): Promise<void> {
+export async function deleteKey(scope: Scope, key: Key, read: BatchResult): Promise<void> {
   await call("DELETE /v1/keyspaces/{keyspace}/keys", basedOn(scope, key, read)).catch(explain);
 }
 
-function basedOn({ keyspace, level }: Scope, key: Key, { context, version }: OperationResult) {
+function basedOn({ keyspace, level }: Scope, key: Key, { context, version }: BatchResult) {
   return { keyspace, ifMatch: version, query: { key: keyBytes(key), level, timeout: TIMEOUT, context } };
 }
 
 /** The result lives as long as the longest-lived value that it was made from. */
-function remainingTtl(sources: Value[]): number | undefined {
+function remainingTtl(sources: Value[]): string | undefined {
   const longest = Math.max(...sources.map(({ expires_at }) => (expires_at ? secondsUntil(expires_at) : Infinity)));
-  return Number.isFinite(longest) ? Math.max(1, Math.ceil(longest)) : undefined;
+  return Number.isFinite(longest) ? `${Math.max(1, Math.ceil(longest))}s` : undefined;
 }
 
 function explain(error: unknown): never {

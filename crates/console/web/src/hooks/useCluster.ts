@@ -1,6 +1,6 @@
 // The overview that all pages share, with its recent history.
 
-import type { Overview, Session } from "../api";
+import type { ConsoleSession, Overview } from "../api";
 import { call } from "../client";
 import { useResource } from "./useResource";
 
@@ -15,7 +15,7 @@ interface Cluster {
   movingPeak: number;
 }
 
-export type PageProps = Cluster & { session: Session };
+export type PageProps = Cluster & { session: ConsoleSession };
 
 const HISTORY_MS = 5 * 60_000;
 /** A node that takes longer counts as lost. */

@@ -4,7 +4,10 @@ import { useLayoutEffect, useState } from "preact/hooks";
 
 export type Params = Record<string, string | undefined>;
 
-export function href(page: string, params: Params = {}): string {
+/** A parameter without a value is left out. */
+type Changes = Record<string, string | null | undefined>;
+
+export function href(page: string, params: Changes = {}): string {
   const query = new URLSearchParams(Object.entries(params).flatMap(([name, value]) => (value ? [[name, value]] : [])));
   return query.size > 0 ? `#/${page}?${query}` : `#/${page}`;
 }
@@ -19,6 +22,6 @@ export function useRoute() {
   const [, page = "", query] = hash.match(/^#\/([^?]*)(.*)/) ?? [];
   const params: Params = Object.fromEntries(new URLSearchParams(query));
   /** This page, with some parameters changed. */
-  const link = (changes: Params) => href(page, { ...params, ...changes });
-  return { page, params, link, change: (changes: Params) => location.assign(link(changes)) };
+  const link = (changes: Changes) => href(page, { ...params, ...changes });
+  return { page, params, link, change: (changes: Changes) => location.assign(link(changes)) };
 }

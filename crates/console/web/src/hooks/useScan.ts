@@ -1,6 +1,9 @@
-import type { Page, ScanQuery } from "../api";
+import type { Page } from "../api";
 import { call, type Scope } from "../client";
+import type { Query } from "../routes";
 import { useResource } from "./useResource";
+
+type ScanQuery = Query<"GET /v1/keyspaces/{keyspace}/scan">;
 
 /** Bounds the work of one click in a large keyspace with few matches. */
 const PAGES_MAX = 20;

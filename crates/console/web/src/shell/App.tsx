@@ -1,7 +1,7 @@
 // Owns the session: shows the login form without one, and the console with one.
 
 import { useLayoutEffect, useState } from "preact/hooks";
-import type { Session } from "../api";
+import type { ConsoleSession } from "../api";
 import { ApiError, call, messageOf, SESSION_ENDED, token } from "../client";
 import { Console } from "./Console";
 import { Login } from "./Login";
@@ -9,16 +9,16 @@ import { Login } from "./Login";
 const ENDED = "Your session has expired, or the node has restarted. Log in again.";
 const LINK_REFUSED = "This link was already used or has expired. Run `atoll console` for a new one.";
 
-async function logIn(secret: string): Promise<Session> {
+async function logIn(secret: string): Promise<ConsoleSession> {
   const { token: issued, ...session } = await call("POST /v1/console/session", { secret: encodeURI(secret) });
-  token.set(issued);
+  if (issued) token.set(issued);
   return session;
 }
 
 export function App() {
-  const [state, setState] = useState<{ session?: Session; notice?: string } | null>(null);
+  const [state, setState] = useState<{ session?: ConsoleSession; notice?: string } | null>(null);
 
-  function enter(attempt: Promise<Session>, ifRefused: string) {
+  function enter(attempt: Promise<ConsoleSession>, ifRefused: string) {
     return attempt.then(
       (session) => setState({ session }),
       (error) => setState({ notice: error instanceof ApiError && error.status === 401 ? ifRefused : messageOf(error) }),

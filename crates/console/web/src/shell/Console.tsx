@@ -1,7 +1,7 @@
 // The frame around all pages: navigation, health, and the notice of a lost node.
 
 import { useEffect } from "preact/hooks";
-import type { Session } from "../api";
+import type { ConsoleSession } from "../api";
 import { clock } from "../format";
 import { useCluster } from "../hooks/useCluster";
 import { href, useRoute } from "../hooks/useRoute";
@@ -35,7 +35,7 @@ const ADMIN_PAGES = [
   { id: "audit", title: "Audit", Page: AuditPage },
 ] as const;
 
-export function Console({ session, onLogOut }: { session: Session; onLogOut: () => void }) {
+export function Console({ session, onLogOut }: { session: ConsoleSession; onLogOut: () => void }) {
   const { page, params } = useRoute();
   const { data, error } = useCluster();
   const pages = session.admin ? [...PAGES, ...ADMIN_PAGES] : PAGES;

@@ -7,18 +7,23 @@ import { Table } from "./Table";
 
 const CHARACTERS_AT_FIRST = 4000;
 
-const COLLECTIONS = {
+interface Layout {
+  name: string;
+  unit: string;
+  columns: ("Index" | "Field" | "Value" | "Member" | "Score")[];
+}
+
+const COLLECTIONS: Record<string, Layout> = {
   hash: { name: "Hash", unit: "field", columns: ["Field", "Value"] },
   set: { name: "Set", unit: "member", columns: ["Member"] },
   list: { name: "List", unit: "element", columns: ["Index", "Value"] },
   zset: { name: "Sorted set", unit: "member", columns: ["Member", "Score"] },
-} as const;
+};
 
 export function ValueView({ value }: { value: Value }) {
+  const layout = COLLECTIONS[value.type ?? ""];
   return (
-    <div class="value">
-      {value.type ? <CollectionView type={value.type} value={value} /> : <StringView value={value} />}
-    </div>
+    <div class="value">{layout ? <CollectionView layout={layout} value={value} /> : <StringView value={value} />}</div>
   );
 }
 
@@ -46,8 +51,8 @@ function describe(value: Value): { text: string; summary: string } {
   return { text: editable.text, summary: editable.newline === "\n" ? size : `${size}, with CRLF line endings` };
 }
 
-function CollectionView({ type, value }: { type: keyof typeof COLLECTIONS; value: Value }) {
-  const { name, unit, columns } = COLLECTIONS[type];
+function CollectionView({ layout, value }: { layout: Layout; value: Value }) {
+  const { name, unit, columns } = layout;
   // The page renders every second, and a collection can have 100,000 elements.
   const table = useMemo(() => {
     const rows = (value.elements ?? []).map((element, index) => {

@@ -1,10 +1,11 @@
 // The choice of a keyspace and a consistency level, which is kept in the URL.
 
 import type { ComponentChildren } from "preact";
-import type { Keyspace, Level } from "../api";
+import type { Keyspace } from "../api";
 import { call, type Scope } from "../client";
 import { useResource } from "../hooks/useResource";
 import { useRoute } from "../hooks/useRoute";
+import type { Level } from "../routes";
 import { Select } from "./controls";
 import { Failure, Loaded } from "./feedback";
 

@@ -19,7 +19,8 @@ export const HEALTH = {
 
 /** The state to display. A full keyspace refuses writes even if the cluster is healthy. */
 export function healthOf({ health, quotas }: Overview): keyof typeof HEALTH {
-  return health === "ok" && quotas === "full" ? "full" : health;
+  if (health === "ok") return quotas === "full" ? "full" : "ok";
+  return health === "degraded" || health === "unavailable" ? health : "unknown";
 }
 
 export function toneOfShare(share: number): Tone {

@@ -1,4 +1,4 @@
-import type { Access, ClientAccess } from "../../api";
+import type { AccessDocument, ClientAccess } from "../../api";
 import { call } from "../../client";
 import { rateLimit } from "../../format";
 import type { PageProps } from "../../hooks/useCluster";
@@ -21,7 +21,7 @@ export function AccessPage({ overview }: PageProps) {
       {(data) => (
         <>
           <p class={`note ${data.default_access === "open" ? "warn" : "good"}`}>
-            <Prose text={DEFAULTS[data.default_access]} />
+            <Prose text={data.default_access === "open" ? DEFAULTS.open : DEFAULTS.closed} />
           </p>
           <Keyspaces {...data} />
           <Clients {...data} />
@@ -31,7 +31,7 @@ export function AccessPage({ overview }: PageProps) {
   );
 }
 
-function Keyspaces({ keyspaces }: Access) {
+function Keyspaces({ keyspaces }: AccessDocument) {
   return (
     <Card
       title="Keyspaces"
@@ -55,7 +55,7 @@ function Keyspaces({ keyspaces }: Access) {
   );
 }
 
-function Clients({ clients, keyspaces }: Access) {
+function Clients({ clients, keyspaces }: AccessDocument) {
   const grants = Map.groupBy(
     keyspaces.flatMap(({ name, grants }) => grants.map((grant) => ({ ...grant, name }))),
     ({ client }) => client,

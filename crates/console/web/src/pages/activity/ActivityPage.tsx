@@ -1,4 +1,4 @@
-import type { Top, Traffic } from "../../api";
+import type { TopDocument, TopKeyspace } from "../../api";
 import { call } from "../../client";
 import { rateLimit, short } from "../../format";
 import type { PageProps } from "../../hooks/useCluster";
@@ -31,8 +31,8 @@ export function ActivityPage({ overview }: PageProps) {
   );
 }
 
-function trafficColumns(rows: Traffic[]): Column<Traffic>[] {
-  const total = (row: Traffic) => row.reads_per_second + row.writes_per_second;
+function trafficColumns(rows: TopKeyspace[]): Column<TopKeyspace>[] {
+  const total = (row: TopKeyspace) => row.reads_per_second + row.writes_per_second;
   const most = Math.max(...rows.map(total)) || 1;
   return [
     { title: "Load", cell: (row) => <span class="bar" style={{ "--share": total(row) / most }} /> },
@@ -41,7 +41,7 @@ function trafficColumns(rows: Traffic[]): Column<Traffic>[] {
   ];
 }
 
-function Clients({ clients }: Top) {
+function Clients({ clients }: TopDocument) {
   return (
     <Card
       title="Busiest clients"
@@ -74,7 +74,7 @@ function Clients({ clients }: Top) {
   );
 }
 
-function Keyspaces({ keyspaces }: Top) {
+function Keyspaces({ keyspaces }: TopDocument) {
   return (
     <Card title="Busiest keyspaces" hint="Requests over all protocols.">
       <Table
@@ -87,7 +87,7 @@ function Keyspaces({ keyspaces }: Top) {
   );
 }
 
-function Keys({ keys }: Top) {
+function Keys({ keys }: TopDocument) {
   return (
     <Card title="Busiest keys" hint="Estimated from a sample of the requests.">
       <Table

@@ -1,19 +1,28 @@
-import type { Audit, AuditQuery, AuditRecord } from "../../api";
+import type { AuditDocument, AuditEvent } from "../../api";
 import { call } from "../../client";
 import { count, plural, timestamp } from "../../format";
 import { useResource } from "../../hooks/useResource";
+import type { Query } from "../../routes";
 import { Button } from "../../ui/controls";
 import { Loaded, Prose } from "../../ui/feedback";
 import { Incomplete } from "../../ui/Incomplete";
-import { Badge } from "../../ui/status";
+import { Badge, type Tone } from "../../ui/status";
 import { Table } from "../../ui/Table";
 
-export const OUTCOMES = { ok: "good", failed: "bad", denied: "bad", unknown: "warn", started: "warn" } as const;
+type AuditQuery = Query<"GET /v1/admin/audit">;
+
+export const OUTCOMES: Record<string, Tone> = {
+  ok: "good",
+  failed: "bad",
+  denied: "bad",
+  unknown: "warn",
+  started: "warn",
+};
 
 const RECORDS_PER_PAGE = 50;
 
 /** Appends older records. A page can end between records of equal time, so its last millisecond is read again. */
-async function extend(filter: AuditQuery, shown: Audit | undefined): Promise<Audit> {
+async function extend(filter: AuditQuery, shown: AuditDocument | undefined): Promise<AuditDocument> {
   const oldest = shown?.records.at(-1);
   if (!shown || !oldest) return call("GET /v1/admin/audit", { query: { ...filter, limit: RECORDS_PER_PAGE } });
   const until = Date.parse(oldest.time) + 1;
@@ -29,7 +38,7 @@ async function extend(filter: AuditQuery, shown: Audit | undefined): Promise<Aud
 }
 
 export function Records({ filter }: { filter: AuditQuery }) {
-  const log = useResource<Audit>((shown) => extend(filter, shown));
+  const log = useResource<AuditDocument>((shown) => extend(filter, shown));
   return (
     <Loaded from={log}>
       {({ records, more, problems }) => (
@@ -63,7 +72,7 @@ export function Records({ filter }: { filter: AuditQuery }) {
   );
 }
 
-function Time({ time, node }: AuditRecord) {
+function Time({ time, node }: AuditEvent) {
   return (
     <>
       <time dateTime={time} title={time}>
@@ -74,7 +83,7 @@ function Time({ time, node }: AuditRecord) {
   );
 }
 
-function Description({ action, object, details, error }: AuditRecord) {
+function Description({ action, object, details, error }: AuditEvent) {
   return (
     <>
       <strong>{action}</strong> {object && <code>{object}</code>}
@@ -96,7 +105,7 @@ function Description({ action, object, details, error }: AuditRecord) {
   );
 }
 
-function Caller({ caller, role, protocol, address }: AuditRecord) {
+function Caller({ caller, role, protocol, address }: AuditEvent) {
   return (
     <>
       <p>
@@ -109,7 +118,7 @@ function Caller({ caller, role, protocol, address }: AuditRecord) {
   );
 }
 
-function Result(record: AuditRecord) {
+function Result(record: AuditEvent) {
   return (
     <>
       <Badge tone={OUTCOMES[record.outcome] ?? "neutral"}>{record.outcome}</Badge>

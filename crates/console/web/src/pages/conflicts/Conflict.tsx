@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import type { OperationResult, Page, Value } from "../../api";
+import type { BatchResult, Page, Value } from "../../api";
 import { contentOf, type EditableText, editableText, keyName, keyOnly } from "../../bytes";
 import type { Scope } from "../../client";
 import { useAction } from "../../hooks/useAction";
@@ -20,7 +20,7 @@ interface Props {
 }
 
 export function Conflict({ scope, item, writable }: Props) {
-  const [read, setRead] = useState<OperationResult>(item);
+  const [read, setRead] = useState<BatchResult>(item);
   /** A chosen sibling, or merged text. */
   const [draft, setDraft] = useState<Value | EditableText | null>(null);
   const action = useAction();

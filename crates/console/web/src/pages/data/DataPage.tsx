@@ -1,6 +1,5 @@
 import { useState } from "preact/hooks";
-import type { Key } from "../../api";
-import { keyId } from "../../bytes";
+import { type Key, keyId } from "../../bytes";
 import type { PageProps } from "../../hooks/useCluster";
 import { type Params, useRoute } from "../../hooks/useRoute";
 import { WithKeyspace } from "../../ui/keyspaces";
@@ -42,7 +41,7 @@ export function DataPage({ session, overview }: PageProps) {
               </div>
             )}
           </div>
-          <Keyspaces all={all} chosen={scope.keyspace} admin={session.admin} rules={overview.residency ?? []} />
+          <Keyspaces all={all} chosen={scope.keyspace} admin={session.admin} rules={overview.residency} />
         </>
       )}
     </WithKeyspace>

@@ -1,5 +1,4 @@
-import type { Key } from "../../api";
-import { keyId, keyName, keyOnly } from "../../bytes";
+import { type Key, keyId, keyName, keyOnly } from "../../bytes";
 import type { Scope } from "../../client";
 import { plural } from "../../format";
 import { useRoute } from "../../hooks/useRoute";

@@ -1,6 +1,6 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { Key, Keyspace } from "../../api";
-import { keyBytes, keyName } from "../../bytes";
+import type { Keyspace } from "../../api";
+import { type Key, keyBytes, keyName } from "../../bytes";
 import { call, type Scope } from "../../client";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
@@ -86,10 +86,10 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
         }
       >
         <Loaded from={read}>
-          {({ values = [] }) => (
+          {({ values }) => (
             <>
-              {values.length === 0 && !edit && <p class="empty">This key has no value.</p>}
-              {values.length > 1 && (
+              {!values?.length && !edit && <p class="empty">This key has no value.</p>}
+              {values && values.length > 1 && (
                 <p class="note warn">
                   This key has {values.length} concurrent values.{" "}
                   <a href={href("conflicts", { ...scope, prefix: item.key })}>
@@ -97,7 +97,7 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
                   </a>
                 </p>
               )}
-              {oldestFirst(values).map((value) => (
+              {oldestFirst(values ?? []).map((value) => (
                 <ValueView key={value} value={value} />
               ))}
             </>

@@ -1,4 +1,4 @@
-import type { Keyspace, Residency } from "../../api";
+import type { Keyspace, ResidencyOverview } from "../../api";
 import { call } from "../../client";
 import { bytes, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
@@ -23,7 +23,7 @@ interface Props {
   all: Keyspace[];
   chosen: string;
   admin: boolean;
-  rules: Residency[];
+  rules: ResidencyOverview[];
 }
 
 export function Keyspaces({ all, chosen, admin, rules }: Props) {
@@ -78,7 +78,7 @@ export function Keyspaces({ all, chosen, admin, rules }: Props) {
   );
 }
 
-function describeResidency(rule: Residency | undefined) {
+function describeResidency(rule: ResidencyOverview | undefined) {
   if (!rule) return "none";
   const { datacenters, state, unclean_nodes: nodes } = rule;
   const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : "";

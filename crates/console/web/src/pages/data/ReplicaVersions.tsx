@@ -1,11 +1,11 @@
-import type { Replica, Replicas } from "../../api";
+import type { KeyReplica, KeyReplicas } from "../../api";
 import { bytes, timestamp } from "../../format";
 import { oldestFirst } from "../../lists";
 import { Badge } from "../../ui/status";
 import { Table } from "../../ui/Table";
 
 /** Numbers the distinct versions by age, so that differences between replicas stand out. */
-export function ReplicaVersions({ replicas, partition }: Replicas) {
+export function ReplicaVersions({ replicas, partition }: KeyReplicas) {
   const held = replicas.flatMap((replica) => (replica.state === "present" ? replica.versions : []));
   const versions = oldestFirst(new Map(held.map((version) => [version.dot, version])).values());
   const answered = replicas.filter(({ state }) => state !== "unreachable");
@@ -16,7 +16,7 @@ export function ReplicaVersions({ replicas, partition }: Replicas) {
     return <span class={`version swatch hue-${index % 5}`}>v{index + 1}</span>;
   }
 
-  function contents(replica: Replica) {
+  function contents(replica: KeyReplica) {
     if (replica.state === "unreachable")
       return (
         <span title={replica.reason}>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
-import type { Key, Keyspace, OperationResult, Value } from "../../api";
-import { contentOf, type EditableText, editableText } from "../../bytes";
+import type { BatchResult, Keyspace, Value } from "../../api";
+import { contentOf, type EditableText, editableText, type Key } from "../../bytes";
 import type { Scope } from "../../client";
 import { useAction } from "../../hooks/useAction";
 import { createKey, writeKey } from "../../keys";
@@ -10,14 +10,14 @@ import { TextEditor } from "../../ui/TextEditor";
 
 /** Keeps the read that the edit began with, so that a refresh cannot make it overwrite a newer value. */
 export interface Edit {
-  read: OperationResult;
+  read: BatchResult;
   /** Absent for a new key. */
   value?: Value;
   original: EditableText;
 }
 
 /** Undefined unless the key has one text value, or none. */
-export function editOf(read: OperationResult): Edit | undefined {
+export function editOf(read: BatchResult): Edit | undefined {
   const [value, sibling] = read.values ?? [];
   if (!value) return { read, original: { text: "", newline: "\n" } };
   if (sibling) return undefined;

@@ -1,4 +1,4 @@
-import type { Certificate } from "../../api";
+import type { NodeCertificate } from "../../api";
 import { call } from "../../client";
 import { plural, seconds, secondsUntil, timestamp } from "../../format";
 import { useResource } from "../../hooks/useResource";
@@ -21,7 +21,7 @@ export function Certificates({ everyMs }: TopicProps) {
       title="Certificates"
       hint="Nodes load renewed certificates without a restart. The first to expire is at the top."
     >
-      <Report<Certificate> from={report}>
+      <Report from={report}>
         {(rows) => (
           <>
             <Warnings all={rows.flatMap(({ node, warnings }) => warnings.map((warning) => `${node}: ${warning}`))} />
@@ -60,7 +60,7 @@ function Warnings({ all }: { all: string[] }) {
   );
 }
 
-function validity({ expires_at }: Certificate) {
+function validity({ expires_at }: Required<NodeCertificate>) {
   if (!expires_at) return <Badge tone="neutral">unknown</Badge>;
   const left = secondsUntil(expires_at);
   if (left <= 0) return <Badge tone="bad">expired</Badge>;

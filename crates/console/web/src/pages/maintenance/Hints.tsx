@@ -1,4 +1,4 @@
-import type { Hints as Facts } from "../../api";
+import type { PendingHints } from "../../api";
 import { call } from "../../client";
 import { bytes, seconds } from "../../format";
 import { useAction } from "../../hooks/useAction";
@@ -11,7 +11,7 @@ import { Outcome } from "../../ui/feedback";
 import { type Column, Table } from "../../ui/Table";
 import { Report, reached, type TopicProps } from "./Report";
 
-type Backlog = [target: string, queues: Facts["waiting"]];
+type Backlog = [target: string, queues: PendingHints[]];
 
 /** In a large cluster, the sum of the targets that a node does not list. */
 const OTHER_TARGETS = "other-nodes";
@@ -45,7 +45,7 @@ export function Hints({ admin, everyMs }: TopicProps) {
       actions={admin && <Button onClick={() => action.run(replay)}>Deliver now</Button>}
     >
       <Outcome action={action} />
-      <Report<Facts> from={report}>
+      <Report from={report}>
         {(rows) => (
           <>
             <Table<Backlog>

@@ -1,4 +1,4 @@
-import type { Repair as Facts } from "../../api";
+import type { NodeRepair } from "../../api";
 import { call } from "../../client";
 import { bytes, count, seconds } from "../../format";
 import { useAction } from "../../hooks/useAction";
@@ -32,7 +32,7 @@ export function Repair({ admin, everyMs }: TopicProps) {
       }
     >
       <Outcome action={action} />
-      <Report<Facts> from={report}>
+      <Report from={report}>
         {(rows) => (
           <>
             <div class="tiles">
@@ -73,7 +73,7 @@ export function Repair({ admin, everyMs }: TopicProps) {
   );
 }
 
-function state({ paused, pending, wrong_trees }: Facts) {
+function state({ paused, pending, wrong_trees }: Required<NodeRepair>) {
   if (paused) return <Badge tone="warn">paused</Badge>;
   if (wrong_trees > 0) return <Badge tone="bad">wrong hash tree</Badge>;
   return pending > 0 ? <Badge tone="neutral">comparing</Badge> : <Badge tone="good">on time</Badge>;

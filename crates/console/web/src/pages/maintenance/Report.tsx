@@ -1,7 +1,6 @@
 // Answers of all nodes, some of which may be missing.
 
 import type { ComponentChildren } from "preact";
-import type { PerNode } from "../../api";
 import { plural } from "../../format";
 import type { Resource } from "../../hooks/useResource";
 import { Loaded } from "../../ui/feedback";
@@ -11,14 +10,18 @@ export interface TopicProps {
   everyMs: number;
 }
 
-type Answer<Facts> = { node: string; dc: string; error: null } & Facts;
-
-interface Props<Facts> {
-  from: Resource<PerNode<Facts>>;
-  children: (answers: Answer<Facts>[]) => ComponentChildren;
+/** The other members of a node's entry are present if `error` is null. */
+export interface NodeEntry {
+  node: string;
+  error: string | null;
 }
 
-export function Report<Facts>({ from, children }: Props<Facts>) {
+interface Props<Entry> {
+  from: Resource<Entry[]>;
+  children: (answers: Required<Entry>[]) => ComponentChildren;
+}
+
+export function Report<Entry extends NodeEntry>({ from, children }: Props<Entry>) {
   return (
     <Loaded from={from}>
       {(nodes) => {
@@ -35,7 +38,7 @@ export function Report<Facts>({ from, children }: Props<Facts>) {
                 ))}
               </details>
             )}
-            {children(nodes.filter((node): node is Answer<Facts> => node.error === null))}
+            {children(nodes.filter((node): node is Entry & Required<Entry> => node.error === null))}
           </>
         );
       }}
@@ -43,6 +46,6 @@ export function Report<Facts>({ from, children }: Props<Facts>) {
   );
 }
 
-export function reached(done: string, nodes: PerNode<unknown>): string {
+export function reached(done: string, nodes: NodeEntry[]): string {
   return `${done} on ${nodes.filter(({ error }) => error === null).length} of ${plural(nodes.length, "node")}.`;
 }

@@ -1,4 +1,4 @@
-import type { Engine, PerNode } from "../../api";
+import type { Storage as Engine } from "../../api";
 import { call } from "../../client";
 import { bytes, type Format, micros, percent, short } from "../../format";
 import { useResource } from "../../hooks/useResource";
@@ -6,13 +6,13 @@ import { sum } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Badge } from "../../ui/status";
 import { Table } from "../../ui/Table";
-import { Report, type TopicProps } from "./Report";
+import { type NodeEntry, Report, type TopicProps } from "./Report";
 
 const factor: Format = (perMille) => (perMille ? `${short(perMille / 1000)}×` : "–");
 
-async function load(): Promise<PerNode<Engine>> {
+async function load(): Promise<(NodeEntry & Partial<Engine>)[]> {
   const { nodes } = await call("GET /v1/admin/storage");
-  return nodes.map((node) => (node.state === "up" ? { ...node, error: null } : { ...node, error: node.reason }));
+  return nodes.map((node) => ({ ...node, error: "reason" in node ? node.reason : null }));
 }
 
 function hitRate({ cache }: Engine): number | null {
@@ -32,7 +32,7 @@ export function Storage({ everyMs }: TopicProps) {
       title="Storage"
       hint="Growing stalls or slow syncs mean that a disk is too slow. Amplification is bytes written or stored per byte of data."
     >
-      <Report<Engine> from={report}>
+      <Report from={report}>
         {(rows) => (
           <Table
             rows={rows}

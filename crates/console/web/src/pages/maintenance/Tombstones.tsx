@@ -1,4 +1,3 @@
-import type { Tombstones as Facts } from "../../api";
 import { call } from "../../client";
 import { bytes, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
@@ -15,7 +14,7 @@ export function Tombstones({ everyMs }: TopicProps) {
       title="Tombstones"
       hint="Deleted and expired keys are purged once every replica has seen them, and a grace period has passed."
     >
-      <Report<Facts> from={report}>
+      <Report from={report}>
         {(rows) => (
           <>
             <Table

@@ -1,4 +1,4 @@
-import type { Dc, NodeOverview } from "../../api";
+import type { DcOverview, NodeOverview } from "../../api";
 import { plural, short } from "../../format";
 import { TONES, toneOfShare } from "../../ui/status";
 import { onCircle, RADIUS } from "./layout";
@@ -7,7 +7,7 @@ import { onCircle, RADIUS } from "./layout";
 const DOTS_MAX = 24;
 
 interface Props {
-  dc: Dc;
+  dc: DcOverview;
   nodes: NodeOverview[];
   /** Shows less text, in larger letters. */
   small: boolean;

@@ -1,9 +1,11 @@
-import type { Availability, Dc, Level } from "../../api";
+import type { DcOverview, LevelShare } from "../../api";
 import { percent } from "../../format";
+import type { Level } from "../../routes";
 import { Card } from "../../ui/Card";
 import { Badge, toneOfShare } from "../../ui/status";
 import { Table } from "../../ui/Table";
 
+type Availability = Omit<LevelShare, "level">;
 type Row = { level: Level | "Serial keyspaces"; needs: string };
 
 const SERIAL: Row = { level: "Serial keyspaces", needs: "a majority of all" };
@@ -19,7 +21,7 @@ const LEVELS: Row[] = [
 /** With more datacenters, each gets a row instead of a column. */
 const COLUMNS_MAX = 6;
 
-export function Levels({ dcs }: { dcs: Dc[] }) {
+export function Levels({ dcs }: { dcs: DcOverview[] }) {
   const levels = dcs.some((dc) => dc.serial_share !== null) ? [...LEVELS, SERIAL] : LEVELS;
   return (
     <Card
@@ -52,7 +54,7 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
   );
 }
 
-function ByDatacenter({ dcs, levels }: { dcs: Dc[]; levels: Row[] }) {
+function ByDatacenter({ dcs, levels }: { dcs: DcOverview[]; levels: Row[] }) {
   return (
     <Table
       rows={dcs.toSorted((a, b) => a.up / a.nodes - b.up / b.nodes)}
@@ -61,14 +63,14 @@ function ByDatacenter({ dcs, levels }: { dcs: Dc[]; levels: Row[] }) {
         { title: "Datacenter", cell: ({ dc }) => dc },
         ...levels.map((row) => ({
           title: row.level,
-          cell: (dc: Dc) => <Share down={dc.up === 0} {...availability(dc, row)} />,
+          cell: (dc: DcOverview) => <Share down={dc.up === 0} {...availability(dc, row)} />,
         })),
       ]}
     />
   );
 }
 
-function availability({ levels, serial_share }: Dc, row: Row): Availability {
+function availability({ levels, serial_share }: DcOverview, row: Row): Availability {
   if (row === SERIAL) return { share: serial_share };
   return levels.find(({ level }) => level === row.level) ?? { share: null };
 }

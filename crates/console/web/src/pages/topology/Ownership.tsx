@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import type { Ring } from "../../api";
+import type { Ownership as Ring } from "../../api";
 import { call } from "../../client";
 import { percent, plural, short } from "../../format";
 import { useResource } from "../../hooks/useResource";

@@ -1,4 +1,4 @@
-import type { Plan, Survives, Topology } from "../../api";
+import type { Proposal, Survives, TopologyDocument } from "../../api";
 import { call } from "../../client";
 import { bytes, count, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
@@ -11,7 +11,7 @@ import { type Change, combine } from "./changes";
 
 interface Props {
   staged: Change[];
-  topology: Topology;
+  topology: TopologyDocument;
   onApplied: () => void;
 }
 
@@ -50,10 +50,10 @@ export function PlanView({ staged, topology, onApplied }: Props) {
 
 const transition = (now: string, after: string) => (now === after ? now : `${now} → ${after}`);
 
-function Effects({ plan }: { plan: Plan }) {
+function Effects({ plan }: { plan: Proposal }) {
   const alike = Map.groupBy(plan.survives, ({ now, after }) => JSON.stringify([now, after]));
   const involved = new Set(plan.links.flatMap(({ from, to }) => [from, to]));
-  const shift = (node: Plan["nodes"][number]) => Math.abs(node.partitions_after - node.partitions);
+  const shift = (node: Proposal["nodes"][number]) => Math.abs(node.partitions_after - node.partitions);
   return (
     <>
       <div class="tiles">
@@ -93,7 +93,7 @@ function Effects({ plan }: { plan: Plan }) {
 }
 
 /** For datacenters that are affected in the same way. */
-function Tolerance({ rows }: { rows: Plan["survives"] }) {
+function Tolerance({ rows }: { rows: Proposal["survives"] }) {
   const { now = null, after = null } = rows[0] ?? {};
   const dcs = new Intl.ListFormat("en-GB").format(rows.map(({ dc }) => dc));
   const describe = (losses: Survives | null) =>

@@ -1,11 +1,11 @@
 import { useState } from "preact/hooks";
-import type { Topology } from "../../api";
+import type { TopologyDocument } from "../../api";
 import { Card } from "../../ui/Card";
 import { Button, Form, Select } from "../../ui/controls";
 import { type Change, KINDS, stage } from "./changes";
 import { PlanView } from "./PlanView";
 
-export function Planner({ topology }: { topology: Topology }) {
+export function Planner({ topology }: { topology: TopologyDocument }) {
   const [staged, setStaged] = useState<Change[]>([]);
   const [applied, setApplied] = useState(false);
   const voters = topology.nodes.filter(({ voter }) => voter).map(({ node }) => node);
@@ -43,7 +43,7 @@ export function Planner({ topology }: { topology: Topology }) {
   );
 }
 
-function ChangeForm({ topology, onAdd }: { topology: Topology; onAdd: (change: Change) => void }) {
+function ChangeForm({ topology, onAdd }: { topology: TopologyDocument; onAdd: (change: Change) => void }) {
   const [title, setTitle] = useState("Change a weight");
   const kind = KINDS[title];
   return (

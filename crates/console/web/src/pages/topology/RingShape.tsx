@@ -1,5 +1,5 @@
 import { useMemo } from "preact/hooks";
-import type { Ring } from "../../api";
+import type { Ownership as Ring } from "../../api";
 import { count, plural } from "../../format";
 import { sum } from "../../lists";
 import { onCircle } from "../map/layout";

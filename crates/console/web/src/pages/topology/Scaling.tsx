@@ -1,4 +1,4 @@
-import type { DcScaling } from "../../api";
+import type { Autoscaling } from "../../api";
 import { call } from "../../client";
 import { micros, millis, perMille, plural, short, timestamp } from "../../format";
 import { useResource } from "../../hooks/useResource";
@@ -6,7 +6,7 @@ import { Card } from "../../ui/Card";
 import { Failure, Loaded, Prose } from "../../ui/feedback";
 import { Table } from "../../ui/Table";
 
-const CHANGES = { more: "Scaled out", fewer: "Scaled in", failed: "Failed", paused: "Paused" };
+const CHANGES: Record<string, string> = { more: "Scaled out", fewer: "Scaled in", failed: "Failed", paused: "Paused" };
 
 export function Scaling() {
   const scaling = useResource(() => call("GET /v1/admin/scaling"), { everyMs: 10_000 });
@@ -27,7 +27,7 @@ export function Scaling() {
   );
 }
 
-function Decisions(scaling: DcScaling) {
+function Decisions(scaling: Autoscaling) {
   const { demand, capacity, per_rack_min: min, per_rack_max: max } = scaling;
   return (
     <div class="stack">
@@ -60,7 +60,8 @@ function Decisions(scaling: DcScaling) {
           { title: "Time", cell: (row) => timestamp(row.at) },
           {
             title: "Change",
-            cell: (row) => CHANGES[row.change] + (row.servers > 0 ? `: ${plural(row.servers, "server")}` : ""),
+            cell: (row) =>
+              (CHANGES[row.change] ?? row.change) + (row.servers > 0 ? `: ${plural(row.servers, "server")}` : ""),
           },
           { title: "Reason", cell: (row) => <Prose text={row.why} /> },
         ]}

@@ -1,10 +1,10 @@
 // The kinds of topology change: their fields, and their form in the API.
 
-import type { Changes, Topology } from "../../api";
+import type { TopologyChanges, TopologyDocument } from "../../api";
 import type { Fields } from "../../ui/controls";
 
 export interface Change {
-  option: keyof Changes;
+  option: keyof TopologyChanges;
   value: string;
   text: string;
 }
@@ -14,7 +14,7 @@ interface Field {
   name: string;
   label: string;
   example?: string;
-  options?: (topology: Topology) => string[];
+  options?: (topology: TopologyDocument) => string[];
 }
 
 interface Kind {
@@ -79,8 +79,8 @@ export function stage(staged: Change[], change: Change): Change[] {
   return [...staged.filter((other) => setting(other) !== setting(change)), change];
 }
 
-export function combine(staged: Change[]): Changes {
-  const changes: Changes = {};
+export function combine(staged: Change[]): TopologyChanges {
+  const changes: TopologyChanges = {};
   for (const { option, value } of staged) {
     if (option === "revert") changes.revert = Number(value);
     else changes[option] = [...(changes[option] ?? []), value];
