@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use atoll_node::cluster::net::Link;
 use atoll_node::store::replica::StoredKey;
+use atoll_protocol::ballot::BallotRequest;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::{Identity, Role};
@@ -65,6 +66,10 @@ pub(super) struct NodeWatch {
     gossip: BTreeMap<u64, ((Epoch, u64), Vec<NodeIndex>)>,
     /// The copies that it received from an earlier epoch, and has not answered.
     outdated: BTreeSet<OperationId>,
+    /// How many links it has opened or accepted.
+    links: u64,
+    /// By peer, the last of these links that has finished its handshake.
+    introduced: BTreeMap<Name, u64>,
 }
 
 /// Watches one link of a node.
@@ -75,6 +80,8 @@ pub(super) struct LinkWatch {
     peer: Option<ProcessId>,
     identity: Identity,
     opened: MonoTime,
+    /// Its position among the links of the process.
+    number: u64,
     /// The node's own requests whose replies are of interest, by request ID.
     sent: BTreeMap<u64, Sent>,
     /// The same for the requests of a client.
@@ -89,6 +96,7 @@ enum Sent {
     FetchAfterPause,
     ReadOnFullDisk,
     Salvage,
+    Ballot(Epoch),
 }
 
 #[derive(Clone, Copy)]
@@ -133,8 +141,14 @@ impl LinkWatch {
         watch: Arc<Mutex<NodeWatch>>,
         link: &dyn Link,
     ) -> Self {
+        let number = {
+            let mut watch = watch.lock();
+            watch.links += 1;
+            watch.links
+        };
         Self {
             opened: recorder.exec.now(),
+            number,
             recorder,
             node,
             watch,
@@ -206,6 +220,10 @@ impl LinkWatch {
             }
             PeerRequest::Tree(request) => self.on_repair_request(request),
             PeerRequest::Call(call) => return self.on_call(&call.method),
+            PeerRequest::Introduce(_) => return self.on_introduction(),
+            PeerRequest::Ballot(
+                BallotRequest::Prepare { parent, .. } | BallotRequest::Accept { parent, .. },
+            ) => Some(Sent::Ballot(parent.epoch)),
             _ => None,
         };
         self.sent.extend(sent.map(|sent| (frame.request, sent)));
@@ -224,6 +242,9 @@ impl LinkWatch {
                 if frame.epoch > self.watch.lock().sample.epoch =>
             {
                 "read of a full node refused for its old topology"
+            }
+            (Sent::Ballot(parent), _) if frame.epoch > parent.next() => {
+                "ballot overtaken by two epochs"
             }
             (Sent::Salvage, Ok(PeerReply::Tree(RepairReply::Busy))) => "salvage met a busy replica",
             _ => return,
@@ -265,6 +286,17 @@ impl LinkWatch {
     pub(super) fn on_closed(&mut self) {
         if std::mem::take(&mut self.sent).into_values().any(|sent| sent == Sent::FetchAfterPause) {
             self.recorder.reach("resumed node fetched the topology over a dead link");
+        }
+    }
+
+    /// A node introduces itself as soon as the handshake of a link has finished.
+    fn on_introduction(&self) {
+        let watch = &mut *self.watch.lock();
+        let last = watch.introduced.entry(self.identity.role.name().clone()).or_default();
+        if *last <= self.number {
+            *last = self.number;
+        } else {
+            self.recorder.reach("older link finished its handshake last");
         }
     }
 

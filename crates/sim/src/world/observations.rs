@@ -27,6 +27,8 @@ pub(super) struct Observations {
     pub(super) believed: BTreeMap<NodeIndex, BTreeMap<NodeIndex, SuspicionState>>,
     /// Each node's topology at the last sample.
     pub(super) topologies: BTreeMap<NodeIndex, Arc<Topology>>,
+    /// When each node was first seen with that topology.
+    pub(super) adopted: BTreeMap<NodeIndex, MonoTime>,
     /// The highest cluster version that a node has had.
     pub(super) version: Option<ClusterVersion>,
 }

@@ -52,6 +52,17 @@ impl World {
         }
     }
 
+    /// Called when a node has replaced the topology `brief` by `after` within a second of adopting it.
+    pub(super) fn note_reversal(&self, brief: &Topology, after: &Topology) {
+        let is_reverted = |(id, next)| {
+            after.factors_of(id) == brief.factors_of(id)
+                && !after.factor_changes().any(|change| change == (id, next))
+        };
+        if brief.factor_changes().any(is_reverted) {
+            self.recorder.reach("factor change reverted within a second");
+        }
+    }
+
     /// Recognizes a founder that is cut off from all other founders, but is connected to nodes that joined later and hold data.
     fn note_hidden_isolation(&self, member: &Member, topology: &Topology) {
         let founders = usize::from(self.plan.shape.nodes());

@@ -44,6 +44,9 @@ enum Condition {
     Running,
 }
 
+/// How often a node looks for records that it no longer owns.
+const CLEANUP_POLL: Duration = Duration::from_secs(1);
+
 impl World {
     /// Schedules the next sample.
     pub(super) fn watch_verdicts(&self) {
@@ -81,6 +84,10 @@ impl World {
             if before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &topology)) {
                 if let Some(before) = &before {
                     self.note_clock_majority(before, &topology);
+                    let adopted = self.observations.adopted.insert(member.own.0, self.exec.now());
+                    if adopted.is_some_and(|at| self.exec.now().since(at) < CLEANUP_POLL) {
+                        self.note_reversal(before, &topology);
+                    }
                 }
                 self.recorder.note_topology(&topology);
                 self.recorder.state().epochs_had.insert((topology.epoch(), member.own.0));

@@ -150,7 +150,8 @@ fn the_hints_of_a_drained_node_delay_a_purge() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_was_briefly_an_owner_drops_its_records() {
-    SavedPlan::load(include_str!("brief_owner.json")).reproduces(["power loss"]);
+    SavedPlan::load(include_str!("brief_owner.json"))
+        .reproduces(["factor change reverted within a second"]);
 }
 
 /// A voter that was completing an interrupted addition proposed it again after the node had been added and removed.
@@ -159,7 +160,8 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
 #[test]
 #[ignore = "slow"]
 fn an_interrupted_change_is_not_repeated_after_its_reversal() {
-    SavedPlan::load(include_str!("reverted_change.json")).reproduces(["topology changed"]);
+    SavedPlan::load(include_str!("reverted_change.json"))
+        .reproduces(["ballot overtaken by two epochs"]);
 }
 
 /// An audit write failed just before a full disk recovered, and the check for leftover tasks ran before its retry was due.
@@ -178,7 +180,8 @@ fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
 #[test]
 #[ignore = "slow"]
 fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
-    SavedPlan::load(include_str!("overtaking_handshake.json")).reproduces(["power loss"]);
+    SavedPlan::load(include_str!("overtaking_handshake.json"))
+        .reproduces(["older link finished its handshake last"]);
 }
 
 /// A node's report from the time of its isolation reaches another datacenter after its later gossip. If that replaces the newer

@@ -24,6 +24,7 @@ use super::peers::{AfterDrop, Peers};
 use super::quic::REPLACED;
 use super::stop_notice::StopNotice;
 use super::{AdmittedPeer, Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::tasks::Tasks;
 
 /// Frames received per batch. A burst needs one wake-up, and blocks other tasks for less than a millisecond.
@@ -115,7 +116,8 @@ impl LinkServer {
     async fn open_numbered(&self, link: Arc<dyn Link>, number: u64) -> Result<(), String> {
         let admitted = self.handler.handshake(&*link).await;
         let admitted = admitted.inspect_err(|why| link.close(LinkClose::Denied(why.clone())))?;
-        self.adopt(admitted, link, number);
+        let is_late = seeded_bug(Mutant::LinkNumberedLate);
+        self.adopt(admitted, link, if is_late { self.peers.next_link_number() } else { number });
         Ok(())
     }
 

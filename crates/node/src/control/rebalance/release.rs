@@ -79,7 +79,9 @@ impl Releaser {
             frontiers.forget(foreign).await?;
         } else {
             for earlier in replaced {
-                if Some(earlier.placement_version()) != self.seen {
+                if Some(earlier.placement_version()) != self.seen
+                    && !seeded_bug(Mutant::BriefOwnerKeepsRecords)
+                {
                     let owned = self.moves.owned(earlier).await;
                     self.note(earlier, owned, &BTreeSet::new());
                 }

@@ -168,7 +168,9 @@ impl Follower {
         let before = std::mem::replace(&mut self.unfinished, vote.clone());
         if let Some(edits) = abandoned(before, vote) {
             // Complete the change only in this epoch. In a later one, it may already have been made and reverted.
-            let is_current = has_epoch_of(&topology);
+            let is_current = |now: &Topology| {
+                has_epoch_of(&topology)(now) || seeded_bug(Mutant::RevertedChangeRepeated)
+            };
             return self.epochs.change_if(edits, Source::Accepted, deadline, is_current).await;
         }
         if topology.has_known_voters()
