@@ -53,7 +53,7 @@ pub(crate) async fn ensure_keyspace(
         params.settings.ttl = ttl.map(Some);
         params.settings.record_bytes_max = u32::try_from(RECORD_BYTES_MAX_CEILING).ok();
         params.settings.residency = residency;
-        client.create_keyspace_with(&params).await?;
+        client.create_keyspace(params).await?;
         found = find(client, &name).await?;
     }
     Ok(found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?.definition)

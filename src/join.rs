@@ -1,6 +1,7 @@
 //! Joins a node to a running cluster. The SDK fetches the topology here, so that the node does not depend on it.
 
-use atoll_client::{Client, CredentialPaths, Error, Topology};
+use atoll_client::admin::Topology;
+use atoll_client::{Client, CredentialPaths, Error};
 use atoll_node::runtime::env::Env;
 use atoll_node::server::config::{Config, NetworkConfig};
 use atoll_node::server::node::{self, StartError};

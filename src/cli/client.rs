@@ -126,20 +126,13 @@ pub(super) async fn known(client: &Client) -> Result<BTreeMap<Name, Row>, atoll_
                 .insert(report.definition.name.clone(), right.as_str());
         }
     }
-    for password in or_default(client.passwords().await)? {
+    for password in client.passwords().await? {
         rows.entry(password.name).or_default().passwords += 1;
     }
-    for (name, limit) in or_default(client.call(&GetPolicy::default()).await)?.rate_limits {
+    for (name, limit) in client.call(&GetPolicy::default()).await?.rate_limits {
         rows.entry(name).or_default().rate_limit = Some(limit);
     }
     Ok(rows)
-}
-
-/// A cluster with a node that lacks a feature cannot have used it.
-pub(super) fn or_default<T: Default>(
-    result: Result<T, atoll_client::Error>,
-) -> Result<T, atoll_client::Error> {
-    result.or_else(|error| if error.is_not_understood() { Ok(T::default()) } else { Err(error) })
 }
 
 fn parse_limit(text: &str) -> Result<Limit, &'static str> {

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
-use atoll_client::admin::Password;
-use atoll_client::{Client, ListenerStatus, Name, Role};
+use atoll_client::admin::{ListenerStatus, Password};
+use atoll_client::{Client, Name, Role};
 use atoll_gateway::console::LINK_PREFIX;
 use clap::Args;
 use url::Url;
@@ -37,16 +37,10 @@ pub(super) async fn console(args: ConsoleArgs, console: &mut Console) -> Result<
     let client = connect(&args.connect, Role::Admin).await?;
     let (node, origin) = find_gateway(&client, args.node.as_ref()).await?;
     let token = format!("{LINK_PREFIX}{}", Password::generate().as_str());
-    let lifetime =
-        client.console_link(&node, Password::hash_of(token.as_bytes())).await.map_err(|error| {
-            if error.is_not_understood() {
-                return Error::usage(
-                    format!("{node} runs an older release, which has no console"),
-                    "upgrade it, or choose another one with --node",
-                );
-            }
-            Error::read(error)
-        })?;
+    let lifetime = client
+        .console_link(&node, Password::hash_of(token.as_bytes()))
+        .await
+        .map_err(Error::read)?;
     client.close().await;
     // Browsers do not send the fragment, so the token is in no proxy's log.
     let link = format!("{}/console/#login={token}", args.url.unwrap_or(origin));

@@ -7,7 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use atoll_admin::operator;
-use atoll_client::{Change, Client, Role, Topology};
+use atoll_client::admin::{Change, Topology};
+use atoll_client::{Client, Role};
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::server::node::Wan;
 use atoll_protocol::ids::Name;
@@ -161,7 +162,7 @@ async fn add(dir: &Path, node: Option<Name>, console: &mut Console) -> Result<()
     let node = dev::add_to(dir, node.as_ref(), &before).await.map_err(Error::Dev)?;
     let (name, place) =
         (node.name.clone(), format!("{}/{}/{} at {}", node.dc, node.rack, node.name, node.address));
-    let topology = match operator::send(&client, &Change::Edits(vec![node.addition()])).await {
+    let topology = match client.change(Change::Edits(vec![node.addition()])).await {
         Ok((_, topology)) => topology,
         Err(error) => {
             if error.may_have_applied() {

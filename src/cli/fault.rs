@@ -5,7 +5,8 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use atoll_client::{Client, LinkFault, Role};
+use atoll_client::admin::LinkFault;
+use atoll_client::{Client, Role};
 use atoll_protocol::units::{parse_positive_span, parse_rate};
 use clap::{Args, Subcommand};
 

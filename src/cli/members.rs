@@ -7,7 +7,6 @@ use atoll_admin::text::listed;
 use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::Method;
 use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade};
 use serde::{Deserialize, Serialize};
 use toml::{Spanned, Table, Value};
@@ -108,12 +107,11 @@ impl Members {
     /// Asks the cluster. `saved` contributes the history that the cluster does not keep; pass the default if there is none.
     pub(super) async fn fetch(client: &Client, saved: &Self) -> Result<Self, ClientError> {
         let topology = client.topology().await?;
-        let upgrade = call_if_supported::<GetUpgrade>(client).await?;
-        let mut members = saved.updated(&topology, upgrade.and_then(|status| status.cluster_id));
-        if let Some(mut network) = call_if_supported::<GetNetwork>(client).await? {
-            for node in &mut members.nodes {
-                node.local_address = network.local_addresses.remove(&node.name);
-            }
+        let upgrade = client.call(&GetUpgrade::default()).await?;
+        let mut network = client.call(&GetNetwork::default()).await?;
+        let mut members = saved.updated(&topology, upgrade.cluster_id);
+        for node in &mut members.nodes {
+            node.local_address = network.local_addresses.remove(&node.name);
         }
         Ok(members)
     }
@@ -289,16 +287,6 @@ pub(super) fn topology_file(mut base: Table, nodes: &[Member]) -> String {
     base.insert("dc".to_owned(), dcs.into());
     base.insert("node".to_owned(), nodes.iter().map(node).collect::<Vec<_>>().into());
     base.to_string()
-}
-
-/// Sends a report request; `None` if the node's release does not have it.
-pub(super) async fn call_if_supported<M: Method + Default>(
-    client: &Client,
-) -> Result<Option<M::Reply>, ClientError> {
-    match client.call(&M::default()).await {
-        Err(error) if error.is_not_understood() => Ok(None),
-        reply => reply.map(Some),
-    }
 }
 
 fn host_of(address: &str) -> &str {

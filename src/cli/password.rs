@@ -146,11 +146,7 @@ async fn list(
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let mut passwords = match client.passwords().await {
-        // A cluster with an older node has none.
-        Err(error) if error.is_not_understood() => Vec::new(),
-        listed => listed.map_err(Error::read)?,
-    };
+    let mut passwords = client.passwords().await.map_err(Error::read)?;
     passwords.retain(|password| name.as_ref().is_none_or(|name| *name == password.name));
     let rows = passwords.iter().map(|PasswordReport { name, created, id }| {
         [name.to_string(), id.to_string(), wall_moment(*created)]

@@ -47,17 +47,14 @@ pub(super) fn read_copy(dir: &Path) -> Result<Revoked, Error> {
 
 /// The lists that the cluster enforces.
 pub(super) async fn fetch(client: &Client) -> Result<Revoked, Error> {
-    match Box::pin(ask(client, String::new())).await {
-        Err(Error::Client { error, .. }) if error.is_not_understood() => Ok(Revoked::default()),
-        answer => answer.map(|(revoked, _)| revoked),
-    }
+    Ok(Box::pin(ask(client, String::new())).await?.0)
 }
 
 /// Gives `lists` to a node; what is revoked then, and which nodes know it.
 pub(super) async fn ask(
     client: &Client,
     lists: String,
-) -> Result<(Revoked, Vec<atoll_client::RevocationsReport>), Error> {
+) -> Result<(Revoked, Vec<atoll_client::admin::RevocationsReport>), Error> {
     let answer = client.revoke(lists).await.map_err(Error::read)?;
     Ok((read(&answer.lists)?, answer.nodes))
 }

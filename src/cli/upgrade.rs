@@ -57,10 +57,10 @@ struct Survey {
     cluster: Name,
     members: Vec<NodeReport>,
     builds: BTreeMap<Name, Build>,
-    /// The node with the newest release among those that know of cluster versions, and its answer.
-    newest: Option<(Name, UpgradeStatus)>,
-    /// The nodes that answered that they do not know of cluster versions.
-    older: Vec<Name>,
+    /// A node with the newest release.
+    newest: Name,
+    /// Its answer.
+    status: UpgradeStatus,
 }
 
 #[derive(Serialize)]
@@ -68,10 +68,11 @@ struct Report<'a> {
     cluster: &'a Name,
     cluster_id: Option<&'a str>,
     state: State,
-    version: Option<ClusterVersion>,
+    version: ClusterVersion,
     latest: ClusterVersion,
     blockers: Vec<&'a str>,
-    rollback_blocker: Option<&'a str>,
+    /// Always null: only finalization prevents a rollback.
+    rollback_blocker: (),
     nodes: Vec<Row<'a>>,
 }
 
@@ -123,14 +124,9 @@ async fn finalize(
     console: &mut Console,
 ) -> Result<Survey, Error> {
     let mut survey = Survey::fetch(client).await.map_err(Error::read)?;
-    let Some((node, status)) = &mut survey.newest else {
-        let cause =
-            "the upgrade cannot be finalized: every node that answered runs an older release";
-        return Err(Error::usage(cause, "upgrade all nodes first"));
-    };
+    let Survey { cluster, newest, status, .. } = &mut survey;
     // A wrong name is an error even if there is nothing to do: the profile is that of another cluster.
     if !status.is_finalized() || confirm.is_some() {
-        let cluster = &survey.cluster;
         let warning = format!("once cluster `{cluster}` is finalized, it cannot be rolled back");
         confirmed((cluster, confirm), &warning, console)?;
     }
@@ -138,7 +134,7 @@ async fn finalize(
         console.talk("the cluster is already finalized; nothing was changed");
     } else {
         *status =
-            client.call_node(node, &FinalizeUpgrade::default()).await.map_err(Error::change)?;
+            client.call_node(newest, &FinalizeUpgrade::default()).await.map_err(Error::change)?;
     }
     Ok(survey)
 }
@@ -147,23 +143,19 @@ impl Survey {
     async fn fetch(client: &Client) -> Result<Self, atoll_client::Error> {
         let cluster = client.cluster().await?.topology.cluster().clone();
         let members = client.status().await?;
-        let mut survey =
-            Self { cluster, members, builds: BTreeMap::new(), newest: None, older: Vec::new() };
-        survey.find_newest(client).await?;
-        if let Some(node) = survey.newest.as_ref().map(|(node, _)| node).or(survey.older.first()) {
-            // Commits are optional, and release 0.1.0 cannot report them.
-            let replies = client.call_node(node, &GetBuild::default()).await.unwrap_or_default();
-            let builds =
-                replies.into_iter().filter_map(|reply| Some((reply.node, reply.result.ok()?)));
-            survey.builds = builds.collect();
-        }
-        Ok(survey)
+        let (newest, status) = Self::find_newest(client, &members).await?;
+        let replies = client.call_node(&newest, &GetBuild::default()).await.unwrap_or_default();
+        let builds = replies.into_iter().filter_map(|reply| Some((reply.node, reply.result.ok()?)));
+        Ok(Self { cluster, members, builds: builds.collect(), newest, status })
     }
 
     /// Asks the members until one is as new as this program. That includes those reported as down: the report may be from an old
     /// node that all others refuse.
-    async fn find_newest(&mut self, client: &Client) -> Result<(), atoll_client::Error> {
-        let mut members: Vec<_> = self.members.iter().collect();
+    async fn find_newest(
+        client: &Client,
+        members: &[NodeReport],
+    ) -> Result<(Name, UpgradeStatus), atoll_client::Error> {
+        let mut members: Vec<_> = members.iter().collect();
         members.sort_by_key(|member| (release(member).is_none(), member.dc != *client.dc()));
         if is_large(members.len()) {
             // Nodes with the same build give the same answer.
@@ -180,25 +172,21 @@ impl Survey {
             (member.node.clone(), client.call_node(&member.node, &GetUpgrade::default()).await)
         });
         let mut answers = stream::iter(calls).buffer_unordered(REQUESTS_IN_FLIGHT);
-        let (mut latest, mut failure) = (ClusterVersion::V1, None);
-        while latest < ClusterVersion::LATEST
-            && let Some((node, answer)) = answers.next().await
-        {
+        let (mut found, mut failure) = (Vec::new(), None);
+        while let Some((node, answer)) = answers.next().await {
             match answer {
-                Ok(status) if status.latest > latest => {
-                    latest = status.latest;
-                    self.newest = Some((node, status));
-                }
-                Ok(_) => {}
-                Err(error) if error.is_not_understood() => self.older.push(node),
+                Ok(status) if status.latest >= ClusterVersion::LATEST => return Ok((node, status)),
+                Ok(status) => found.push((node, status)),
                 Err(error) => failure = Some(error),
             }
         }
-        failure.filter(|_| self.newest.is_none() && self.older.is_empty()).map_or(Ok(()), Err)
+        let newest = found.into_iter().max_by_key(|(_, status)| status.latest);
+        let nobody = atoll_client::Error::Unreachable { hint: None, tried: Vec::new() };
+        newest.ok_or(failure.unwrap_or(nobody))
     }
 
     fn report(&self) -> Report<'_> {
-        let Some((_, status)) = &self.newest else { return self.report_of_older_nodes() };
+        let status = &self.status;
         let blockers: Vec<_> = status.blockers().map(|member| member.node.as_str()).collect();
         let state = match (status.is_finalized(), status.is_founding, blockers.is_empty()) {
             (true, _, _) => State::Finalized,
@@ -210,38 +198,14 @@ impl Survey {
             cluster: &self.cluster,
             cluster_id: status.cluster_id.as_deref(),
             state,
-            version: Some(status.version),
+            version: status.version,
             latest: status.latest,
             blockers,
-            rollback_blocker: status.rollback_blocker.as_deref(),
+            rollback_blocker: (),
             nodes: status
                 .nodes
                 .iter()
                 .map(|member| self.row(&member.node, member.supports))
-                .collect(),
-        }
-    }
-
-    fn report_of_older_nodes(&self) -> Report<'_> {
-        let names = self.members.iter().map(|member| &member.node);
-        let supports = |member: &NodeReport| {
-            let is_like_those_asked = is_large(self.members.len()) && release(member).is_some();
-            (is_like_those_asked || self.older.contains(&member.node)).then_some(ClusterVersion::V1)
-        };
-        // Otherwise, the missing nodes may have been finalized and refuse the ones that answered.
-        let are_all_up = self.members.iter().all(|member| release(member).is_some());
-        Report {
-            cluster: &self.cluster,
-            cluster_id: None,
-            state: State::Blocked,
-            rollback_blocker: None,
-            version: are_all_up.then_some(ClusterVersion::V1),
-            latest: ClusterVersion::LATEST,
-            blockers: names.map(Name::as_str).collect(),
-            nodes: self
-                .members
-                .iter()
-                .map(|member| self.row(&member.node, supports(member)))
                 .collect(),
         }
     }
@@ -260,9 +224,8 @@ impl Survey {
 
 impl Report<'_> {
     fn text(&self, all: AllArg) -> String {
-        let Self { cluster, latest, .. } = self;
+        let Self { cluster, version, latest, .. } = self;
         let id = self.cluster_id.map(|id| format!(" (ID {id})")).unwrap_or_default();
-        let version = self.version.map_or("unknown".to_owned(), |version| version.to_string());
         let mut table = Columns::new(
             &["NODE", "RELEASE", "COMMIT", "SUPPORTS"].map(|title| (title, Align::Left)),
         );
@@ -296,12 +259,8 @@ impl Report<'_> {
             ),
             State::Finalized => format!("finalized: releases without version {latest} are refused"),
         };
-        let rollback = self
-            .rollback_blocker
-            .map(|why| format!("a rollback is no longer possible: {why}\n"))
-            .unwrap_or_default();
         format!(
-            "cluster {cluster}{id}: version {version}\n\n{}\n\n{rollback}{next}",
+            "cluster {cluster}{id}: version {version}\n\n{}\n\n{next}",
             table.render(0).trim_end()
         )
     }

@@ -55,7 +55,7 @@ pub(super) async fn count(
 async fn count_apart(site: &DemoCluster<'_>, admin: &Client) -> Result<(), String> {
     let mut keyspace = CreateKeyspace::new(Name::new(COUNTERS).expect("a valid name"));
     keyspace.settings.data_types = Some(true);
-    admin.create_keyspace_with(&keyspace).await.map_err(|error| error.to_string())?;
+    admin.create_keyspace(keyspace).await.map_err(|error| error.to_string())?;
     // Adding 0 waits until each datacenter knows the keyspace.
     try_join_all(site.dcs().map(|dc| add(site, dc, 0))).await?;
     let cut = FaultOrder::Set { one: LOST.to_owned(), other: None, fault: LinkFault::Block };

@@ -2,8 +2,8 @@
 //!
 //! Invariant: exactly one claim wins, and each transfer applies once. Every datacenter reads that afterwards.
 
-use atoll_client::admin::{Grouping, KeyspaceRequest};
-use atoll_client::{BatchResult, Conflict, Error, Keyspace, RequestId};
+use atoll_client::admin::CreateKeyspace;
+use atoll_client::{BatchResult, Error, Keyspace, RequestId};
 use atoll_protocol::ids::Name;
 use futures_util::future::{join_all, try_join_all};
 
@@ -31,15 +31,9 @@ pub(super) async fn race(
 ) -> Result<(), DemoError> {
     reporter.begin(&format!("Race for one name and move money while {LOST} dies"))?;
     let admin = site.cluster.administrator(site.home())?.deadline(RETRY_MAX);
-    let request = KeyspaceRequest {
-        name: Name::new(NAMES).expect("a valid name"),
-        replication_factor: Vec::new(),
-        conflict: Conflict::Lww,
-        ttl: None,
-        record_bytes_max: None,
-    };
-    let created =
-        async { admin.connect().await?.create_serial_keyspace(request, Grouping::WholeKey).await };
+    let mut params = CreateKeyspace::new(Name::new(NAMES).expect("a valid name"));
+    params.serial = true;
+    let created = async { admin.connect().await?.create_keyspace(params).await };
     created.await.map_err(|error| reporter.failure(error.to_string()))?;
 
     let payers = site.survivors().zip(&ACCOUNTS[1..]);

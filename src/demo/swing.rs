@@ -13,7 +13,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use atoll_client::{Client, Keyspace, Level, ScaleEdit, ScaleRules, Topology, TopologyEdit};
+use atoll_client::admin::{ScaleEdit, ScaleRules, Topology, TopologyEdit};
+use atoll_client::{Client, Keyspace, Level};
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::runtime::env::Env;
 use atoll_node::server::node::Wan;

@@ -9,7 +9,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use atoll_client::TopologyEdit;
+use atoll_client::admin::TopologyEdit;
 use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::{Addresses, DcEntry, NodeEntry, Topology, TopologyFile};

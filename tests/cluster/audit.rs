@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use atoll_client::{Change, Client, KeyspaceEdit, Level, Right, Role};
+use atoll_client::admin::{Change, KeyspaceEdit, Right};
+use atoll_client::{Client, Level, Role};
 use atoll_protocol::wire::Request;
 use bytes::Bytes;
 use futures_util::future::join_all;

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use atoll_client::{Client, Level, ReplicaState};
+use atoll_client::admin::ReplicaState;
+use atoll_client::{Client, Level};
 use serde_json::Value;
 
 use crate::gateway::Gateway;

@@ -1,6 +1,7 @@
 //! Fault injection: only on nodes started with `--allow-faults`, only for admins.
 
-use atoll_client::{Client, FaultCommand, LinkFault, Role};
+use atoll_client::admin::{FaultCommand, LinkFault};
+use atoll_client::{Client, Role};
 
 use crate::harness::{Cluster, Seats, name};
 

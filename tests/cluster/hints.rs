@@ -119,8 +119,8 @@ async fn an_operator_lists_replays_and_drops_hints() {
     until("eu-2 has every key", async || {
         let explained = client.explain("default", "key-1").await;
         let explained = explained.map_err(|error| error.to_string())?;
-        let has_record = |replica: &atoll_client::ReplicaReport| {
-            matches!(replica.state, atoll_client::ReplicaState::Present { .. })
+        let has_record = |replica: &atoll_client::admin::ReplicaReport| {
+            matches!(replica.state, atoll_client::admin::ReplicaState::Present { .. })
         };
         if explained.replicas.iter().all(has_record) {
             Ok(())

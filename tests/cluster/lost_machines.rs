@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use atoll_client::NodeState;
+use atoll_client::admin::NodeState;
 
 use crate::harness::{Cluster, Seats, replicas_equal, until};
 use crate::topology::{Newcomer, decided, read_all, settled, succeeds, write_all};

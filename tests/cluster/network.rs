@@ -4,7 +4,8 @@ use std::fs;
 use std::net::UdpSocket;
 
 use atoll_admin::status::Status;
-use atoll_client::{ErrorKind, FaultCommand, Role};
+use atoll_client::admin::FaultCommand;
+use atoll_client::{ErrorKind, Role};
 use atoll_protocol::topology::LinkChange;
 use serde_json::json;
 

@@ -3,7 +3,8 @@
 use std::fs;
 use std::net::TcpStream;
 
-use atoll_client::{Change, Role};
+use atoll_client::Role;
+use atoll_client::admin::Change;
 use futures_util::future::join_all;
 
 use crate::harness::{

@@ -21,9 +21,13 @@ async fn keyspaces_passwords_and_sessions_are_managed_through_the_sdk() {
         record_bytes_max: None,
     };
     admin.create_keyspace(request("plain")).await.unwrap();
-    admin.create_grouped_keyspace(request("grouped"), Grouping::First(2)).await.unwrap();
-    admin.create_serial_keyspace(request("serial"), Grouping::WholeKey).await.unwrap();
-    admin.create_keyspace_with(&CreateKeyspace::new(name("brief"))).await.unwrap();
+    let mut grouped = CreateKeyspace::from(request("grouped"));
+    grouped.grouping = Grouping::First(2);
+    let mut serial = CreateKeyspace::new(name("serial"));
+    serial.serial = true;
+    for params in [grouped, serial, CreateKeyspace::new(name("brief"))] {
+        admin.create_keyspace(params).await.unwrap();
+    }
     let grant = KeyspaceEdit::Grant(name("web"), Right::Read);
     let granted = admin.change_keyspace("plain", grant).await.unwrap();
     assert_eq!(granted.grants, Some([(name("web"), Right::Read)].into()));

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use atoll_client::{Client, Keyspace, Level, ReplicaState, Versions};
+use atoll_client::admin::ReplicaState;
+use atoll_client::{Client, Keyspace, Level, Versions};
 use serde_json::Value;
 
 use crate::harness::{Cli, Cluster, Outcome, Seats, until};

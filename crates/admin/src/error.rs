@@ -1,6 +1,7 @@
 //! The error of an administrative operation. Callers map it to an exit code or an HTTP status.
 
-use atoll_client::{Error as ClientError, Rejection, RejectionReason};
+use atoll_client::Error as ClientError;
+use atoll_client::admin::{Rejection, RejectionReason};
 
 /// Why an operation failed, and whether it may have changed the cluster.
 #[derive(Debug, thiserror::Error)]

@@ -18,8 +18,7 @@ use atoll_protocol::wire::methods::{
     ResidencyReport,
 };
 use atoll_protocol::wire::{
-    Call, Catalog, ErrorCode, Failure, Feature, Invalid, Method, Reply, Request, TypedRead,
-    from_json,
+    Call, Catalog, ErrorCode, Failure, Invalid, Method, Reply, Request, TypedRead, from_json,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -101,13 +100,13 @@ pub struct Cluster {
     retry_for: Duration,
     last_success: Mutex<MonoTime>,
     next_notice: Mutex<MonoTime>,
-    /// A node has reported a typed value, so all nodes know typed reads.
+    /// A node has reported a typed value, so reads ask for tagged values.
     has_types: AtomicBool,
     /// For each keyspace that was read, the highest version; `None` once a reply has lacked it.
     versions: Mutex<BTreeMap<KeyspaceId, Option<NonZeroU64>>>,
     /// The datacenter in which the repository is stored.
     pub(crate) location: Option<Name>,
-    /// What reads of records declare. It stays undeclared for older nodes.
+    /// What reads of records declare.
     pub(crate) records_use: Mutex<RecordsUse>,
 }
 
@@ -150,7 +149,7 @@ impl Cluster {
 
     /// The residency rules, including those of dropped keyspaces.
     pub(crate) async fn residency(&self) -> Result<Vec<ResidencyReport>, Error> {
-        self.report(Feature::Version7, &GetResidency::default()).await
+        Ok(self.call(&GetResidency::default()).await?)
     }
 
     /// The definitions of one keyspace, or of all.
@@ -169,17 +168,8 @@ impl Cluster {
         }
     }
 
-    /// Whether the node that answers has `feature`.
-    pub(crate) async fn supports(&self, feature: Feature) -> Result<bool, Error> {
-        let (reply, _) = self.send(Request::Features, Bytes::new()).await?;
-        Ok(matches!(reply, Reply::Features(features) if features.has(feature)))
-    }
-
-    /// The Redis databases. A cluster with an older node has none.
+    /// The Redis databases.
     pub(crate) async fn databases(&self) -> Result<Vec<Database>, Error> {
-        if !self.supports(Feature::Redis).await? {
-            return Ok(Vec::new());
-        }
         match self.send(Request::Databases, Bytes::new()).await? {
             (Reply::Databases(reports), _) => {
                 Ok(reports.iter().map(|report| report.database).collect())
@@ -188,31 +178,14 @@ impl Cluster {
         }
     }
 
-    /// The settings of the keyspaces. Empty in a cluster with an older node, whose definitions have all settings.
+    /// The settings of the keyspaces.
     pub(crate) async fn settings(&self) -> Result<BTreeMap<KeyspaceId, KeyspaceSettings>, Error> {
-        self.report(Feature::Extensions, &GetKeyspaceSettings::default()).await
+        Ok(self.call(&GetKeyspaceSettings::default()).await?)
     }
 
-    /// Empty if an older node answers.
+    /// What distinguishes the cluster from another one with the same name.
     pub(crate) async fn identity(&self) -> Result<ClusterIdentity, Error> {
-        self.report(Feature::Recovery, &GetClusterIdentity::default()).await
-    }
-
-    /// The result of a method that came with `feature`, or the default from a node without it.
-    async fn report<M: Method<Reply: Default>>(
-        &self,
-        feature: Feature,
-        params: &M,
-    ) -> Result<M::Reply, Error> {
-        if !self.supports(feature).await? {
-            return Ok(M::Reply::default());
-        }
-        match self.call(params).await {
-            Err(SendError::Failed(failure)) if failure.code() == Some(ErrorCode::Unsupported) => {
-                Ok(M::Reply::default())
-            }
-            result => Ok(result?),
-        }
+        Ok(self.call(&GetClusterIdentity::default()).await?)
     }
 
     /// Calls a method that is safe to retry.

@@ -19,6 +19,8 @@ use atoll_quic::{BindError, ConnectError, CredentialsError};
 
 const NOT_WRITTEN: &str = "; nothing was written";
 
+const OLDER_RELEASE: &str = "runs an older release than this client supports; upgrade the node to 0.1.4 or later, or use a client of its release";
+
 /// Any error of an update's closure or a [`Codec`](crate::Codec). `?` converts errors to it, and
 /// `.into()` converts a message.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -121,6 +123,12 @@ pub enum Error {
         hint: Option<String>,
         /// Every node that was tried.
         tried: Vec<Tried>,
+    },
+    /// The only nodes that could serve the request run a release that this client does not support. Nothing was sent.
+    #[error("node {node} {OLDER_RELEASE}")]
+    OlderRelease {
+        /// One of these nodes.
+        node: Name,
     },
     /// A node returned an error, or the client refused to add to its queue for that node.
     #[error("{}{}", attributed(node, failure), unwritten(*operation, failure))]
@@ -268,7 +276,9 @@ impl Error {
         match self {
             Self::NotCommitted { cause, .. } => cause.kind(),
             Self::Invalid(invalid) => kind_of_invalid(invalid),
-            Self::Configuration { .. } | Self::SessionFull(_) => ErrorKind::Invalid,
+            Self::Configuration { .. } | Self::OlderRelease { .. } | Self::SessionFull(_) => {
+                ErrorKind::Invalid
+            }
             Self::Credentials(_) | Self::Auth(_) => ErrorKind::Auth,
             Self::Unreachable { .. } => ErrorKind::Unreachable,
             Self::Failed { operation, failure, .. } => kind_of_failure(*operation, failure),
@@ -316,6 +326,7 @@ impl Error {
             | Self::Credentials(_)
             | Self::Socket(_)
             | Self::Auth(_)
+            | Self::OlderRelease { .. }
             | Self::Unreachable { .. }
             | Self::Backlog { .. }
             | Self::NotSent
@@ -332,10 +343,10 @@ impl Error {
         }
     }
 
-    /// Returns `true` if the node runs an older release that does not support the request. Nothing
-    /// was written.
+    /// Returns `true` if the node's release or the cluster version does not support the request.
+    /// Nothing was written.
     pub fn is_not_understood(&self) -> bool {
-        self.code() == Some(ErrorCode::Unsupported)
+        matches!(self, Self::OlderRelease { .. }) || self.code() == Some(ErrorCode::Unsupported)
     }
 
     /// The code of the node's failure, if it has one.
@@ -372,6 +383,7 @@ impl Error {
             | Self::Credentials(_)
             | Self::Socket(_)
             | Self::Auth(_)
+            | Self::OlderRelease { .. }
             | Self::Malformed { .. }
             | Self::NotCommitted { .. }
             | Self::SessionFull(_)
@@ -444,12 +456,24 @@ impl Error {
         Self::Unreachable { hint: None, tried }
     }
 
-    /// Combines dial errors. An authentication error takes precedence because it is not transient.
+    /// Combines dial errors. An authentication error takes precedence because it is not transient. An older release does not,
+    /// because the other nodes may return.
     pub(crate) fn from_dials(errors: Vec<Self>, hint: Option<String>) -> Self {
+        if let Some(first) = errors.first()
+            && errors.iter().all(|error| matches!(error, Self::OlderRelease { .. }))
+        {
+            return first.clone();
+        }
         let mut all = Vec::new();
         for error in errors {
             match error {
                 Self::Unreachable { tried, .. } => all.extend(tried),
+                Self::OlderRelease { node } => {
+                    all.push(Tried {
+                        node: node.to_string(),
+                        reason: format!("it {OLDER_RELEASE}"),
+                    });
+                }
                 refused => return refused,
             }
         }

@@ -69,8 +69,6 @@ mod runtime;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use admin::*;
 pub use atoll_protocol::ids::Name;
 pub use atoll_protocol::keyspace::{Conflict, Keyspace as KeyspaceDefinition};
 pub use atoll_protocol::quorum::Level;
@@ -81,8 +79,6 @@ pub use atoll_protocol::trace::{SpanId, TraceContext, TraceContextError, TraceId
 #[doc(hidden)]
 pub use atoll_protocol::types::FieldEdit;
 pub use atoll_protocol::types::RequestIdError;
-#[doc(hidden)]
-pub use atoll_protocol::units;
 pub use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 pub use atoll_quic::{CredentialPaths, CredentialPem};
 

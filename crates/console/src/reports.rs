@@ -4,7 +4,7 @@ use atoll_admin::blocking::on_blocking_thread;
 use atoll_admin::documents::explain::KeyReplicas;
 use atoll_admin::documents::per_node::{NodeList, NodeResult};
 use atoll_admin::documents::{hints, repair, ring, storage, tombstones, usage};
-use atoll_client::{HintsCommand, RepairCommand};
+use atoll_client::admin::{HintsCommand, RepairCommand};
 use atoll_gateway::console::{Call, Route};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -92,7 +92,7 @@ pub(super) fn maintenance_routes() -> Vec<Route> {
 
 async fn ring(call: Call) -> Reply<ring::Ownership> {
     let limit = call.query::<RingQuery>()?.limit.unwrap_or(usize::MAX);
-    Ok(ring::ownership_of_first(&call.client, name(&call.keyspace)?, limit).await?)
+    Ok(ring::ownership(&call.client, name(&call.keyspace)?, limit).await?)
 }
 
 async fn usage(call: Call) -> Reply<usage::Usage> {
@@ -102,7 +102,7 @@ async fn usage(call: Call) -> Reply<usage::Usage> {
 async fn replicas(call: Call) -> Reply<KeyReplicas> {
     let (explained, metadata) =
         call.client.explain_with_metadata(&call.keyspace, &call.key).await?;
-    Ok(KeyReplicas::with_metadata(&explained, &metadata))
+    Ok(KeyReplicas::of(&explained, &metadata))
 }
 
 async fn repair(call: Call, command: RepairCommand) -> Reply<Vec<NodeResult<repair::Repair>>> {
@@ -127,5 +127,5 @@ async fn tombstones(call: Call) -> Reply<Vec<NodeResult<tombstones::Tombstones>>
 async fn storage(call: Call) -> Reply<NodeList<storage::Storage>> {
     let reports = call.client.storage().await?;
     let activity = call.client.activity().await?;
-    Ok(on_blocking_thread(move || storage::document_with_values(&reports, &activity)).await)
+    Ok(on_blocking_thread(move || storage::document(&reports, &activity)).await)
 }

@@ -2,9 +2,8 @@
 
 use atoll_admin::documents::topology::TopologyDocument;
 use atoll_admin::documents::{moves, scaling};
-use atoll_admin::operator;
 use atoll_admin::plan::{Proposal, TopologyChanges};
-use atoll_client::{Change, TopologyEdit};
+use atoll_client::admin::{Change, TopologyEdit};
 use atoll_gateway::console::{Call, Route, RouteError};
 use atoll_protocol::ids::Epoch;
 use schemars::JsonSchema;
@@ -79,7 +78,7 @@ async fn apply(call: Call) -> Reply<TopologyDocument> {
 }
 
 async fn edit(Call { client, .. }: Call, edit: TopologyEdit) -> Reply<TopologyDocument> {
-    let (_, topology) = operator::send(&client, &Change::Edits(vec![edit])).await?;
+    let (_, topology) = client.change(Change::Edits(vec![edit])).await?;
     Ok(TopologyDocument::fetch(&client, &topology).await)
 }
 

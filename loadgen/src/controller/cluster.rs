@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, NodeReport, NodeState, NodeStatus};
+use atoll_client::Client;
+use atoll_client::admin::{NodeReport, NodeState, NodeStatus};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use atoll_client::admin::Grouping;
+use atoll_client::admin::{Grouping, NodeState};
 use atoll_client::{
-    Client, Context, Deleted, Keyspace, Level, NodeState, Operation, ProfileFile, Role, Value,
-    Versions, Written,
+    Client, Context, Deleted, Keyspace, Level, Operation, ProfileFile, Role, Value, Versions,
+    Written,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

@@ -8,7 +8,7 @@ use atoll_client::Client;
 use atoll_client::connection::{Connection, Frame, Identity, SendError};
 use atoll_protocol::codec::encode_payload;
 use atoll_protocol::identity::Role;
-use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, DirectoryId};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::serial::{Outcome, Version};
 use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -118,15 +118,21 @@ impl Connection for Node {
         let acknowledged =
             Acknowledged { context: context.clone(), siblings: 1, acked: 1, held: 0 };
         let mut payload = Bytes::new();
+        let topology =
+            || TopologyFile::parse(TOPOLOGY).unwrap().check(Addresses::Optional).unwrap();
         let reply = match wire::from_frame(&frame).unwrap() {
             Request::Cluster => {
-                let topology =
-                    TopologyFile::parse(TOPOLOGY).unwrap().check(Addresses::Optional).unwrap();
+                let topology = topology();
                 let (keyspaces, answered_by) =
                     (KeyspaceMap::new(&topology), self.identity.role.name().clone());
                 Reply::Cluster(ClusterView { topology, keyspaces, answered_by })
             }
-            Request::Features => Reply::Features(wire::Features::OWN),
+            Request::Features => {
+                payload = wire::ClusterClaim::new(&topology(), DirectoryId(1), |_| true)
+                    .encode()
+                    .unwrap();
+                Reply::Features(wire::Features::OWN)
+            }
             Request::Get(_) => Reply::Get { context, cells: Vec::new(), answered: 1 },
             Request::Put(_) => Reply::Put(acknowledged),
             Request::Scan(_) => Reply::Page { items: Vec::new(), cursor: None, examined: 0 },

@@ -11,9 +11,8 @@
 
 use std::time::Duration;
 
-use atoll_client::units::{parse_positive_span, parse_size, parse_span};
 pub(crate) use atoll_format::size;
-use atoll_protocol::units::parse_timestamp;
+use atoll_protocol::units::{parse_positive_span, parse_size, parse_span, parse_timestamp};
 
 #[cfg(test)]
 mod tests;

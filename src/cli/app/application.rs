@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use atoll_admin::operator;
-use atoll_client::admin::{Password, PasswordEdit, PasswordId};
-use atoll_client::{Change, Client, KeyspaceEdit, ProfileFile};
+use atoll_client::admin::{Change, KeyspaceEdit, Password, PasswordEdit, PasswordId};
+use atoll_client::{Client, ProfileFile};
 use atoll_node::control::pki::issue::PemCertificate;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -13,7 +12,6 @@ use clap::Args;
 use super::credentials::AppFolder;
 use super::gateways::{FIRST_URLS, Gateways};
 use crate::cli::cert::{Issued, members_of};
-use crate::cli::client::or_default;
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
 use crate::cli::output::{Console, ReportFormat};
@@ -67,7 +65,7 @@ impl<'a> Application<'a> {
 
     /// Its passwords in the cluster, the oldest first.
     pub(super) async fn passwords(&self) -> Result<Vec<PasswordId>, Error> {
-        let all = or_default(self.client.passwords().await).map_err(Error::read)?;
+        let all = self.client.passwords().await.map_err(Error::read)?;
         Ok(all.iter().filter(|known| known.name == *self.name()).map(|known| known.id).collect())
     }
 
@@ -119,7 +117,7 @@ impl<'a> Application<'a> {
     ) -> Result<(), Error> {
         let change =
             Change::Keyspace { keyspace: keyspace.clone(), edits: vec![edit], factors: Vec::new() };
-        Box::pin(operator::send(self.client, &change)).await.map(drop).map_err(Error::change)
+        Box::pin(self.client.change(change)).await.map(drop).map_err(Error::change)
     }
 
     /// Writes its profile, or updates the existing one.

@@ -2,8 +2,7 @@
 //!
 //! Invariant: each step keeps what exists.
 
-use atoll_client::admin::{KeyspaceReport, Password};
-use atoll_client::{CreateKeyspace, KeyspaceEdit, Right};
+use atoll_client::admin::{CreateKeyspace, KeyspaceEdit, KeyspaceReport, Password, Right};
 use atoll_protocol::ids::Name;
 use atoll_protocol::types::Kind;
 use clap::{ArgAction, Args, ValueEnum};
@@ -99,7 +98,7 @@ pub(super) async fn create(
         let kind: Kind = args.kind.unwrap_or(Kind::Siblings);
         let mut params = databases::with_kind(CreateKeyspace::new(keyspace.clone()), kind);
         params.settings.residency.clone_from(&args.rule.residency);
-        client.create_keyspace_with(&params).await.map_err(Error::change)?;
+        client.create_keyspace(params).await.map_err(Error::change)?;
         console.talk(format!("created keyspace `{keyspace}`"));
     }
     if existing.is_none() {

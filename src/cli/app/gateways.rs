@@ -63,7 +63,7 @@ impl Gateways {
         }
     }
 
-    /// Warns of URLs whose host is not in the gateway's certificate. Nodes of earlier releases are not checked.
+    /// Warns of URLs whose host is not in the gateway's certificate.
     pub(super) async fn check_certificates(&self, client: &Client, console: &mut Console) {
         for reply in client.call(&GetCertificates::default()).await.unwrap_or_default() {
             let Some(certificate) = reply.result.ok().and_then(|loaded| loaded.gateway) else {

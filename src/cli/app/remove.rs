@@ -2,7 +2,7 @@
 //!
 //! Invariant: the folder is deleted last, so a repeated command still finds its certificate.
 
-use atoll_client::KeyspaceEdit;
+use atoll_client::admin::KeyspaceEdit;
 use atoll_protocol::ids::Name;
 use atoll_protocol::wire::methods::SetRateLimit;
 use clap::Args;

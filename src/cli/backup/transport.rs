@@ -113,16 +113,7 @@ impl Transport for Sdk {
         request: Request,
         payload: Bytes,
     ) -> BoxFuture<'_, Result<VersionedReply, SendError>> {
-        // A backup can do without the calls that a node lacks.
-        let is_required = !matches!(request, Request::Call(_));
-        Box::pin(self.request(request, payload).map_err(move |error| {
-            if is_required && error.is_not_understood() {
-                // During a rolling upgrade, a retry may reach a newer node.
-                let cause = "a node runs a release without backups; upgrade all nodes";
-                return SendError::Transient(cause.to_owned());
-            }
-            classify(error)
-        }))
+        Box::pin(self.request(request, payload).map_err(classify))
     }
 }
 

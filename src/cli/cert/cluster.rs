@@ -89,13 +89,8 @@ impl Cluster {
     /// What each member has loaded, or why that is unknown.
     pub(super) async fn certificates(&self) -> Result<Vec<NodeReply<NodeCertificates>>, String> {
         let client = self.client.as_ref().ok_or("the cluster cannot be reached")?;
-        client.call(&GetCertificates::default()).await.map_err(|error| {
-            if error.is_not_understood() {
-                "their release does not report certificates".to_owned()
-            } else {
-                source::cause(&Error::read(error))
-            }
-        })
+        let replies = client.call(&GetCertificates::default()).await;
+        replies.map_err(|error| source::cause(&Error::read(error)))
     }
 
     /// Whether `entry` is in the folder of a removed node.

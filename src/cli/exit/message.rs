@@ -6,10 +6,8 @@
 //! Invariants
 //! - A failed write always says whether it may have been applied, and only once.
 
-use atoll_client::{
-    Error as ClientError, ErrorKind, Failure, Level, ProfileError, Rejection, RejectionReason,
-    Tried,
-};
+use atoll_client::admin::{Rejection, RejectionReason};
+use atoll_client::{Error as ClientError, ErrorKind, Failure, Level, ProfileError, Tried};
 use atoll_node::server::config::ConfigError;
 use atoll_node::server::node::StartError;
 

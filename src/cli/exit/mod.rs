@@ -121,11 +121,6 @@ impl Error {
 
     /// A failed change of the topology or of a keyspace.
     pub(super) fn change(error: ClientError) -> Self {
-        if error.is_not_understood() {
-            let found =
-                "the node that answered runs an older release, which does not know this change";
-            return Self::usage(found, "upgrade all nodes first");
-        }
         Self::Client { error, intent: Intent::Change }
     }
 

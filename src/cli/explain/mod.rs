@@ -10,7 +10,8 @@
 use std::ffi::OsString;
 
 use atoll_admin::documents::explain::{Findings, KeyReplicas, when};
-use atoll_client::{Explanation, Name};
+use atoll_client::Name;
+use atoll_client::admin::Explanation;
 use atoll_protocol::token::Token;
 use atoll_protocol::transaction::{GetLock, LockReport};
 use atoll_protocol::wire::{ReplicaReport, ReplicaState};
@@ -56,13 +57,14 @@ pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<
         .explain_with_metadata(keyspace.keyspace.as_str(), &key)
         .await
         .map_err(Error::read)?;
-    // Older nodes do not know this call, and have no locks.
+    // The replicas are worth showing even if too few are up to read the lock.
     let lock = client.call(&GetLock::new(keyspace.keyspace.clone(), &key)).await.ok().flatten();
     client.close().await;
     let findings = Findings::of(&explained);
     match output.output {
-        ReportFormat::Json => console
-            .json(&Explained { replicas: KeyReplicas::with_metadata(&explained, &metadata), lock }),
+        ReportFormat::Json => {
+            console.json(&Explained { replicas: KeyReplicas::of(&explained, &metadata), lock })
+        }
         ReportFormat::Table => {
             let keyspace = &keyspace.keyspace;
             console.data(format!("key        {}   keyspace {keyspace}", brief(&key)))?;

@@ -98,7 +98,7 @@ fn the_nearest_majority_that_answers_serves() {
     assert_eq!(serving, ["eu-2", "eu-3", "us-2", "us-3"]);
     let without: Vec<&str> = findings.without_quorum.iter().map(|dc| dc.as_str()).collect();
     assert_eq!(without, ["ap"]);
-    let document = serde_json::to_value(KeyReplicas::of(&explained)).unwrap();
+    let document = serde_json::to_value(KeyReplicas::of(&explained, &[].into())).unwrap();
     assert_eq!(document["without_local_quorum"][0], "ap");
     assert_eq!(document["replicas"][1]["serves_local_quorum"], true);
     assert_eq!(document["replicas"][3]["state"], "unreachable");

@@ -4,7 +4,8 @@
 //! the profile's admin certificate.
 
 use atoll_admin::documents::hints::document;
-use atoll_client::{HintsCommand, HintsReport, HintsStatus, HintsWaiting, Role};
+use atoll_client::Role;
+use atoll_client::admin::{HintsCommand, HintsReport, HintsStatus, HintsWaiting};
 use atoll_protocol::ids::Name;
 use clap::{Args, Subcommand};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{HintsReport, HintsStatus, HintsWaiting};
+use atoll_client::admin::{HintsReport, HintsStatus, HintsWaiting};
 use atoll_protocol::ids::Name;
 
 use super::{document, table};

@@ -34,7 +34,7 @@ use crate::cli::exit::Error;
 use crate::cli::files::{self, PUBLIC};
 use crate::cli::install::with_join;
 use crate::cli::layout::{CA, CA_KEY, CERTS, CONFIG, PROFILE};
-use crate::cli::members::{Member, Members, call_if_supported, topology_file};
+use crate::cli::members::{Member, Members, topology_file};
 use crate::cli::output::Console;
 use crate::cli::{revocations, source};
 
@@ -106,7 +106,7 @@ pub(super) async fn adopt(
 async fn ask(client: &Client) -> Result<(Members, String), ClientError> {
     let topology = client.topology().await?;
     let members = Members::fetch(client, &Members::default()).await?;
-    let access = call_if_supported::<GetPolicy>(client).await?.unwrap_or_default().default_access;
+    let access = client.call(&GetPolicy::default()).await?.default_access;
     let settings = Table::from_iter([
         ("cluster".to_owned(), topology.cluster().as_str().into()),
         ("partitions".to_owned(), topology.partitions().count().into()),

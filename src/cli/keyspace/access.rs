@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Client, KeyspaceReport, Name, Role};
+use atoll_client::admin::KeyspaceReport;
+use atoll_client::{Client, Name, Role};
 use atoll_protocol::topology::DefaultAccess;
 use atoll_protocol::wire::methods::{ClientPolicy, GetPolicy, SetDefaultAccess};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::client::or_default;
 use crate::cli::common::ReachArgs;
 use crate::cli::context::{connect, connect_as_admin_if_possible};
 use crate::cli::exit::Error;
@@ -37,7 +37,7 @@ enum Mode {
 /// Who may use a keyspace, as far as the caller can see.
 #[derive(Default, Serialize)]
 pub(super) struct Access<'a> {
-    /// Missing if an older node does not report it.
+    /// Missing if the client policy could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     access: Option<Mode>,
     /// The grants, for callers that administer the keyspace.
@@ -101,7 +101,7 @@ pub(super) async fn default_access(
         Some(Mode::Closed) => set(DefaultAccess::Closed, &reach, console).await?,
         None => {
             let client: Client = connect_as_admin_if_possible(&reach.connect).await?;
-            let policy = or_default(client.call(&GetPolicy::default()).await);
+            let policy = client.call(&GetPolicy::default()).await;
             client.close().await;
             policy.map_err(Error::read)?
         }

@@ -2,9 +2,9 @@
 //!
 //! They need an admin certificate, or a grant to administer the keyspace.
 
-use atoll_admin::operator;
 use atoll_admin::plan::alter_keyspace;
-use atoll_client::{Action, AlterKeyspace, Change, Client, KeyspaceEdit, KeyspaceReport, Right};
+use atoll_client::Client;
+use atoll_client::admin::{Action, AlterKeyspace, Change, KeyspaceEdit, KeyspaceReport, Right};
 use atoll_protocol::ids::Name;
 use clap::Args;
 
@@ -115,9 +115,7 @@ pub(super) async fn close(args: OpenArgs, console: &mut Console) -> Result<(), E
         edits: KeyspaceEdit::closing().into(),
         factors: Vec::new(),
     };
-    // Unlike `send`, this ignores an older node's remark that the placeholder had no grant.
-    let (report, _) = operator::send(&client, &change).await.map_err(Error::change)?;
-    let changed: KeyspaceReport = report.keyspace.ok_or_else(not_described)?;
+    let changed: KeyspaceReport = send(&client, change).await?;
     close_and_print(client, &changed, args.reach.output.output, console).await
 }
 
@@ -150,7 +148,7 @@ pub(super) fn edit_of(name: &Name, edit: KeyspaceEdit) -> Change {
 
 /// Makes a change of a keyspace; returns the keyspace afterwards.
 pub(super) async fn send(client: &Client, change: Change) -> Result<KeyspaceReport, Error> {
-    let (report, _) = operator::send(client, &change).await.map_err(Error::change)?;
+    let (report, _) = client.change(change).await.map_err(Error::change)?;
     if let Some(action) = report.actions.iter().find(|action| action.code == Action::NO_SUCH_GRANT)
     {
         return Err(Error::usage(&action.detail, "nothing was changed; check the name"));

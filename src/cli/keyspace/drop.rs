@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{Change, KeyspaceEdit, KeyspaceReport};
+use atoll_client::admin::{Change, KeyspaceEdit, KeyspaceReport};
 use atoll_protocol::ids::Name;
 use atoll_protocol::units::parse_span;
 use clap::Args;

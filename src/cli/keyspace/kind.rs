@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceSettings};
+use atoll_client::KeyspaceDefinition;
+use atoll_client::admin::{KeyspaceId, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::types::Kind;
 use atoll_protocol::units::is_word;

@@ -5,10 +5,8 @@
 
 use atoll_admin::operator::pending_factors;
 use atoll_admin::plan::syntax::parse_replicas;
-use atoll_client::{
-    Client, Conflict, CreateKeyspace, Error as ClientError, Invalid, KeyspaceDefinition,
-    KeyspaceReport, Role,
-};
+use atoll_client::admin::{CreateKeyspace, KeyspaceReport};
+use atoll_client::{Client, Conflict, Error as ClientError, Invalid, KeyspaceDefinition, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
 use atoll_protocol::types::Kind;
@@ -213,7 +211,7 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     params.settings = settings.into();
     params.settings.data_types = data_types.then_some(true);
     let params = crate::databases::with_kind(params, kind.unwrap_or(conflict));
-    let known_by = client.create_keyspace_with(&params).await.map_err(Error::change)?;
+    let known_by = client.create_keyspace(params.clone()).await.map_err(Error::change)?;
     console.talk(format!("keyspace `{name}` is created on {}", counted(known_by, "node")));
     let report = find(&client, &name).await?;
     let replicas: u32 = report.definition.replication_factor.values().copied().map(u32::from).sum();

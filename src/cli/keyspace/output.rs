@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_admin::operator::PendingFactors;
-use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceReport, KeyspaceSettings};
+use atoll_client::KeyspaceDefinition;
+use atoll_client::admin::{KeyspaceId, KeyspaceReport, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::units::format_span;

@@ -53,13 +53,8 @@ pub(super) async fn rule_of(
     client: &Client,
     name: &Name,
 ) -> Result<Option<ResidencyReport>, Error> {
-    match client.call(&GetResidency::default()).await {
-        Err(error) if error.is_not_understood() => Ok(None),
-        rules => Ok(rules
-            .map_err(Error::read)?
-            .into_iter()
-            .find(|rule| rule.keyspace == *name && !rule.is_dropped)),
-    }
+    let rules = client.call(&GetResidency::default()).await.map_err(Error::read)?;
+    Ok(rules.into_iter().find(|rule| rule.keyspace == *name && !rule.is_dropped))
 }
 
 /// Tells the operator about the rule of the keyspace `name`, which was just created or given one.

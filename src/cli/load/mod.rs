@@ -35,7 +35,6 @@ use atoll_protocol::limits::{KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, SIBLINGS_MAX};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::types::Kind;
 use atoll_protocol::units::parse_positive_span;
-use atoll_protocol::wire::{Feature, Reply, Request};
 use atoll_rows::{Input, Lasting, Limits, LoadOptions, Skip, Source, Target};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -127,11 +126,8 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     let (progress, done) = begin_progress(progress, &file, &source, &identity, console)?.unzip();
     let resumed = confirm(done.unwrap_or(0), &source, &keyspace, now(env), console).await?;
     let bar = progress_bar(source.counts().valid)?;
-    let features = client.send_raw(Request::Features, Default::default(), DEADLINE_DEFAULT).await;
-    let has_batches =
-        matches!(features, Ok((Reply::Features(features), _)) if features.has(Feature::Bulk));
     let (concurrency, window) = (usize::from(concurrency), Default::default());
-    let loader = Loader { has_batches, env, keyspace, ttl, level, concurrency, window, timeout };
+    let loader = Loader { env, keyspace, ttl, level, concurrency, window, timeout };
     let (batches, reader) = read_ahead(Arc::clone(&source), resumed.rows, now(env));
     let totals = loader.run(batches, resumed.rows, progress.as_ref(), &bar).await;
     bar.finish_and_clear();

@@ -74,8 +74,6 @@ pub(super) struct Loader<'a> {
     pub(super) window: Window,
     /// The timeout of one request.
     pub(super) timeout: Duration,
-    /// Whether nodes take many rows in one message.
-    pub(super) has_batches: bool,
 }
 
 /// The outcome of one run.
@@ -232,9 +230,6 @@ impl Loader<'_> {
 
     /// The first attempt at a group of `bytes`. Rows that it does not write are retried one by one.
     async fn overwrite_all(&self, puts: Vec<Put>, bytes: usize) -> Vec<Overwrite> {
-        if puts.is_empty() {
-            return Vec::new();
-        }
         let feedback = |results: &Vec<Overwrite>| {
             let is_written = results.iter().all(|result| matches!(result, Overwrite::Written(_)));
             if is_written { Feedback::Served(0) } else { Feedback::Failed }
@@ -245,10 +240,7 @@ impl Loader<'_> {
 
     /// A future for each row.
     fn write_group(&self, group: Vec<Placed>) -> impl Iterator<Item = LocalBoxFuture<'_, Ended>> {
-        let puts = group
-            .iter()
-            .filter(|_| self.has_batches)
-            .map(|placed| self.put(&placed.row, placed.row.first()));
+        let puts = group.iter().map(|placed| self.put(&placed.row, placed.row.first()));
         let bytes: usize = group.iter().map(|placed| window_bytes(&placed.row)).sum();
         let results = self.overwrite_all(puts.collect(), bytes).map(Arc::new).shared();
         group.into_iter().enumerate().map(move |(index, placed)| {

@@ -11,7 +11,7 @@ use atoll_protocol::types::Kind;
 use atoll_protocol::units::parse_positive_span;
 use clap::Args;
 
-use super::pipelines::{self, Outcome, PipelineModes};
+use super::pipelines::{self, PipelineModes};
 use super::{table, to_json};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
@@ -103,7 +103,7 @@ pub(super) async fn create(
     };
     let keyspace = databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     // Before the number, so that no client sees a new database in another mode.
-    let mode = args.apply_pipelines(client, &keyspace, existing, console).await?;
+    let mode = args.apply_pipelines(client, &keyspace, existing).await?;
     let report = databases::define(client, number, keyspace, modes).await.map_err(Error::change)?;
     if current.is_none() {
         residency::announce(client, &args.keyspace, console).await;
@@ -142,13 +142,8 @@ pub(in crate::cli) async fn create_default(
     let keyspace: KeyspaceDefinition =
         databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     let kind: Kind = PipelineModes::read(client).await?.kind(&keyspace);
-    if kind == Kind::Serial
-        && let Outcome::Unsupported(reason) =
-            pipelines::set(client, &keyspace, Pipelines::Ordered).await?
-    {
-        console.talk(format!(
-            "warning: database {number} cannot have ordered pipelines yet ({reason})"
-        ));
+    if kind == Kind::Serial {
+        pipelines::set(client, &keyspace, Pipelines::Ordered).await?;
     }
     let report: DatabaseReport =
         databases::define(client, number, keyspace, DatabaseModes::default())
@@ -167,7 +162,6 @@ impl CreateArgs {
         client: &Client,
         keyspace: &KeyspaceDefinition,
         existing: &[DatabaseReport],
-        console: &mut Console,
     ) -> Result<Pipelines, Error> {
         let wanted = match existing.iter().find(|report| report.keyspace.id == keyspace.id) {
             None => self.pipelines.or(keyspace.id.is_serial().then_some(Pipelines::Ordered)),
@@ -177,17 +171,8 @@ impl CreateArgs {
         let Some(wanted) = wanted else {
             return Ok(PipelineModes::read(client).await?.of(keyspace));
         };
-        let Outcome::Unsupported(reason) = pipelines::set(client, keyspace, wanted).await? else {
-            return Ok(wanted);
-        };
-        let Self { number, keyspace: name, .. } = self;
-        let problem = format!("database {number} cannot have ordered pipelines yet ({reason})");
-        match self.pipelines {
-Some(Pipelines::Ordered) => return Err(Error::usage(problem, "upgrade all nodes and repeat the command, or use --pipelines concurrent")),
-Some(_) => {}
-None => console.talk(format!("{problem}; once all nodes are upgraded, run: atoll redis create {number} {name} --pipelines ordered")),
-}
-        Ok(Pipelines::Concurrent)
+        pipelines::set(client, keyspace, wanted).await?;
+        Ok(wanted)
     }
 
     fn modes(&self, current: DatabaseModes) -> DatabaseModes {

@@ -2,24 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::admin::{AlterKeyspace, KeyspaceSettings};
-use atoll_client::{Client, KeyspaceDefinition, KeyspaceId};
+use atoll_client::admin::{AlterKeyspace, KeyspaceId, KeyspaceSettings};
+use atoll_client::{Client, KeyspaceDefinition};
 use atoll_protocol::topology::Pipelines;
 use atoll_protocol::types::Kind;
-use atoll_protocol::wire::{Failure, Invalid};
 
 use crate::cli::exit::Error;
 use crate::cli::keyspace::kind;
 
 /// The modes of the keyspaces that a client may use.
 pub(super) struct PipelineModes(BTreeMap<KeyspaceId, KeyspaceSettings>);
-
-/// The result of [`set`].
-pub(super) enum Outcome {
-    Set,
-    /// Some node lacks the setting, so the mode is concurrent. It has the cluster's reason.
-    Unsupported(String),
-}
 
 impl PipelineModes {
     pub(super) async fn read(client: &Client) -> Result<Self, Error> {
@@ -40,27 +32,11 @@ pub(super) async fn set(
     client: &Client,
     keyspace: &KeyspaceDefinition,
     mode: Pipelines,
-) -> Result<Outcome, Error> {
+) -> Result<(), Error> {
     let mut settings = KeyspaceSettings::default();
     settings.pipelines = Some(mode);
-    let Err(error) =
-        client.alter_keyspace(&AlterKeyspace::new(keyspace.name.clone(), settings)).await
-    else {
-        return Ok(Outcome::Set);
-    };
-    let is_unknown_setting = matches!(
-        error.failure(),
-        Some(Failure::Invalid(Invalid::Keyspace { detail })) if detail.contains("has no keyspace setting")
-    );
-    if is_unknown_setting || error.is_not_understood() {
-        return Ok(Outcome::Unsupported("the node that answered runs an older release".to_owned()));
-    }
-    match error.failure() {
-        Some(Failure::Invalid(Invalid::Message { detail })) => {
-            Ok(Outcome::Unsupported(detail.clone()))
-        }
-        _ => Err(Error::change(error)),
-    }
+    let params = AlterKeyspace::new(keyspace.name.clone(), settings);
+    client.alter_keyspace(&params).await.map(drop).map_err(Error::change)
 }
 
 /// What `mode` guarantees, and what it costs.

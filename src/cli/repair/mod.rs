@@ -3,7 +3,8 @@
 //! All but `status` need the profile's admin certificate.
 
 use atoll_admin::documents::repair::document;
-use atoll_client::{RepairCommand, RepairReport, RepairStatus, Role};
+use atoll_client::Role;
+use atoll_client::admin::{RepairCommand, RepairReport, RepairStatus};
 use clap::{Args, Subcommand};
 
 use super::common::{ReachArgs, all_told};

@@ -51,7 +51,7 @@ struct Document<'a> {
 pub(super) async fn sync(args: SyncArgs, console: &mut Console) -> Result<(), Error> {
     let client = connect(&args.reach.connect, Role::Admin).await?;
     let start = StartSync::new(args.from, args.to.into_iter().collect());
-    let poll: PollSync = client.call(&start).await.map_err(failed)?;
+    let poll: PollSync = client.call(&start).await.map_err(Error::read)?;
     let progress: SyncProgress = wait(&client, &poll, args.timeout, console).await?;
     client.close().await;
 
@@ -104,7 +104,7 @@ async fn wait(
         let lines: Vec<String> = match polled {
             Ok(progress) if has_time && !progress.is_complete() => describe(&progress),
             Err(error) if has_time && error.is_retryable() => vec![format!("retrying: {error}")],
-            last => return last.map_err(failed),
+            last => return last.map_err(Error::read),
         };
         if reported.elapsed() >= REPORT_INTERVAL {
             reported = Instant::now();
@@ -124,15 +124,4 @@ fn describe(progress: &SyncProgress) -> Vec<String> {
 
 fn list(names: &BTreeSet<Name>) -> String {
     names.iter().map(Name::as_str).collect::<Vec<&str>>().join(", ")
-}
-
-fn failed(error: ClientError) -> Error {
-    if error.is_not_understood() {
-        Error::usage(
-            "a node runs an older release, which has no `repair sync`",
-            "upgrade all nodes first",
-        )
-    } else {
-        Error::read(error)
-    }
 }

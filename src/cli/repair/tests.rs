@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{RepairReport, RepairStatus};
+use atoll_client::admin::{RepairReport, RepairStatus};
 use atoll_protocol::ids::Name;
 
 use super::{document, table};

@@ -1,4 +1,4 @@
-use atoll_client::ClusterView;
+use atoll_client::admin::ClusterView;
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
 use atoll_protocol::topology::{Addresses, TopologyFile};
 

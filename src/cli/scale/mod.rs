@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use atoll_admin::operator;
-use atoll_client::{
-    Change, Client, Peak, Role, ScaleEdit, ScaleRules, Scaling, ScalingStatus, TopologyEdit,
+use atoll_client::admin::{
+    Change, Peak, ScaleEdit, ScaleRules, Scaling, ScalingStatus, TopologyEdit,
 };
+use atoll_client::{Client, Role};
 use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::units::parse_positive_span;
@@ -131,7 +131,7 @@ pub(super) async fn scale(args: ScaleArgs, console: &mut Console) -> Result<(), 
     };
     let (client, output) = (connect(&reach.connect, role).await?, reach.output.output);
     let topology = client.topology().await.map_err(Error::read)?;
-    let status = client.scaling().await.map_err(explained)?;
+    let status = client.scaling().await.map_err(Error::read)?;
     let edits = match args.command {
         What::Status(_) => Vec::new(),
         What::Plan(_) => {
@@ -158,9 +158,9 @@ pub(super) async fn scale(args: ScaleArgs, console: &mut Console) -> Result<(), 
 async fn change(
     client: &Client,
     edits: Vec<(Name, ScaleEdit)>,
-) -> Result<atoll_client::Topology, Error> {
+) -> Result<atoll_client::admin::Topology, Error> {
     let edits = edits.into_iter().map(|(dc, edit)| TopologyEdit::Scale { dc, edit });
-    let changed = operator::send(client, &Change::Edits(edits.collect())).await;
+    let changed = client.change(Change::Edits(edits.collect())).await;
     Ok(changed.map_err(Error::change)?.1)
 }
 
@@ -237,15 +237,6 @@ fn parse_times(text: &str) -> Result<Times, String> {
     times
         .map(Times::Of)
         .ok_or_else(|| "write how many times as much, such as 4x, or `none`".to_owned())
-}
-
-/// Says it in other words if the node that was asked is too old to understand the request.
-fn explained(error: atoll_client::Error) -> Error {
-    if error.is_not_understood() {
-        let found = "the node that answered runs an older release, which does not scale by itself";
-        return Error::usage(found, "upgrade all nodes first");
-    }
-    Error::read(error)
 }
 
 #[cfg(test)]

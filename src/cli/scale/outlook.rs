@@ -1,6 +1,6 @@
 //! `atoll scale plan`: how many servers there would be for more traffic.
 
-use atoll_client::{ScaleRules, Scaling, ScalingStatus};
+use atoll_client::admin::{ScaleRules, Scaling, ScalingStatus};
 use atoll_protocol::ids::Name;
 use atoll_protocol::scale::{SERVER, per_rack_for};
 use serde::Serialize;

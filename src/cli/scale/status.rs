@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_admin::documents::scaling::{Autoscaling, ScalingEvent, document};
-use atoll_client::{Scaling, ScalingStatus};
+use atoll_client::admin::{Scaling, ScalingStatus};
 
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, round_trip};

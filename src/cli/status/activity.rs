@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use atoll_admin::documents::per_node::NodeList;
-use atoll_client::{Activity, ActivityReport, Unit, WorkerStatus};
+use atoll_client::admin::{Activity, ActivityReport, Unit, WorkerStatus};
 
 use super::super::output::{Align, Columns, NOTHING, size, span};
 
@@ -87,7 +87,8 @@ pub(super) fn document(reports: &[ActivityReport]) -> NodeList<&Activity> {
 
 #[cfg(test)]
 mod tests {
-    use atoll_client::{CounterStatus, Name, WorkerError};
+    use atoll_client::Name;
+    use atoll_client::admin::{CounterStatus, WorkerError};
     use serde_json::json;
 
     use super::*;

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use atoll_admin::report::ProblemSeverity;
 use atoll_admin::status::Status;
 use atoll_admin::text::listed;
-use atoll_client::{ActivityReport, NodeReport, StorageReport, StorageStatus, Unit, WorkerStatus};
+use atoll_client::admin::{
+    ActivityReport, NodeReport, StorageReport, StorageStatus, Unit, WorkerStatus,
+};
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState};
 
 use super::nodes::{changes, heading, reference, rtt_to, title};

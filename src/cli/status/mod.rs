@@ -74,9 +74,7 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
                 console.data(large::storage(&reports))
             }
             ReportFormat::Table => console.data(storage::lines(&reports, &activity).join("\n")),
-            ReportFormat::Json => {
-                console.json(&documents::storage::document_with_values(&reports, &activity))
-            }
+            ReportFormat::Json => console.json(&documents::storage::document(&reports, &activity)),
         };
     }
     if args.workers == Subject::Workers || args.counters == Subject::Counters {

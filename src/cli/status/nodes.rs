@@ -4,7 +4,7 @@
 
 use atoll_admin::operator::PendingFactors;
 use atoll_admin::status::{DcReplicas, Status};
-use atoll_client::{NodeReport, Topology};
+use atoll_client::admin::{NodeReport, Topology};
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState, SuspicionStatus};
 
 use super::replication;

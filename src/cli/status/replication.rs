@@ -33,7 +33,7 @@ pub(super) fn lines(links: &[DcReplication]) -> Vec<String> {
     let unknown = BTreeSet::from_iter(links.iter().flat_map(|link| &link.unknown_nodes).cloned());
     lines.extend((!unknown.is_empty()).then(|| {
         let nodes = atoll_admin::text::listed(&unknown);
-        format!("  the share of {nodes} is unknown (no answer, or an older release)")
+        format!("  the share of {nodes} is unknown (no answer)")
     }));
     lines
 }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use atoll_admin::documents::storage::value_sizes_of;
-use atoll_client::{ActivityReport, StorageReport, StorageStatus};
+use atoll_client::admin::{ActivityReport, StorageReport, StorageStatus};
 use atoll_protocol::wire::{CacheUsageStatus, FilesStatus, SyncKind, SyncSpans, WorkStatus};
 
 use super::super::output::{Align, Columns, NOTHING, round_trip, size};

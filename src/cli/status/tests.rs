@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use atoll_admin::report::Answers;
-use atoll_client::{ClusterView, NodeReport, NodeState, StorageReport, StorageStatus};
+use atoll_client::admin::{ClusterView, NodeReport, NodeState, StorageReport, StorageStatus};
 use atoll_protocol::ids::{DirectoryId, Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
 use atoll_protocol::topology::{
@@ -89,9 +89,9 @@ fn evaluate(answers: Answers) -> Status {
 
 #[test]
 fn an_ignored_code_hides_no_other_problem() {
-    let expired = atoll_client::Condition {
+    let expired = atoll_client::admin::Condition {
         code: "certificate-ended".to_owned(),
-        severity: atoll_client::Severity::Degraded,
+        severity: atoll_client::admin::Severity::Degraded,
         detail: "renew the gateway's certificate".to_owned(),
         since: Duration::ZERO,
     };
@@ -106,7 +106,7 @@ fn an_ignored_code_hides_no_other_problem() {
 
 #[test]
 fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
-    use atoll_client::{Condition, Severity};
+    use atoll_client::admin::{Condition, Severity};
     let whole = status(&[]);
     let condition = |code: &str, severity| Condition {
         code: code.to_owned(),
@@ -131,7 +131,7 @@ fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
 
 #[test]
 fn a_full_keyspace_is_in_the_verdict_but_does_not_degrade_the_cluster() {
-    use atoll_client::{Condition, Severity};
+    use atoll_client::admin::{Condition, Severity};
     let with_notice = |code: &str, base: Status| {
         let notice = Condition {
             code: code.to_owned(),
@@ -312,7 +312,7 @@ fn storage_is_three_tables_with_a_line_per_node() {
 #[test]
 fn storage_as_a_document_has_every_fact() {
     let reports = storage_reports();
-    let document = serde_json::to_value(documents::storage::document(&reports)).unwrap();
+    let document = serde_json::to_value(documents::storage::document(&reports, &[])).unwrap();
     let [up, silent] = &document["nodes"].as_array().unwrap()[..] else { panic!("{document}") };
     assert_eq!((&up["node"], &up["state"]), (&"eu-1".into(), &"up".into()));
     assert_eq!(
@@ -593,9 +593,9 @@ fn a_pending_finalization_is_a_notice_except_in_a_new_cluster() {
 
 #[test]
 fn a_peer_that_many_nodes_refuse_is_named_once() {
-    let condition = |code: &str, detail: &str| atoll_client::Condition {
+    let condition = |code: &str, detail: &str| atoll_client::admin::Condition {
         code: code.to_owned(),
-        severity: atoll_client::Severity::Degraded,
+        severity: atoll_client::admin::Severity::Degraded,
         detail: detail.to_owned(),
         since: Duration::ZERO,
     };
@@ -640,9 +640,9 @@ fn a_large_cluster_is_summarized_with_its_problems_first() {
 
 /// The status in which the nodes in `down` do not answer, and others report one condition each.
 fn reporting(down: &[&str], codes: &[(&str, &str)]) -> Status {
-    let condition = |code: &str| atoll_client::Condition {
+    let condition = |code: &str| atoll_client::admin::Condition {
         code: code.to_owned(),
-        severity: atoll_client::Severity::Degraded,
+        severity: atoll_client::admin::Severity::Degraded,
         detail: String::new(),
         since: Duration::ZERO,
     };

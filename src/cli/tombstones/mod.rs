@@ -3,7 +3,8 @@
 //! They are purged automatically; the command only shows what delays that.
 
 use atoll_admin::documents::tombstones::document;
-use atoll_client::{PurgeObstacle, Role, TombstonesReport, TombstonesStatus};
+use atoll_client::Role;
+use atoll_client::admin::{PurgeObstacle, TombstonesReport, TombstonesStatus};
 use clap::Args;
 
 use super::common::ReachArgs;

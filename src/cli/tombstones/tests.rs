@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{PurgeObstacle, TombstonesReport, TombstonesStatus};
+use atoll_client::admin::{PurgeObstacle, TombstonesReport, TombstonesStatus};
 use atoll_protocol::ids::Name;
 
 use super::{document, table};

@@ -2,7 +2,8 @@
 
 use atoll_admin::plan::alter_keyspace;
 use atoll_admin::plan::syntax::parse_replicas;
-use atoll_client::{AlterKeyspace, Name, Role};
+use atoll_client::admin::AlterKeyspace;
+use atoll_client::{Name, Role};
 use clap::Args;
 
 use crate::cli::common::ReachArgs;

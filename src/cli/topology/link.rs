@@ -1,6 +1,7 @@
 //! `atoll topology link`: shows and changes the settings of the links between datacenters.
 
-use atoll_client::{Name, Role, Topology};
+use atoll_client::admin::Topology;
+use atoll_client::{Name, Role};
 use atoll_protocol::topology::{Bandwidth, LinkChange, SectionEdit};
 use atoll_protocol::units::{is_word, parse_rate};
 use atoll_protocol::wire::methods::{GetNetwork, NetworkLink, NetworkSettings};
@@ -71,11 +72,7 @@ async fn fetch(reach: &ReachArgs, selected: Option<LinkChange>) -> Result<Networ
     }
     let network = client.call(&GetNetwork::default()).await;
     client.close().await;
-    match network {
-        // A cluster with an older node has only the defaults.
-        Err(error) if error.is_not_understood() => Ok(NetworkSettings::of(&topology)),
-        network => network.map_err(Error::read),
-    }
+    network.map_err(Error::read)
 }
 
 /// Rejects wrong datacenter names with the messages that a change would get.

@@ -1,7 +1,8 @@
 //! `atoll topology local-address`, and `add --local-address`.
 
 use atoll_admin::plan::syntax::{Place, parse_address};
-use atoll_client::{Name, NewNode, Role};
+use atoll_client::admin::NewNode;
+use atoll_client::{Name, Role};
 use atoll_protocol::units::is_word;
 use atoll_protocol::wire::Method;
 use atoll_protocol::wire::methods::{AddNode, SetLocalAddress};

@@ -6,7 +6,8 @@
 use atoll_admin::operator;
 use atoll_admin::plan::refuse_full_disks;
 use atoll_admin::plan::syntax::{Place, parse_address, parse_capacity, parse_place};
-use atoll_client::{Change, NewNode, Removal, Role, TopologyEdit};
+use atoll_client::Role;
+use atoll_client::admin::{Change, NewNode, Removal, TopologyEdit};
 use atoll_protocol::ids::{Epoch, Name};
 use clap::{ArgAction, Args, Subcommand};
 

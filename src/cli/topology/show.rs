@@ -1,7 +1,8 @@
 //! What `atoll topology` prints.
 
 use atoll_admin::documents::topology::TopologyDocument;
-use atoll_client::{Action, Client, Topology};
+use atoll_client::Client;
+use atoll_client::admin::{Action, Topology};
 
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, columns};
@@ -96,7 +97,8 @@ fn table(document: &TopologyDocument) -> Columns {
 
 #[cfg(test)]
 mod tests {
-    use atoll_client::{Name, TopologyEdit};
+    use atoll_client::Name;
+    use atoll_client::admin::TopologyEdit;
     use atoll_protocol::topology::{Addresses, TopologyFile};
 
     use super::*;

@@ -3,7 +3,8 @@
 use std::ops::Deref;
 use std::process::ExitStatus;
 
-use atoll_client::{Client, NodeReport, ProfileFile, Role};
+use atoll_client::admin::NodeReport;
+use atoll_client::{Client, ProfileFile, Role};
 use atoll_node::server::config::RawConfig;
 use atoll_protocol::wire::{NodeState, ReplicaState};
 

@@ -1,6 +1,7 @@
 //! Which keyspaces can have data types, and how the command line shows them.
 
-use atoll_client::{AlterKeyspace, KeyspaceSettings, Name, Role};
+use atoll_client::admin::{AlterKeyspace, KeyspaceSettings};
+use atoll_client::{Name, Role};
 
 use super::{atoll, run, single_with_data_types};
 use crate::harness::{Cluster, connect};

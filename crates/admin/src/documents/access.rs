@@ -73,11 +73,7 @@ pub async fn fetch(client: &Client) -> Result<AccessDocument, Error> {
 }
 
 pub(super) async fn policy(client: &Client) -> Result<ClientPolicy, Error> {
-    match client.call(&GetPolicy::default()).await {
-        // A cluster with an older node has only the defaults.
-        Err(error) if error.is_not_understood() => Ok(ClientPolicy::default()),
-        policy => policy,
-    }
+    client.call(&GetPolicy::default()).await
 }
 
 fn keyspace_access(report: &KeyspaceReport) -> KeyspaceAccess {

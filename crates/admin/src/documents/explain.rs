@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use atoll_client::{Explanation, Name};
+use atoll_client::Name;
+use atoll_client::admin::Explanation;
 use atoll_protocol::token::Token;
 use atoll_protocol::version::{Dot, Timestamp};
 use atoll_protocol::wire::{ReplicaReport, ReplicaState, VersionSummary};
@@ -59,13 +60,8 @@ struct KeyVersion {
 }
 
 impl KeyReplicas {
-    /// The document of `explained`.
-    pub fn of(explained: &Explanation) -> Self {
-        Self::with_metadata(explained, &BTreeMap::new())
-    }
-
     /// The document of `explained`, with the size of each version's `metadata`.
-    pub fn with_metadata(explained: &Explanation, metadata: &BTreeMap<Dot, u64>) -> Self {
+    pub fn of(explained: &Explanation, metadata: &BTreeMap<Dot, u64>) -> Self {
         let findings = Findings::of(explained);
         let replicas = explained.replicas.iter().map(|report| KeyReplica {
             dc: report.dc.clone(),

@@ -1,6 +1,7 @@
 //! The document of `atoll hints`.
 
-use atoll_client::{HintsReport, HintsStatus, HintsWaiting, Name};
+use atoll_client::Name;
+use atoll_client::admin::{HintsReport, HintsStatus, HintsWaiting};
 use schemars::JsonSchema;
 use serde::Serialize;
 

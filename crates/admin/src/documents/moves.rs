@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_client::{Client, Error, Name, Topology};
+use atoll_client::admin::Topology;
+use atoll_client::{Client, Error, Name};
 use atoll_protocol::ids::DcIndex;
 use schemars::JsonSchema;
 use serde::Serialize;

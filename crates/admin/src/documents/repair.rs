@@ -1,6 +1,6 @@
 //! The document of `atoll repair`.
 
-use atoll_client::{RepairReport, RepairStatus};
+use atoll_client::admin::{RepairReport, RepairStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 

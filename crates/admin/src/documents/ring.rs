@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Client, ClusterView, Error, Invalid, KeyspaceDefinition};
+use atoll_client::admin::ClusterView;
+use atoll_client::{Client, Error, Invalid, KeyspaceDefinition};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::topology::Placement;
@@ -157,17 +158,8 @@ impl Location {
     }
 }
 
-/// Fetches the topology, and computes the owners in keyspace `name`.
-pub async fn ownership(client: &Client, name: Name) -> Result<Ownership, Error> {
-    ownership_of_first(client, name, usize::MAX).await
-}
-
-/// The same, but lists the owners of only the first `limit` partitions.
-pub async fn ownership_of_first(
-    client: &Client,
-    name: Name,
-    limit: usize,
-) -> Result<Ownership, Error> {
+/// Fetches the topology, and computes the owners in keyspace `name`. Lists those of only the first `limit` partitions.
+pub async fn ownership(client: &Client, name: Name, limit: usize) -> Result<Ownership, Error> {
     let view = client.cluster().await?;
     let keyspace =
         view.keyspaces.by_name(&name).cloned().ok_or(Invalid::UnknownKeyspace { name })?;

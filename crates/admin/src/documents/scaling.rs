@@ -1,7 +1,8 @@
 //! The document of `atoll scale status`.
 
-use atoll_client::{
-    DcScaling, Name, ScaleChange, ScaleEvent, Scaling, ScalingStatus, ServerStage, Signals,
+use atoll_client::Name;
+use atoll_client::admin::{
+    DcScaling, ScaleChange, ScaleEvent, Scaling, ScalingStatus, ServerStage, Signals,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -117,7 +118,7 @@ impl Autoscaling {
             p99_us: told.map(|signals| micros(signals.p99)),
             disk_used: told.map(|signals| signals.disk),
         };
-        let server = |server: &atoll_client::ElasticServer| ScaledServer {
+        let server = |server: &atoll_client::admin::ElasticServer| ScaledServer {
             request: server.request,
             rack: server.rack.clone(),
             stage: match server.stage {

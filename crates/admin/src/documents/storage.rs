@@ -1,6 +1,7 @@
 //! The document of `atoll status --storage`.
 
-use atoll_client::{Activity, ActivityReport, Name, StorageReport, StorageStatus};
+use atoll_client::Name;
+use atoll_client::admin::{Activity, ActivityReport, StorageReport, StorageStatus};
 use atoll_protocol::report::activity::DiskSpace;
 use atoll_protocol::report::activity::VALUE_SIZES;
 use atoll_protocol::wire::{FilesStatus, ScrubStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus};
@@ -20,9 +21,9 @@ pub struct Storage {
     levels: Vec<Files>,
     value_files: Files,
     value_live_bytes: u64,
-    /// Bytes of values that are not sorted and compressed yet. Null for older releases.
+    /// Bytes of values that are not sorted and compressed yet. Null if the node has not reported it.
     unsorted_bytes: Option<u64>,
-    /// The stored size of sorted values divided by their uncompressed size. Null for older releases.
+    /// The stored size of sorted values divided by their uncompressed size. Null if the node has not reported it.
     compression_ratio: Option<f64>,
     memtable_bytes: u64,
     memtables_sealed: u64,
@@ -94,16 +95,8 @@ struct SyncLatency {
     max_us: u64,
 }
 
-/// [`document_with_values`] without the disk space, the unsorted bytes and the compression ratio.
-pub fn document(reports: &[StorageReport]) -> NodeList<Storage> {
-    document_with_values(reports, &[])
-}
-
 /// The document of `status --storage`.
-pub fn document_with_values(
-    reports: &[StorageReport],
-    activity: &[ActivityReport],
-) -> NodeList<Storage> {
+pub fn document(reports: &[StorageReport], activity: &[ActivityReport]) -> NodeList<Storage> {
     NodeList::of(reports.iter().map(|StorageReport { node, dc, told }| {
         let disk = activity_of(node, activity).and_then(DiskSpace::from_activity);
         (node, dc, told.as_ref().map(|status| up(status, value_sizes_of(node, activity), disk)))

@@ -1,6 +1,7 @@
 //! The document of `atoll tombstones`.
 
-use atoll_client::{Name, PurgeObstacle, TombstonesReport, TombstonesStatus};
+use atoll_client::Name;
+use atoll_client::admin::{PurgeObstacle, TombstonesReport, TombstonesStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -1,6 +1,7 @@
 //! The document of `atoll topology show`.
 
-use atoll_client::{Action, Client, Name, Topology};
+use atoll_client::admin::{Action, Topology};
+use atoll_client::{Client, Name};
 use atoll_protocol::wire::methods::GetNetwork;
 use schemars::JsonSchema;
 use serde::Serialize;

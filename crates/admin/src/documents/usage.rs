@@ -2,7 +2,8 @@
 //!
 //! Hashing spreads keys evenly, so the start of a scan is a sample of the whole keyspace.
 
-use atoll_client::{Client, Error, Grouping, Invalid, KeyspaceDefinition, Level, Name};
+use atoll_client::admin::Grouping;
+use atoll_client::{Client, Error, Invalid, KeyspaceDefinition, Level, Name};
 use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Client, KeyspaceDefinition, Topology};
+use atoll_client::admin::Topology;
+use atoll_client::{Client, KeyspaceDefinition};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::NextFactors;
 use schemars::JsonSchema;
@@ -67,19 +68,9 @@ pub async fn pending_factors(client: &Client, topology: &Topology) -> Vec<Pendin
     pending.collect()
 }
 
-/// Waits until the new replicas of keyspace `name` count toward quorums, and reports each stage.
-pub async fn await_factors(
-    client: &Client,
-    name: &Name,
-    id: KeyspaceId,
-    topology: Topology,
-    report: &mut impl FnMut(&str),
-) -> Result<(), Error> {
-    await_factors_while(client, name, id, topology, |_| Ok(()), report).await
-}
-
-/// The same, but fails as soon as `check` rejects a topology.
-pub(crate) async fn await_factors_while(
+/// Waits until the new replicas of keyspace `name` count toward quorums, and reports each stage. Fails as soon as `check` rejects a
+/// topology.
+pub(crate) async fn await_factors(
     client: &Client,
     name: &Name,
     id: KeyspaceId,

@@ -1,20 +1,20 @@
 //! The operator's side of a change of the cluster: it sends the command to a node, and waits until a removal is complete.
 //!
-//! The node decides everything (`crates/node/src/control/changes`), and finishes a removal even if this program is interrupted. `released.rs` translates
-//! commands for a node that does not know them yet; `waiting.rs` tells what is left.
+//! The node decides everything (`crates/node/src/control/changes`), and finishes a removal even if this program is interrupted.
+//! `waiting.rs` tells what is left.
 
 mod factors;
-mod released;
 mod waiting;
 
 use std::time::Duration;
 
-use atoll_client::{Action, Change, ChangeReport, Client, Error as ClientError, Removal, Topology};
+use atoll_client::Client;
+use atoll_client::admin::{Action, Change, ChangeReport, Removal, Topology};
 use atoll_protocol::ids::Name;
 
 use crate::Error;
-pub use factors::{PendingFactors, await_factors, pending_factors};
-pub(crate) use factors::{await_factors_while, check_target};
+pub use factors::{PendingFactors, pending_factors};
+pub(crate) use factors::{await_factors, check_target};
 use waiting::wait_until_known;
 pub use waiting::{MoveBacklog, wait_until_settled};
 
@@ -32,19 +32,6 @@ pub enum Progress {
     MoveBacklog(MoveBacklog),
 }
 
-/// Makes `change`, without waiting for data to move.
-pub async fn send(
-    client: &Client,
-    change: &Change,
-) -> Result<(ChangeReport, Topology), ClientError> {
-    match client.change(change.clone()).await {
-        Err(error) if error.is_not_understood() => {
-            released::send(client, change).await?.ok_or(error)
-        }
-        answer => answer,
-    }
-}
-
 /// Makes `change`, and waits until the nodes that it removes are gone; returns what was done, and the topology then.
 pub async fn complete(
     client: &Client,
@@ -52,7 +39,7 @@ pub async fn complete(
     tell: &mut impl FnMut(Progress),
 ) -> Result<(Vec<Action>, Topology), Error> {
     let (ChangeReport { actions, mut departing, .. }, mut topology) =
-        send(client, change).await.map_err(Error::Change)?;
+        client.change(change.clone()).await.map_err(Error::Change)?;
     actions.iter().cloned().map(Progress::Done).for_each(&mut *tell);
     let mut told = None;
     while !departing.is_empty() {
@@ -62,7 +49,7 @@ pub async fn complete(
             refresh(client, &mut topology).await?;
         }
         (ChangeReport { departing, .. }, topology) =
-            send(client, change).await.map_err(Error::Unfinished)?;
+            client.change(change.clone()).await.map_err(Error::Unfinished)?;
         if !departing.is_empty() {
             let hints = waiting::undelivered(client, &topology, &departing).await;
             if hints != told

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use atoll_client::{Client, Error as ClientError, NodeReport, NodeState, Topology};
+use atoll_client::admin::{NodeReport, NodeState, Topology};
+use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::report::activity::REPLICAS_COPY;
 use atoll_protocol::report::due_before_leaving;

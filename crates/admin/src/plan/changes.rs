@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_client::{Client, Invalid, KeyspaceDefinition, TopologyEdit};
+use atoll_client::admin::TopologyEdit;
+use atoll_client::{Client, Invalid, KeyspaceDefinition};
 use atoll_protocol::ids::{Epoch, Name};
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -14,10 +14,8 @@ pub mod syntax;
 #[cfg(test)]
 mod tests;
 
-use atoll_client::{
-    AlterKeyspace, Change, ChangeReport, Client, Error as ClientError, Invalid, KeyspaceReport,
-    Topology, TopologyEdit,
-};
+use atoll_client::admin::{AlterKeyspace, Change, KeyspaceReport, Topology, TopologyEdit};
+use atoll_client::{Client, Error as ClientError, Invalid};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::methods::GetUpgrade;
 
@@ -52,19 +50,20 @@ pub async fn alter_keyspace(
     let AlterKeyspace { name, replication_factor: factors, .. } = params;
     let unknown = || Error::Read(Invalid::UnknownKeyspace { name: name.clone() }.into());
     if factors.is_empty() {
-        let (report, _) = send_alter(client, params).await?;
+        let report = client.alter_keyspace(params).await.map_err(Error::Change)?;
         report.actions.iter().for_each(|action| progress(&action.detail));
         return report.keyspace.ok_or_else(unknown);
     }
     let keyspaces = client.keyspaces().await.map_err(Error::Read)?;
     let keyspace = named(&keyspaces, name)?;
     check_space(client, vec![replication(keyspace, factors)]).await?;
-    let (report, topology) = send_alter(client, params).await?;
+    let (report, topology) = client.call_with_topology(params).await.map_err(Error::Change)?;
     report.actions.iter().for_each(|action| progress(&action.detail));
+    let topology = topology.map_err(Error::Unfinished)?;
     let keyspace =
         report.keyspace.as_ref().map_or(keyspace.as_ref(), |changed| &changed.definition);
     let check = |topology: &_| operator::check_target(keyspace, factors, topology);
-    operator::await_factors_while(client, name, keyspace.id, topology, check, progress).await?;
+    operator::await_factors(client, name, keyspace.id, topology, check, progress).await?;
     let reports = client.keyspace_reports().await.map_err(Error::Unfinished)?;
     let changed = reports.into_iter().find(|report| report.definition.id == keyspace.id);
     changed.filter(|report| report.dropped_until.is_none()).ok_or_else(|| {
@@ -72,18 +71,6 @@ pub async fn alter_keyspace(
             "another change has dropped keyspace `{name}`; see `atoll keyspace list --dropped`"
         ))
     })
-}
-
-/// Sends `params` in a form that the node supports; returns the result, and the topology afterwards.
-async fn send_alter(
-    client: &Client,
-    params: &AlterKeyspace,
-) -> Result<(ChangeReport, Topology), Error> {
-    if let Some(change) = params.to_released() {
-        return operator::send(client, &change).await.map_err(Error::Change);
-    }
-    let report = client.alter_keyspace(params).await.map_err(Error::Change)?;
-    Ok((report, client.topology().await.map_err(Error::Unfinished)?))
 }
 
 /// Checks only disk space. If no plan can be made, the node reports why when it gets the change.
@@ -99,12 +86,11 @@ async fn compute(
     edits: Vec<TopologyEdit>,
 ) -> Result<(Plan, Topology), ClientError> {
     let view = client.cluster().await?;
-    // Nodes without cluster versions refuse the call.
-    let before = match client.call(&GetUpgrade::default()).await {
-        Ok(status) if status.version >= ClusterVersion::V3 || status.is_founding => {
-            topology.clone().planning_for(view.keyspaces.pairs(&topology))
-        }
-        _ => topology.clone(),
+    let upgrade = client.call(&GetUpgrade::default()).await?;
+    let before = if upgrade.version >= ClusterVersion::V3 || upgrade.is_founding {
+        topology.clone().planning_for(view.keyspaces.pairs(&topology))
+    } else {
+        topology.clone()
     };
     let next = on_blocking_thread(move || before.after_proposal(&edits)).await;
     let next = next.map_err(|refusal| Invalid::Message { detail: refusal.to_string() })?;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Activity, Client, Error as ClientError, NodeState};
+use atoll_client::admin::{Activity, NodeState};
+use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::Name;
 use atoll_protocol::report::activity::{
     DiskSpace, HAS_REQUESTS, MOVE_BYTES, MOVE_BYTES_BUSY, MOVE_TIME, MOVE_TIME_BUSY, REQUESTS_LOAD,
@@ -52,8 +53,8 @@ pub(super) struct Measured {
     pub(super) rates: Rates,
     /// Whether it has so many requests now that copying rests for them.
     pub(super) has_requests: bool,
-    /// The requests a second by which that is decided; `None` if it does not say.
-    pub(super) timed_requests: Option<u64>,
+    /// The requests a second by which that is decided.
+    pub(super) timed_requests: u64,
     /// The part of its processors that requests take, in thousandths; `None` if it does not say.
     pub(super) load: Option<u64>,
 }
@@ -119,7 +120,7 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
             node.rates = rates(&activity);
             node.values = value_sizes(&activity).unwrap_or_default();
             node.has_requests = activity.counter(HAS_REQUESTS) == Some(1);
-            node.timed_requests = activity.counter(TIMED_REQUESTS);
+            node.timed_requests = activity.counter(TIMED_REQUESTS).unwrap_or(0);
             node.load = activity.counter(REQUESTS_LOAD);
         }
     }
@@ -158,10 +159,5 @@ mod tests {
         let mibs = |others| all.map(|resting| node.rate(resting, others) >> 20);
         assert_eq!(mibs(Rates::default()), [8, 3, 1]);
         assert_eq!(mibs(Rates { calm: None, busy: Some(2 << 20) }), [8, 6, 2]);
-        assert_eq!(
-            rates(&Activity::default()),
-            Rates::default(),
-            "an earlier release does not tell"
-        );
     }
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use atoll_client::{
-    Change, Client, Error as ClientError, Rejection, RejectionReason, Topology, TopologyEdit,
-};
+use atoll_client::admin::{Change, Rejection, RejectionReason, Topology, TopologyEdit};
+use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
 use schemars::JsonSchema;
@@ -56,14 +55,8 @@ impl Proposal {
     /// Applies the changes only if the topology is at `epoch`. Nodes that are to be removed are only drained.
     pub async fn apply_at(&self, client: &Client, epoch: Epoch) -> Result<Topology, Error> {
         self.plan.refuse_full_disks().map_err(Error::Change)?;
-        let applied = match client.change_at(epoch, Change::Edits(self.edits.clone())).await {
-            // Release `4bece52` takes only edits. The SDK has already compared the epoch.
-            Err(error) if error.is_not_understood() => {
-                client.change_topology(self.edits.clone()).await
-            }
-            answer => answer.map(|(_, topology)| topology),
-        };
-        applied.map_err(|error| match error {
+        let applied = client.change_at(epoch, Change::Edits(self.edits.clone())).await;
+        applied.map(|(_, topology)| topology).map_err(|error| match error {
             ClientError::Rejected(Rejection { reason: RejectionReason::StalePlan, .. }) => {
                 Error::StalePlan(error)
             }
@@ -101,7 +94,7 @@ impl Proposal {
     pub async fn start_removals(&self, client: &Client) -> Result<Option<Topology>, Error> {
         let mut topology = None;
         for node in &self.remove {
-            let started = operator::send(client, &operator::removal_of(node)).await;
+            let started = client.change(operator::removal_of(node)).await;
             topology = Some(started.map_err(Error::Unfinished)?.1);
         }
         Ok(topology)

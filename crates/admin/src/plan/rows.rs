@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use atoll_client::{ClusterView, KeyspaceDefinition, Topology};
+use atoll_client::KeyspaceDefinition;
+use atoll_client::admin::{ClusterView, Topology};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Factors, Placement};

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_client::{Client, Condition, Error, ErrorKind, Name, NodeReport, NodeState, Topology};
+use atoll_client::admin::{Condition, NodeReport, NodeState, Topology};
+use atoll_client::{Client, Error, Name};
 use atoll_protocol::report::NO_REPLY;
 use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::{GetReplication, ReplicationLink};
@@ -19,7 +20,7 @@ pub struct Answers {
     pub conditions: BTreeMap<Name, Vec<Condition>>,
     /// The commit of each node's build, where known.
     pub commits: BTreeMap<Name, String>,
-    /// Each node's replication to other datacenters. Older releases do not report it.
+    /// Each node's replication to other datacenters.
     pub replication: BTreeMap<Name, Vec<ReplicationLink>>,
 }
 
@@ -33,7 +34,7 @@ impl Answers {
             client.builds(),
             client.call(&request)
         );
-        let (mut statuses, conditions) = (statuses?, optional(conditions)?);
+        let (mut statuses, conditions) = (statuses?, conditions?);
         // A node whose conditions are late may serve nothing, so it counts as silent.
         let reason = NO_REPLY.to_owned();
         let late = conditions.iter().filter(|report| report.told.as_ref().err() == Some(&reason));
@@ -45,9 +46,8 @@ impl Answers {
         }
         let conditions =
             conditions.into_iter().filter_map(|report| Some((report.node, report.told.ok()?)));
-        let replication = optional(replication)?
-            .into_iter()
-            .filter_map(|reply| Some((reply.node, reply.result.ok()?)));
+        let replication =
+            replication?.into_iter().filter_map(|reply| Some((reply.node, reply.result.ok()?)));
         // The health of the cluster does not depend on builds.
         let commits =
             builds.into_iter().flatten().filter_map(|(node, build)| Some((node, build.commit?)));
@@ -138,13 +138,5 @@ impl Answers {
                 *own = status;
             }
         }
-    }
-}
-
-/// Treats a report that an older release does not support as empty.
-pub(crate) fn optional<T>(reports: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
-    match reports {
-        Err(error) if error.kind() == ErrorKind::Invalid => Ok(Vec::new()),
-        reports => reports,
     }
 }

@@ -17,7 +17,8 @@ mod node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use atoll_client::{KeyspaceDefinition, Level, Name, Topology};
+use atoll_client::admin::Topology;
+use atoll_client::{KeyspaceDefinition, Level, Name};
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::report::{Availability, ClusterAvailability, GroupAvailability, IsCut};
 use atoll_protocol::wire::methods::{NetworkSettings, ResidencyReport, UpgradeStatus};
@@ -25,7 +26,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use answers::Answers;
-pub(crate) use answers::optional;
 pub use node::access_by_index;
 pub use node::{Connections, Liveness, NodeHealth};
 pub(crate) use problems::{Cause, name_keyspaces};

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_client::{Condition, Name, Topology};
+use atoll_client::Name;
+use atoll_client::admin::{Condition, Topology};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::report::ReplicaAccess;

@@ -45,7 +45,7 @@ pub struct DcReplication {
     /// The receiving nodes that some sender cannot reach.
     #[schemars(with = "Vec<String>")]
     pub unreachable_nodes: BTreeSet<Name>,
-    /// The senders whose share is unknown, because they have not answered or run an older release.
+    /// The senders whose share is unknown, because they have not answered.
     #[schemars(with = "Vec<String>")]
     pub unknown_nodes: Vec<Name>,
     /// The highest lag that is not just an upper bound.

@@ -1,6 +1,6 @@
 //! The document of `atoll status`.
 
-use atoll_client::NodeReport;
+use atoll_client::admin::NodeReport;
 use atoll_protocol::ids::Name;
 use atoll_protocol::wire::ADMIN_LISTENER;
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState};

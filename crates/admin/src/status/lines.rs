@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_client::{Condition, Level, Name, NodeState};
+use atoll_client::admin::{Condition, NodeState};
+use atoll_client::{Level, Name};
 use atoll_protocol::wire::large::is_large;
 
 use super::{DcReplicas, Status};
@@ -139,7 +140,7 @@ impl Status {
             | Cause::Advice => {
                 problem.remedy.iter().map(|remedy| format!("{} {remedy}", problem.detail)).collect()
             }
-            Cause::SerialQuorum(_) | Cause::Lag | Cause::OlderRelease => Vec::new(),
+            Cause::SerialQuorum(_) | Cause::Lag => Vec::new(),
         };
         if lines.is_empty() { vec![problem.detail.clone()] } else { lines }
     }

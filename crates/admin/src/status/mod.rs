@@ -7,7 +7,8 @@ mod replicas;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
+use atoll_client::admin::{ClusterView, ListenerStatus, NodeState, Topology};
+use atoll_client::{Client, Error, Name};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::report::ClusterAvailability;
 use atoll_protocol::topology::Placement;
@@ -20,7 +21,6 @@ use futures_util::future::join_all;
 use crate::operator::{PendingFactors, pending_factors};
 use crate::report::{
     Answers, ClusterProblem, ClusterReport, Liveness, ProblemGroup, access_by_index, cut_off_nodes,
-    optional,
 };
 pub use replicas::DcReplicas;
 
@@ -64,8 +64,8 @@ impl Status {
         connect: impl AsyncFn(&Name) -> Option<Client>,
     ) -> Result<Self, Error> {
         let mut view = client.cluster().await?;
-        // The view may omit nodes without data. The first release has nothing else.
-        let topology = client.topology().await.unwrap_or_else(|_| view.topology.clone());
+        // The view may omit nodes without data.
+        let topology = client.topology().await?;
         // The view may come from a node that is behind, or was removed.
         if view.topology.epoch() < topology.epoch() {
             view.topology = topology.clone();
@@ -80,29 +80,16 @@ impl Status {
             client.call(&get_residency)
         );
         let answers = answers?;
-        let listeners = optional(listeners)?;
+        let listeners = listeners?;
         let mut status = Self::new(&view, &topology, answers);
         let direct = status.query_unreachable_dcs(connect).await;
         if !direct.is_empty() {
             direct.into_iter().for_each(|answers| status.answers.merge(answers));
             status = Self::new(&view, &topology, status.answers);
         }
-        match network {
-            Ok(network) => status.report.network = network,
-            // A cluster with an older node has only the defaults.
-            Err(error) if error.is_not_understood() => {}
-            Err(error) => return Err(error),
-        }
-        match residency {
-            Ok(rules) => status.set_residency(rules),
-            Err(error) if error.is_not_understood() => {}
-            Err(error) => return Err(error),
-        }
-        match upgrade {
-            Ok(upgrade) => status.set_upgrade(upgrade),
-            Err(error) if error.is_not_understood() => {}
-            Err(error) => return Err(error),
-        }
+        status.report.network = network?;
+        status.set_residency(residency?);
+        status.set_upgrade(upgrade?);
         status.listeners = listeners
             .into_iter()
             .filter_map(|report| Some((report.node, report.told.ok()?)))

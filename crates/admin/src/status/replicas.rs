@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{ClusterView, Level};
+use atoll_client::Level;
+use atoll_client::admin::ClusterView;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::report::{ReplicaAccess, count_unusable};

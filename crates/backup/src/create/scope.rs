@@ -11,7 +11,7 @@ use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::methods::RecordsUse;
-use atoll_protocol::wire::{Catalog, Feature, KeyspaceReport};
+use atoll_protocol::wire::{Catalog, KeyspaceReport};
 
 use crate::clock::{self, CLOCK_TOLERANCE};
 use crate::cluster::Cluster;
@@ -88,14 +88,11 @@ pub(crate) async fn describe(
         let id = keyspace.definition.id;
         keyspace.database = databases.iter().copied().find(|database| database.keyspace == id);
         keyspace.settings = settings.get(&id).map(|all| all.extended()).unwrap_or_default();
-        keyspace.version_max =
-            (id.is_serial() && identity.features.has(Feature::Recovery)).then_some(0);
+        keyspace.version_max = id.is_serial().then_some(0);
     }
     let declared = cluster.location.clone().map_or(RecordsUse::Undeclared, RecordsUse::Storage);
     // Also without a rule, because a keyspace may adopt one during the backup.
-    if identity.features.has(Feature::Version7) {
-        *cluster.records_use.lock() = declared.clone();
-    }
+    *cluster.records_use.lock() = declared.clone();
     obey_residency(&declared, &mut manifest)?;
     Ok(manifest)
 }

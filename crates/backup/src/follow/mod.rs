@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::Feature;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
@@ -171,12 +170,6 @@ impl<'a> Follower<'a> {
 
     /// Chooses the chain, and reads the catalog.
     pub(crate) async fn open(&self, cluster: &Cluster) -> Result<(), Error> {
-        if !cluster.supports(Feature::Feeds).await? {
-            return Err(Error::invalid(
-                "a node runs a release without change feeds",
-                "upgrade all nodes",
-            ));
-        }
         let catalog = self.catalog(cluster).await?;
         if self.set_catalog(&catalog) {
             return Ok(());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::version::{Context, Timestamp};
-use atoll_protocol::wire::{Catalog, Failure, Feature, Invalid, PutRequest};
+use atoll_protocol::wire::{Catalog, Failure, Invalid, PutRequest};
 use futures_util::future::try_join_all;
 
 use super::source::Source;
@@ -38,12 +38,6 @@ impl Job<'_> {
         selected: &[&KeyspaceBackup],
         catalog: &Catalog,
     ) -> Result<Vec<RestoredCounts>, Error> {
-        if !self.cluster.identity().await?.features.has(Feature::Recovery) {
-            return Err(Error::invalid(
-                "a node runs a release without --only-missing",
-                "upgrade all nodes, or restore under another name with --as NAME",
-            ));
-        }
         let targets = selected.iter().map(|backup| self.live_target(backup, catalog));
         let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
         for target in &targets {

@@ -22,7 +22,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::StoredPassword;
 use atoll_protocol::wire::methods::ResidencyReport;
-use atoll_protocol::wire::{Catalog, Feature, Reply, Request};
+use atoll_protocol::wire::{Catalog, Reply, Request};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
@@ -134,8 +134,6 @@ struct Job<'a> {
     /// The cluster's time at the start. A wrong clock on this machine must not expire values.
     now: WallTime,
     limiter: RateLimiter,
-    /// Whether nodes take many puts in one message.
-    has_batches: bool,
     /// The cluster's residency rules.
     rules: Vec<ResidencyReport>,
 }
@@ -182,7 +180,6 @@ fn run<'a>(
         let catalog = cluster.catalog(None).await?;
         let limiter = RateLimiter::new(options.bytes_per_second.unwrap_or(u64::MAX));
         let job = Job {
-            has_batches: cluster.supports(Feature::Bulk).await?,
             rules: cluster.residency().await?,
             cluster,
             repository,

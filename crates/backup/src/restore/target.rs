@@ -144,7 +144,7 @@ impl Job<'_> {
         let alter = AlterKeyspace::new(target.keyspace.name.clone(), settings.clone());
         match self.cluster.call(&alter).await {
             Err(SendError::Failed(Failure::Invalid(reason))) => Ok(Some(format!(
-                "keyspace `{0}` did not get the settings {1} ({reason}); upgrade all nodes, and set them with `atoll keyspace alter {0}`",
+                "keyspace `{0}` did not get the settings {1} ({reason}); finalize the upgrade, and set them with `atoll keyspace alter {0}`",
                 target.name,
                 to_json(settings)
             ))),

@@ -87,9 +87,8 @@ impl Job<'_> {
 
     async fn write_batch(&self, target: &Target<'_>, batch: Vec<Entry>) -> Result<(), Error> {
         let bytes = self.throttle(&batch).await;
-        let (together, mut single) = batch
-            .into_iter()
-            .partition::<Vec<_>, _>(|entry| self.has_batches && entry.values.len() == 1);
+        let (together, mut single) =
+            batch.into_iter().partition::<Vec<_>, _>(|entry| entry.values.len() == 1);
         single.extend(self.put_together(target, together).await?);
         FuturesUnordered::from_iter(single.into_iter().map(|entry| self.write_key(target, entry)))
             .try_collect::<()>()
@@ -121,15 +120,9 @@ impl Job<'_> {
             items: items.collect(),
         };
         let payload = values().map(|value| &value.bytes[..]).collect::<Vec<_>>().concat();
-        let mut results = match self.cluster.send(Request::Puts(batch), payload.into()).await {
-            Ok((Reply::Puts(results), _)) => results.into_iter(),
-            Ok(_) => return Err(Error::bad_reply()),
-            // During an upgrade, the message can reach an older node.
-            Err(SendError::Failed(Failure::Invalid(Invalid::Message { .. }))) => {
-                return Ok(entries);
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let (reply, _) = self.cluster.send(Request::Puts(batch), payload.into()).await?;
+        let Reply::Puts(results) = reply else { return Err(Error::bad_reply()) };
+        let mut results = results.into_iter();
         entries.retain(|_| !matches!(results.next(), Some(Ok(_))));
         Ok(entries)
     }

@@ -12,9 +12,12 @@ use atoll_protocol::scan::{Cursor, KeyFilter};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::Right;
+use atoll_protocol::wire::methods::{
+    ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings, GetResidency,
+};
 use atoll_protocol::wire::{
-    Acknowledged, Catalog, ChangeReport, KeyspaceReport, RecordDetail, RecordItem, RecordSelection,
-    RecordsReply, Reply, Request,
+    Acknowledged, BatchRequest, BatchedPut, Call, Catalog, ChangeReport, KeyspaceReport, Method,
+    RecordDetail, RecordItem, RecordSelection, RecordsReply, Reply, Request, to_json,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -89,6 +92,27 @@ impl Fake {
         }
     }
 
+    async fn put_all(
+        &self,
+        batch: BatchRequest<BatchedPut>,
+        mut values: Bytes,
+    ) -> Result<(Reply, Bytes), SendError> {
+        let mut results = Vec::new();
+        for put in batch.items {
+            results.push(Ok(self.put(put.key, values.split_to(put.length)).await));
+        }
+        Ok((Reply::Puts(results), Bytes::new()))
+    }
+
+    async fn put(&self, key: Bytes, value: Bytes) -> Acknowledged {
+        if key == *self.stuck.lock() {
+            return std::future::pending().await;
+        }
+        assert!(self.marker.lock().is_some(), "the keyspace is open to clients");
+        self.data.lock().insert(key, value);
+        Acknowledged { context: Bytes::new(), siblings: 1, acked: 1, held: 0 }
+    }
+
     fn records(&self, selection: RecordSelection) -> (Reply, Bytes) {
         let (keys, cursor, detail, stale) = match selection {
             RecordSelection::Keys { keys, .. } => (
@@ -138,6 +162,16 @@ impl Fake {
     }
 }
 
+/// The report of a cluster without settings or rules.
+fn report(call: &Call) -> Reply {
+    Reply::Call(match call.method.as_str() {
+        GetClusterIdentity::NAME => to_json(&ClusterIdentity::default()),
+        GetKeyspaceSettings::NAME => "{}".to_owned(),
+        GetResidency::NAME => "[]".to_owned(),
+        other => panic!("{other}"),
+    })
+}
+
 impl Transport for Fake {
     fn send(
         &self,
@@ -148,21 +182,20 @@ impl Transport for Fake {
             Request::Catalog { .. } => {
                 return Box::pin(async { Ok((Reply::Catalog(self.catalog()), Bytes::new())) });
             }
-            Request::Features => {
-                return Box::pin(async { Ok((Reply::Features(Default::default()), Bytes::new())) });
+            Request::Databases => {
+                return Box::pin(async { Ok((Reply::Databases(Vec::new()), Bytes::new())) });
             }
+            Request::Call(call) => {
+                return Box::pin(async move { Ok((report(&call), Bytes::new())) });
+            }
+            Request::Puts(batch) => return Box::pin(self.put_all(batch, payload)),
             Request::Records(request) => {
                 return Box::pin(async { Ok(self.records(request.selection)) });
             }
-            Request::Put(put) if put.key == *self.stuck.lock() => {
-                return Box::pin(std::future::pending());
-            }
             Request::Put(put) => {
-                assert!(self.marker.lock().is_some(), "the keyspace is open to clients");
-                self.data.lock().insert(put.key, payload);
-                let acknowledged =
-                    Acknowledged { context: Bytes::new(), siblings: 1, acked: 1, held: 0 };
-                return Box::pin(async { Ok((Reply::Put(acknowledged), Bytes::new())) });
+                return Box::pin(async {
+                    Ok((Reply::Put(self.put(put.key, payload).await), Bytes::new()))
+                });
             }
             Request::Change(Change::Restore(RestoreStep::Begin { marker, .. })) => {
                 self.data.lock().append(&mut self.racing.lock());

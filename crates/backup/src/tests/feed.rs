@@ -8,9 +8,7 @@ use atoll_protocol::ids::{Incarnation, Name};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::record::ValueType;
 use atoll_protocol::version::{Dot, Timestamp};
-use atoll_protocol::wire::{
-    CellMeta, Feature, Features, KeyspaceReport, RecordsReply, Reply, Request,
-};
+use atoll_protocol::wire::{CellMeta, KeyspaceReport, RecordsReply, Reply, Request};
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -93,9 +91,6 @@ impl Transport for WithFeed {
         payload: Bytes,
     ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
         match request {
-            Request::Features => Box::pin(async {
-                Ok((Reply::Features(Features::default().with(Feature::Feeds)), Bytes::new()))
-            }),
             Request::Catalog { .. } => {
                 let report =
                     |definition| KeyspaceReport { definition, grants: None, dropped_until: None };

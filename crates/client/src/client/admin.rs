@@ -10,15 +10,13 @@ use std::time::Duration;
 use atoll_protocol::codec;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace as KeyspaceDefinition;
-use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, PasswordHash, Topology};
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     ActivityReport, ClusterView, ConditionsReport, Explanation, FaultCommand, HintsCommand,
-    HintsReport, Invalid, KeyspaceReport, KeyspaceRequest, ListenersReport, NodeReport,
-    RepairCommand, RepairReport, Reply, Request, Revocations, ScalingStatus, StorageReport,
-    TombstonesReport,
+    HintsReport, Invalid, KeyspaceReport, ListenersReport, NodeReport, RepairCommand, RepairReport,
+    Reply, Request, Revocations, ScalingStatus, StorageReport, TombstonesReport,
 };
 use bytes::Bytes;
 
@@ -27,50 +25,15 @@ use crate::dispatch::{Aim, Job};
 use crate::error::{Error, Operation};
 
 impl Client {
-    /// Creates a keyspace and returns the number of nodes that already have its definition.
-    /// Requires an admin certificate.
+    /// Creates a keyspace of any kind, and returns the number of nodes that already have its
+    /// definition. Requires an admin certificate.
     ///
     /// # Errors
     /// - [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.
-    /// - [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the name is taken or the definition
-    ///   is incompatible with the topology.
-    pub async fn create_keyspace(&self, request: KeyspaceRequest) -> Result<u16, Error> {
-        self.create(Request::CreateKeyspace(request)).await
-    }
-
-    /// Creates a keyspace with grouped keys. Keys that share the prefix selected by `grouping` are
-    /// stored together, in key order. All nodes must support grouped keyspaces.
-    ///
-    /// # Errors
-    /// See [`create_keyspace`](Self::create_keyspace).
-    pub async fn create_grouped_keyspace(
-        &self,
-        request: KeyspaceRequest,
-        grouping: Grouping,
-    ) -> Result<u16, Error> {
-        self.create(Request::CreateGroupedKeyspace(request, grouping)).await
-    }
-
-    /// Creates a serial keyspace, ignoring the conflict mode in `request`. All nodes must support
-    /// serial keyspaces.
-    ///
-    /// # Errors
-    /// See [`create_keyspace`](Self::create_keyspace).
-    pub async fn create_serial_keyspace(
-        &self,
-        request: KeyspaceRequest,
-        grouping: Grouping,
-    ) -> Result<u16, Error> {
-        self.create(Request::CreateSerialKeyspace(request, grouping)).await
-    }
-
-    pub(super) async fn create(&self, request: Request) -> Result<u16, Error> {
-        let job = self.control(request, Operation::Write);
-        let answer = self.dispatcher.run(&job).await?;
-        let known_by = match answer.reply {
-            Reply::KeyspaceCreated { known_by } => known_by,
-            _ => answer.result_of::<CreateKeyspace>()?.known_by,
-        };
+    /// - [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the name is taken, the definition is
+    ///   incompatible with the topology, or a setting needs a later cluster version.
+    pub async fn create_keyspace(&self, params: impl Into<CreateKeyspace>) -> Result<u16, Error> {
+        let known_by = self.call(&params.into()).await?.known_by;
         // The keyspace exists even if this refresh fails; its first request refreshes again.
         if let Err(error) = self.dispatcher.refresh().await {
             tracing::debug!(%error, "cannot fetch the new keyspace");
@@ -88,23 +51,13 @@ impl Client {
 
     /// Lists the keyspaces visible to this client, with their grants.
     ///
-    /// Admins also see dropped keyspaces that can still be restored. Nodes that predate grants
-    /// return only the definitions.
+    /// Admins also see dropped keyspaces that can still be restored.
     ///
     /// # Errors
     /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn keyspace_reports(&self) -> Result<Vec<KeyspaceReport>, Error> {
         let job = self.control(Request::Keyspaces, Operation::Read);
-        let answer = match self.dispatcher.run(&job).await {
-            Err(error) if error.is_not_understood() => {
-                let report = |keyspace: Arc<KeyspaceDefinition>| {
-                    let definition = KeyspaceDefinition::clone(&keyspace);
-                    KeyspaceReport { definition, grants: None, dropped_until: None }
-                };
-                return Ok(self.keyspaces().await?.into_iter().map(report).collect());
-            }
-            answer => answer?,
-        };
+        let answer = self.dispatcher.run(&job).await?;
         match answer.reply {
             Reply::Keyspaces(reports) => Ok(reports),
             _ => Err(answer.unexpected()),
@@ -166,8 +119,7 @@ impl Client {
     /// decisions. Datacenters without such a node are omitted.
     ///
     /// # Errors
-    /// Fails if no node can be reached, or the request is rejected or times out. Returns
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates autoscaling.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn scaling(&self) -> Result<Vec<ScalingStatus>, Error> {
         let answer = self.dispatcher.run(&self.control(Request::Scaling, Operation::Read)).await?;
         match answer.reply {
@@ -179,11 +131,9 @@ impl Client {
     /// Returns the full topology, including removed nodes and nodes that hold no data.
     ///
     /// # Errors
-    /// Fails if no node can be reached, or the request is rejected or times out. Returns
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates topology
-    /// changes.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn topology(&self) -> Result<Topology, Error> {
-        self.topology_after(Vec::new(), Request::Topology, Operation::Read).await
+        self.topology_of(self.topology_job()).await
     }
 
     /// Applies `edits` atomically and returns the resulting topology.
@@ -196,8 +146,8 @@ impl Client {
     /// - [`ErrorKind::Unknown`](crate::ErrorKind::Unknown) if too few voters responded. The edits
     ///   may still be applied.
     pub async fn change_topology(&self, edits: Vec<TopologyEdit>) -> Result<Topology, Error> {
-        let older = Request::ChangeTopology(edits.clone());
-        self.topology_after(edits, older, Operation::Write).await
+        self.topology_of(self.control(Request::EditTopologyWithScaling(edits), Operation::Write))
+            .await
     }
 
     /// Replaces the `lost` topology voters with other nodes, without contacting the lost ones.
@@ -216,24 +166,12 @@ impl Client {
         Ok(whole.filter(|whole| whole.epoch() >= nodes.epoch()).unwrap_or(nodes))
     }
 
-    /// Applies `edits` and returns the topology. Falls back to `older` on older nodes.
-    async fn topology_after(
-        &self,
-        edits: Vec<TopologyEdit>,
-        older: Request,
-        operation: Operation,
-    ) -> Result<Topology, Error> {
-        let newest = Request::EditTopologyWithScaling(edits.clone());
-        for request in [newest, Request::EditTopology(edits)] {
-            match self.topology_of(self.control(request, operation)).await {
-                Err(error) if error.is_not_understood() => {}
-                topology => return topology,
-            }
-        }
-        self.topology_of(self.control(older, operation)).await
+    /// Reads the topology, as the result of no edits.
+    pub(super) fn topology_job(&self) -> Job {
+        self.control(Request::EditTopologyWithScaling(Vec::new()), Operation::Read)
     }
 
-    async fn topology_of(&self, job: Job) -> Result<Topology, Error> {
+    pub(super) async fn topology_of(&self, job: Job) -> Result<Topology, Error> {
         let (answer, last) = self.dispatcher.run_for_topology(job).await?;
         match answer.reply {
             Reply::Topology => last.topology_in(&answer).await,
@@ -310,12 +248,10 @@ impl Client {
         }
     }
 
-    /// Returns each node's health conditions. If a node is too old to report them, its entry gives
-    /// that reason.
+    /// Returns each node's health conditions.
     ///
     /// # Errors
-    /// Fails if no node can be reached, or the request is rejected or times out. Returns
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates this request.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn conditions(&self) -> Result<Vec<ConditionsReport>, Error> {
         let job = self.control(Request::Conditions, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -325,12 +261,10 @@ impl Client {
         }
     }
 
-    /// Returns each node's background activity and counters. If a node is too old to report them,
-    /// its entry gives that reason.
+    /// Returns each node's background activity and counters.
     ///
     /// # Errors
-    /// Fails if no node can be reached, or the request is rejected or times out. Returns
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates this request.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn activity(&self) -> Result<Vec<ActivityReport>, Error> {
         let job = self.control(Request::Activity, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -343,8 +277,7 @@ impl Client {
     /// Returns each node's listeners other than QUIC, such as its admin port.
     ///
     /// # Errors
-    /// Fails if no node can be reached, or the request is rejected or times out. Returns
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates this request.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn listeners(&self) -> Result<Vec<ListenersReport>, Error> {
         let job = self.control(Request::Listeners, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -362,8 +295,7 @@ impl Client {
     /// # Errors
     /// Fails if no node can be reached, or the request is rejected or times out. Returns
     /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without the required certificate, and
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if `lists` is invalid or the coordinator
-    /// predates revocation.
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if `lists` is invalid.
     pub async fn revoke(&self, lists: String) -> Result<Revocations, Error> {
         let job = self.control(Request::Revocations { lists }, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -385,8 +317,7 @@ impl Client {
         Ok(self.explain_with_metadata(keyspace, key).await?.0)
     }
 
-    /// Like [`explain`](Self::explain), and also returns the bytes of metadata of each version in a merged keyspace. Nodes of
-    /// earlier releases report none.
+    /// Like [`explain`](Self::explain), and also returns the bytes of metadata of each version in a merged keyspace.
     ///
     /// # Errors
     /// Fails if no node can be reached, or the request is rejected or times out.

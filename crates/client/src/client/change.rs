@@ -1,6 +1,6 @@
 //! Administrative commands that a node validates and applies atomically.
 
-use atoll_protocol::change::{Change, check_epoch};
+use atoll_protocol::change::Change;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::topology::{PasswordEdit, PasswordReport, Topology};
 use atoll_protocol::wire::{ChangeReport, DatabaseReport, Reply, Request};
@@ -22,15 +22,13 @@ impl Client {
     ///
     /// # Errors
     /// Returns [`Error::Rejected`] with the reason if the change is rejected.
-    /// [`Error::is_not_understood`] is true if the node runs release `4bece52` or older.
     pub async fn change(&self, change: Change) -> Result<(ChangeReport, Topology), Error> {
         self.send_change(change, None).await
     }
 
     /// Applies `change` only if the topology is still at `epoch`, for which it was planned.
     ///
-    /// The check and the change are atomic. A node of release 0.1.0 cannot do that; with one, the client checks the epoch just before
-    /// it sends the change. To poll a removal afterwards, use [`change`](Self::change).
+    /// The check and the change are atomic. To poll a removal afterwards, use [`change`](Self::change).
     ///
     /// # Errors
     /// [`Error::Rejected`] with [`StalePlan`](crate::admin::RejectionReason::StalePlan) at any other epoch, and the errors of
@@ -40,12 +38,7 @@ impl Client {
         epoch: Epoch,
         change: Change,
     ) -> Result<(ChangeReport, Topology), Error> {
-        match self.send_change(change.clone(), Some(epoch)).await {
-            Err(error) if error.is_not_understood() => {}
-            result => return result,
-        }
-        check_epoch(Some(epoch), &self.topology().await?).map_err(Error::Rejected)?;
-        self.change(change).await
+        self.send_change(change, Some(epoch)).await
     }
 
     async fn send_change(
@@ -94,15 +87,8 @@ impl Client {
     /// # Errors
     /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn databases(&self) -> Result<Vec<DatabaseReport>, Error> {
-        let answer = match self
-            .dispatcher
-            .run(&Job::control(Request::Databases, Operation::Read, &self.profile))
-            .await
-        {
-            // A cluster with an older node has none.
-            Err(error) if error.is_not_understood() => return Ok(Vec::new()),
-            answer => answer?,
-        };
+        let job = Job::control(Request::Databases, Operation::Read, &self.profile);
+        let answer = self.dispatcher.run(&job).await?;
         match answer.reply {
             Reply::Databases(reports) => Ok(reports),
             _ => Err(answer.unexpected()),

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use atoll_protocol::feed::{FeedPage, ReadFeed};
 use atoll_protocol::ids::{KeyspaceId, Name};
-use atoll_protocol::topology::KeyspaceSettings;
+use atoll_protocol::topology::{KeyspaceSettings, Topology};
 use atoll_protocol::wire::methods::{
-    AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings, GetKeyspaceSizes,
-    KeyspaceSize,
+    AlterKeyspace, Build, GetBuild, GetKeyspaceSettings, GetKeyspaceSizes, KeyspaceSize,
 };
 use atoll_protocol::wire::{Call, ChangeReport, Effect, Method, Request};
 
@@ -36,6 +35,22 @@ impl Client {
         self.dispatcher.run(&job).await?.result_of::<M>()
     }
 
+    /// Like [`call`](Self::call), and then reads the topology from the same node, since others may not have the change yet. Not a
+    /// stable interface.
+    ///
+    /// # Errors
+    /// The outer error is that of the call, and the inner one that of the read.
+    #[doc(hidden)]
+    pub async fn call_with_topology<M: Method>(
+        &self,
+        params: &M,
+    ) -> Result<(M::Reply, Result<Topology, Error>), Error> {
+        let answer = self.dispatcher.run(&self.call_job(params)).await?;
+        let reply = answer.result_of::<M>()?;
+        let job = Job { aim: Aim::Node(answer.node), ..self.topology_job() };
+        Ok((reply, self.topology_of(job).await))
+    }
+
     /// Reads one page of a change feed in its wire form. Not a stable interface.
     ///
     /// # Errors
@@ -51,28 +66,13 @@ impl Client {
         Job::control(Request::Call(Call::new(params)), operation, &self.profile)
     }
 
-    /// Returns the version and commit of each node, by name.
-    ///
-    /// Nodes that are down or run release 0.1.0 are omitted. The map is empty if the coordinator runs that release.
-    /// [`status`](Self::status) reports the version of any release.
+    /// Returns the version and commit of each node, by name. Nodes that are down are omitted.
     ///
     /// # Errors
     /// Those of any read.
     pub async fn builds(&self) -> Result<BTreeMap<Name, Build>, Error> {
-        let replies = match self.call(&GetBuild::default()).await {
-            Err(error) if error.is_not_understood() => Vec::new(),
-            replies => replies?,
-        };
+        let replies = self.call(&GetBuild::default()).await?;
         Ok(replies.into_iter().filter_map(|reply| Some((reply.node, reply.result.ok()?))).collect())
-    }
-
-    /// Creates a keyspace of any kind with any settings, and returns the number of nodes that already know it. Needs an admin
-    /// certificate.
-    ///
-    /// # Errors
-    /// As [`create_keyspace`](Self::create_keyspace). A setting that some node does not support is invalid.
-    pub async fn create_keyspace_with(&self, params: &CreateKeyspace) -> Result<u16, Error> {
-        self.create(params.to_released().unwrap_or_else(|| Request::Call(Call::new(params)))).await
     }
 
     /// Atomically changes the settings and replication factors of a keyspace. It is safe to retry, and does not wait for data to move.
@@ -80,24 +80,18 @@ impl Client {
     /// Needs an admin certificate; for settings alone, a grant to administer the keyspace is enough.
     ///
     /// # Errors
-    /// As [`change`](Self::change). A setting that some node does not support is invalid.
+    /// As [`change`](Self::change). A setting that needs a later cluster version is invalid.
     pub async fn alter_keyspace(&self, params: &AlterKeyspace) -> Result<ChangeReport, Error> {
-        match params.to_released() {
-            Some(change) => Ok(self.change(change).await?.0),
-            None => self.call(params).await,
-        }
+        self.call(params).await
     }
 
     /// Returns the estimated sizes of the keyspaces that this client may use, by keyspace ID. A keyspace is missing until it has
-    /// been measured, and older nodes report none.
+    /// been measured.
     ///
     /// # Errors
     /// Those of any read.
     pub async fn keyspace_sizes(&self) -> Result<BTreeMap<KeyspaceId, KeyspaceSize>, Error> {
-        match self.call(&GetKeyspaceSizes::default()).await {
-            Err(error) if error.is_not_understood() => Ok(BTreeMap::new()),
-            sizes => sizes,
-        }
+        self.call(&GetKeyspaceSizes::default()).await
     }
 
     /// Returns the settings of the keyspaces that this client may use, by keyspace ID. A field that is `None` has its default.
@@ -105,16 +99,6 @@ impl Client {
     /// # Errors
     /// Those of any read.
     pub async fn keyspace_settings(&self) -> Result<BTreeMap<KeyspaceId, KeyspaceSettings>, Error> {
-        match self.call(&GetKeyspaceSettings::default()).await {
-            // In a cluster with an older node, the definitions have all settings.
-            Err(error) if error.is_not_understood() => {}
-            settings => return settings,
-        }
-        let view = self.cluster().await?;
-        Ok(view
-            .keyspaces
-            .iter()
-            .map(|keyspace| (keyspace.id, keyspace.settings(&view.topology)))
-            .collect())
+        self.call(&GetKeyspaceSettings::default()).await
     }
 }

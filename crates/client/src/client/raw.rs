@@ -72,14 +72,10 @@ impl Client {
                     redis.level.unwrap_or(Level::Quorum),
                 ),
             ),
-            Request::Catalog { .. } | Request::Databases | Request::Features => {
-                (Operation::Read, Aim::Anyone)
-            }
+            Request::Catalog { .. } | Request::Databases => (Operation::Read, Aim::Anyone),
             _ => (Operation::Write, Aim::Anyone),
         };
         let mut extensions = Extensions::NONE;
-        extensions.accepts_extensions =
-            matches!(request, Request::Records(_) | Request::Typed(TypedRead::Records(_)));
         extensions.is_bulk = matches!(aim, Aim::Key { .. });
         let limits =
             Limits { attempt_timeout: timeout / 2, ..Limits::begin(&self.profile, timeout) };

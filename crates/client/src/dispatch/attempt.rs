@@ -11,9 +11,7 @@ use atoll_protocol::dispatch::budget_for;
 use atoll_protocol::feed::CancelFeed;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{
-    self, Call, Envelope, Extended, Failure, Feature, Features, Kind, Reply, Request,
-};
+use atoll_protocol::wire::{self, Call, Envelope, Extended, Failure, Kind, Reply, Request};
 use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
@@ -81,13 +79,6 @@ pub(super) fn send<'a>(
     timeout: Duration,
     shed: Option<NonZeroU32>,
 ) -> Result<Sent<'a>, Box<Unanswered>> {
-    let features: Features = link.features();
-    if (job.needs_extensions() && !features.has(Feature::Extensions))
-        || (!features.has(Feature::Version6) && job.needs_version_6())
-    {
-        let failure = Failure::unsupported("the node's release does not support this request");
-        return Err(Unanswered::Failed { failure, is_impaired: false }.into());
-    }
     let long_poll: Option<SemaphorePermit<'a>> = job
         .limits
         .is_long_poll
@@ -96,7 +87,7 @@ pub(super) fn send<'a>(
         .map_err(Unanswered::NotSent)?;
     let envelope = Envelope { request: 0, epoch, budget: Some(budget_for(timeout, link.rtt())) };
     let frame: Frame = job
-        .to_frame(features, envelope, shed)
+        .to_frame(envelope, shed)
         .map_err(|error| Unanswered::Hopeless(Error::message(&error)))?;
     Ok(Sent { ticket: link.send(frame).map_err(Unanswered::NotSent)?, link, long_poll })
 }
@@ -145,9 +136,7 @@ pub(super) fn read(link: &Link, job: &Job, frame: Frame) -> Result<Answer, Box<U
 fn cancel(link: &Link, request: u64) {
     let cancel = Request::Call(Call::new(&CancelFeed::new(request)));
     let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
-    if link.features().has(Feature::FeedHistory)
-        && let Ok(frame) = wire::to_frame(&cancel, Bytes::new(), envelope)
-    {
+    if let Ok(frame) = wire::to_frame(&cancel, Bytes::new(), envelope) {
         drop(link.send(frame));
     }
 }

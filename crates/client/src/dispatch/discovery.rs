@@ -5,6 +5,7 @@ use std::sync::Arc;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{ClusterClaim, ClusterView, Reply, Request};
+use futures_util::future::join;
 use tokio::time::timeout;
 
 use super::attempt::{self, Unanswered};
@@ -27,7 +28,11 @@ impl Discovery {
     /// Asks the node of `link`.
     pub(super) async fn fetch(link: Arc<Link>) -> Result<Self, Error> {
         let job = Job::control(Request::Cluster, Operation::Read, &Profile::new());
-        let answer = attempt::once(&link, &job, Epoch(0), job.limits.deadline).await;
+        let answer = attempt::once(&link, &job, Epoch(0), job.limits.deadline);
+        let (answer, greeting) = join(answer, claim_of(&link, Epoch(0))).await;
+        if let Err(error @ Error::OlderRelease { .. }) = greeting {
+            return Err(error);
+        }
         let node = link.node();
         let view = view_in(answer.map_err(|unanswered| match unanswered {
             Unanswered::Hopeless(error) => error,

@@ -1,12 +1,16 @@
 //! A job: one request with its routing target and limits.
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::time::{Duration, Instant};
 
+use atoll_protocol::codec::CodecError;
 use atoll_protocol::dispatch::{Access, Reach};
+use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Extensions, Method, Reply, Request, from_json};
+use atoll_protocol::wire::{
+    Envelope, Extended, Extensions, Method, Reply, Request, from_json, large,
+};
 use bytes::Bytes;
 
 use crate::cluster::Key;
@@ -123,6 +127,20 @@ impl Job {
             Operation::Read => Access::Read,
             Operation::Write => Access::Write,
         }
+    }
+
+    /// Encodes one attempt. `shed` counts the refusals to report to the node.
+    pub(super) fn to_frame(
+        &self,
+        envelope: Envelope,
+        shed: Option<NonZeroU32>,
+    ) -> Result<Frame, CodecError> {
+        let mut request = Extended::<&Request>::from(&self.request);
+        request.extensions = self.extensions.clone();
+        request.extensions.accepts_extensions = true;
+        request.extensions.accepts_large_reply = large::may_overflow(&self.request);
+        request.extensions.shed = shed;
+        request.to_frame(self.payload.clone(), envelope)
     }
 
     /// An operator's request without a payload.

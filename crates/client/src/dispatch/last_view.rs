@@ -50,7 +50,7 @@ impl LastView {
             .map_err(|error| answer.malformed(&error.to_string()))
     }
 
-    /// The view in the answer to a `Cluster` request. Older nodes send all of it.
+    /// The view in the answer to a `Cluster` request. A node may also send all of it.
     pub(super) async fn view_in(self: &Arc<Self>, answer: Answer) -> Result<ClusterView, Error> {
         if !matches!(answer.reply, Reply::Topology) {
             return view_in(answer);

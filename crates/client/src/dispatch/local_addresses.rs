@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::methods::GetNetwork;
-use atoll_protocol::wire::{Call, Feature, Request};
+use atoll_protocol::wire::{Call, Request};
 
 use super::attempt;
 use super::{Dispatcher, Job};
@@ -37,7 +37,7 @@ impl Dispatcher {
         let usable = |node| snapshot.peer(node)?.usable_link(runtime::now());
         let Some(link) = seed.or_else(|| topology.node_indices().find_map(usable)) else { return };
         let verdict = tokio::time::timeout(ROUND_TRIP_MAX, link.verify(snapshot.claim())).await;
-        if !matches!(verdict, Ok(Ok(Ok(())))) || !link.features().has(Feature::Wan) {
+        if !matches!(verdict, Ok(Ok(Ok(())))) {
             return;
         }
         let request = Request::Call(Call::new(&GetNetwork::default()));

@@ -47,7 +47,6 @@ mod seeds;
 mod dials;
 mod discovery;
 mod attempt;
-mod encode;
 mod job;
 
 pub(crate) use connect::Deps;

@@ -60,7 +60,9 @@ impl Dispatcher {
     /// Fetches a view of the cluster and publishes it.
     pub(crate) async fn refresh(&self) -> Result<ClusterView, Error> {
         match self.refresh_from_snapshot().await {
-            Err(Error::Unreachable { .. }) => Box::pin(self.rediscover()).await,
+            Err(Error::Unreachable { .. } | Error::OlderRelease { .. }) => {
+                Box::pin(self.rediscover()).await
+            }
             refreshed => refreshed,
         }
     }

@@ -73,14 +73,18 @@ pub(super) async fn discover(
     links.retain(|link| !Arc::ptr_eq(link, &asked));
     let mut fetches: FuturesUnordered<_> =
         links.iter().take(ANSWERS_MAX).cloned().map(Discovery::fetch).collect();
+    // A seed that is too old must not shorten the wait for one that can serve.
+    if answers.is_empty() {
+        answers.extend(next_answer(&mut dials, &mut fetches, Discovery::fetch, ANSWERS_MAX).await);
+    }
     let ask_others = async {
         while !answers.last().is_some_and(|answer| is_authoritative(answer, seeds)) {
-            let has_room = answers.len() + fetches.len() < ANSWERS_MAX;
-            tokio::select! {
-                Some(dialed) = dials.next(), if has_room => fetches.extend(dialed.map(Discovery::fetch)),
-                Some(fetched) = fetches.next() => answers.extend(fetched),
-                else => break,
-            }
+            let room = ANSWERS_MAX.saturating_sub(answers.len());
+            let Some(answer) = next_answer(&mut dials, &mut fetches, Discovery::fetch, room).await
+            else {
+                break;
+            };
+            answers.push(answer);
         }
     };
     // A seed that is down must not prevent the connection.
@@ -107,6 +111,22 @@ pub(super) async fn discover(
     links.extend(members.map(|member| Arc::clone(&member.link)));
     links.sort_by_cached_key(|link| link.rtt());
     Ok((chosen.clone(), links))
+}
+
+/// The next view of a seed, from at most `room` fetches at once; `None` once all seeds have answered or failed.
+async fn next_answer<F: Future<Output = Result<Discovery, Error>>>(
+    dials: &mut Dials<impl Future<Output = Result<Arc<Link>, Error>>>,
+    fetches: &mut FuturesUnordered<F>,
+    fetch: fn(Arc<Link>) -> F,
+    room: usize,
+) -> Option<Discovery> {
+    loop {
+        tokio::select! {
+            Some(dialed) = dials.next(), if fetches.len() < room => fetches.extend(dialed.map(fetch)),
+            Some(fetched) = fetches.next() => if fetched.is_ok() { return fetched.ok() },
+            else => return None,
+        }
+    }
 }
 
 /// Whether the node is connected to a cluster that knows all `seeds`. A second cluster knows only its founders, and a node that

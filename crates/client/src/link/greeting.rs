@@ -1,15 +1,17 @@
 //! The first exchange on a link, in which the node reports its features and its cluster.
 //!
 //! Requests are routed over a link only after [`Link::verify`] has accepted that cluster. It costs one round trip per connection.
+//! A node that lacks cluster version 7 is refused here, so no request depends on what a node supports.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{
-    self, ClusterClaim, ClusterMismatch, Envelope, Failure, Features, Kind, Reply, Request,
+    self, ClusterClaim, ClusterMismatch, Envelope, Failure, Kind, Reply, Request,
 };
 use bytes::Bytes;
 use tokio::sync::SetOnce;
@@ -25,7 +27,6 @@ pub(super) const REQUEST_ID: u64 = u64::MAX;
 pub(super) struct Greeting {
     /// Set when the link's first request has succeeded or failed.
     finished: SetOnce<()>,
-    features: OnceLock<Features>,
     claim: ArcSwapOption<ClusterClaim>,
     /// The [`key_of`] the cluster that `claim` was verified against; 0 if there is none.
     verified: AtomicU64,
@@ -40,38 +41,35 @@ impl Greeting {
         let _ = self.finished.set(());
     }
 
-    fn record(&self, reply: &Frame) -> Result<Arc<ClusterClaim>, String> {
+    /// Returns `None` if the node's release is too old.
+    fn record(&self, reply: &Frame) -> Result<Option<Arc<ClusterClaim>>, String> {
         if Kind::from_byte(reply.kind) != Some(Kind::Reply) {
             return Err(format!("it replied with frame kind {}", reply.kind));
         }
         let features = match wire::from_frame(reply).map_err(|error| error.to_string())? {
-            Reply::Features(features) => features,
+            Reply::Features(features) if features.includes(ClusterVersion::V7.features()) => {
+                features
+            }
             // The first release does not know the request.
-            Reply::Failed(Failure::Invalid(_)) => Features::NONE,
+            Reply::Features(_) | Reply::Failed(Failure::Invalid(_)) => return Ok(None),
             Reply::Failed(failure) => return Err(failure.to_string()),
             _ => return Err("it did not report its features".to_owned()),
         };
         let claim = ClusterClaim::decode(&reply.payload, reply.epoch, features);
         let claim = Arc::new(claim.map_err(|error| error.to_string())?);
-        let _ = self.features.set(features);
         self.claim.store(Some(Arc::clone(&claim)));
         self.verified.store(0, Ordering::Release);
-        Ok(claim)
+        Ok(Some(claim))
     }
 }
 
 impl Link {
-    /// The node's features; none until it has reported them.
-    pub(crate) fn features(&self) -> Features {
-        self.shared.greeting.features.get().copied().unwrap_or(Features::NONE)
-    }
-
     /// Whether [`verify`](Self::verify) has succeeded for `cluster`.
     pub(crate) fn is_verified(&self, cluster: &ClusterClaim) -> bool {
         self.shared.greeting.verified.load(Ordering::Acquire) == key_of(cluster)
     }
 
-    /// Checks that the node belongs to `cluster`. The outer error means that it did not say. The caller sets the timeout.
+    /// Checks that the node belongs to `cluster`. The outer error means that it did not say, or is too old. The caller sets the timeout.
     pub(crate) async fn verify(
         &self,
         cluster: &ClusterClaim,
@@ -100,7 +98,8 @@ impl Link {
         let failed = |reason: String| Error::unreachable(self.node.as_str(), &reason);
         let reply = self.send(request()).map_err(failed)?.reply().await;
         let reply = reply.ok_or_else(|| failed(self.end_reason()))?;
-        self.shared.greeting.record(&reply).map_err(failed)
+        let claim = self.shared.greeting.record(&reply).map_err(failed)?;
+        claim.ok_or_else(|| Error::OlderRelease { node: self.node.clone() })
     }
 }
 

@@ -5,9 +5,7 @@ use std::time::{Duration, Instant};
 use atoll_protocol::dispatch::{Condition, NodeHealth, Silence};
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{
-    self, Envelope, Extended, Extensions, Failure, Feature, Reply, Request,
-};
+use atoll_protocol::wire::{self, Envelope, Extended, Extensions, Failure, Reply, Request};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 
@@ -53,10 +51,10 @@ impl Link {
         self.health().on_timeout(self.age(runtime::now()));
     }
 
-    /// Whether the node replies within `timeout`, and is not impaired. An older node's rejection of the probe counts as a reply.
+    /// Whether the node replies within `timeout`, and is not impaired.
     pub(crate) async fn probe(&self, timeout: Duration) -> bool {
         let mut request = Extended::<&Request>::from(&Request::Features);
-        request.extensions.accepts_extensions = self.features().has(Feature::Extensions);
+        request.extensions.accepts_extensions = true;
         let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
         let frame = request.to_frame(Bytes::new(), envelope).expect("the message has ten bytes");
         let Ok(Some(reply)) = tokio::time::timeout(timeout, self.call(frame)).await else {

@@ -84,7 +84,7 @@ impl Peer {
         }
     }
 
-    /// Drops `link`, whose node is not part of the cluster, and treats that as a failed dial.
+    /// Drops `link`, whose node is too old or not part of the cluster, and treats that as a failed dial.
     pub(crate) fn reject(&self, link: &Arc<Link>, error: Error) {
         let mut slot = self.slot.lock();
         if slot.link().is_some_and(|current| Arc::ptr_eq(&current, link)) {

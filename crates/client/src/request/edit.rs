@@ -11,7 +11,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::topology::Right;
 use atoll_protocol::types::{self, EditAction, FieldEdit, KeyEdit};
-use atoll_protocol::wire::{Feature, RedisRequest, Reply, Request};
+use atoll_protocol::wire::{RedisRequest, Reply, Request};
 use atoll_protocol::{codec, redis};
 use bytes::Bytes;
 
@@ -278,13 +278,6 @@ async fn edit_fields(edit: Edit<()>) -> Result<Edited, Error> {
     let limits = target.begin();
     let additions = fields.iter().filter(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
     let added: Vec<Bytes> = additions.map(|(field, _)| field.clone()).collect();
-    // An older node ignores the session of an edit. Read repair brings it the writes that the edit must replace.
-    if added.len() < fields.len()
-        && target.session_of_edit(&target.name()?)?.is_some()
-        && !target.keyspace.dispatcher.snapshot().claim().required.has(Feature::Version6)
-    {
-        Box::pin(target.get_typed(limits)).await?;
-    }
     let action: EditAction = match renewal {
         Some(renewal) => EditAction::RenewingFields(value_type, fields, renewal),
         None => EditAction::Fields(value_type, fields),

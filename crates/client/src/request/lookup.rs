@@ -5,7 +5,7 @@
 use atoll_protocol::codec;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::types::{Part, RankOrder, number};
-use atoll_protocol::wire::{Failure, GetRequest, Reply, Request, TypedRead};
+use atoll_protocol::wire::{GetRequest, Reply, Request, TypedRead};
 use bytes::Bytes;
 
 use super::{Keyspace, Limits, RequestFuture, Target};
@@ -136,12 +136,7 @@ impl<T: 'static> IntoFuture for Lookup<T> {
         let Self { target, part, convert } = self;
         Box::pin(async move {
             let limits: Limits = target.begin();
-            let texts: Vec<Bytes> = match target.select_on_node(&part, limits).await {
-                Err(error) if error.is_not_understood() => {
-                    Box::pin(target.select_locally(&part, limits)).await?
-                }
-                texts => texts?,
-            };
+            let texts: Vec<Bytes> = target.select(&part, limits).await?;
             Ok(convert(PartValue::parse(&part, &texts).unwrap_or(PartValue::Missing)))
         })
     }
@@ -168,7 +163,7 @@ impl PartValue {
 }
 
 impl Target {
-    async fn select_on_node(&self, part: &Part, limits: Limits) -> Result<Vec<Bytes>, Error> {
+    async fn select(&self, part: &Part, limits: Limits) -> Result<Vec<Bytes>, Error> {
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
         let at_least: Option<Bytes> = self.at_least(&keyspace)?;
         let request = Request::Typed(TypedRead::Get(GetRequest { keyspace, key, level, at_least }));
@@ -188,16 +183,6 @@ impl Target {
             Some(Some(Collection::List(texts))) => Ok(texts),
             Some(_) => Err(answer.malformed("the result of a lookup is not a list")),
         }
-    }
-
-    /// Reads the whole value, for a node of an older release.
-    async fn select_locally(&self, part: &Part, limits: Limits) -> Result<Vec<Bytes>, Error> {
-        let found: Versions = self.get_typed(limits).await?;
-        let Some(value) = found.values().first() else { return Ok(Vec::new()) };
-        part.select(value.value_type(), value.bytes().clone()).map_err(|failure| match failure {
-            Failure::Invalid(invalid) => Error::Invalid(invalid),
-            other => Error::message(&other),
-        })
     }
 }
 

@@ -346,11 +346,7 @@ impl Target {
 
     /// A get of values with their types.
     async fn get_typed(&self, limits: Limits) -> Result<Versions, Error> {
-        match self.find(self.level, limits, |get| Request::Typed(TypedRead::Get(get))).await {
-            // A cluster with an older node has no types.
-            Err(error) if error.is_not_understood() => self.get(self.level, limits).await,
-            found => found,
-        }
+        self.find(self.level, limits, |get| Request::Typed(TypedRead::Get(get))).await
     }
 
     /// A get for the context of a write, whatever type the key has.

@@ -81,9 +81,6 @@ impl Put {
 
     /// Sets an absolute expiry time, evaluated against the nodes' clocks. Takes precedence over
     /// [`ttl`](Self::ttl).
-    ///
-    /// The put fails with [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if any node predates
-    /// this option.
     pub fn expires_at(mut self, at: SystemTime) -> Self {
         let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
         self.write.body = PutBody::ValueUntil(WallTime::default().after(since_epoch));

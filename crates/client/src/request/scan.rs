@@ -211,7 +211,7 @@ impl Scan {
     ///
     /// # Errors
     /// The same as for [`Get`](crate::Get), and [`ErrorKind::Invalid`](crate::ErrorKind::Invalid)
-    /// if the node predates scans, or the requirements of [`reverse`](Self::reverse) are not met.
+    /// if the requirements of [`reverse`](Self::reverse) are not met.
     pub async fn page(&self) -> Result<Page, Error> {
         let keyspace = self.keyspace.name.clone().map_err(|error| Error::message(&error))?;
         let profile = &self.keyspace.profile;
@@ -226,9 +226,9 @@ impl Scan {
             pace: self.pace,
         };
         let request = if self.has_types {
-            Request::Typed(TypedRead::Scan(scan.clone()))
+            Request::Typed(TypedRead::Scan(scan))
         } else {
-            Request::Scan(scan.clone())
+            Request::Scan(scan)
         };
         let reach = profile.dc_failover.reach(self.level);
         let token = self.cursor.as_ref().and_then(Cursor::token);
@@ -245,14 +245,7 @@ impl Scan {
             extensions: Extensions::NONE,
         };
         job.extensions.order = self.order;
-        let answer = match self.keyspace.dispatcher.run(&job).await {
-            // A cluster with an older node has no types.
-            Err(error) if self.has_types && error.is_not_understood() => {
-                job.request = Request::Scan(scan);
-                self.keyspace.dispatcher.run(&job).await?
-            }
-            answer => answer?,
-        };
+        let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Page { items, cursor, examined } = &answer.reply else {
             return Err(answer.unexpected());
         };

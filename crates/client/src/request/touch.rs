@@ -27,9 +27,8 @@ use crate::versions::Versions;
 /// ```
 ///
 /// # Errors
-/// The same as for [`Get`](crate::Get), and [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if
-/// any node predates this request. A failed touch may have extended the TTL on some replicas, and
-/// is safe to retry.
+/// The same as for [`Get`](crate::Get). A failed touch may have extended the TTL on some replicas,
+/// and is safe to retry.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Touch {

@@ -9,7 +9,8 @@ use atoll_protocol::wire::Failure;
 
 use super::fake::{Act, FakeCluster, down, up};
 use super::{PATIENCE, is_get, is_put, name, within};
-use crate::{Client, DcFailover, Error, ErrorKind, FaultCommand, Profile};
+use crate::admin::FaultCommand;
+use crate::{Client, DcFailover, Error, ErrorKind, Profile};
 
 fn overloaded() -> Act {
     let retry_after = Duration::from_millis(1);

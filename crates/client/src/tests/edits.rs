@@ -1,6 +1,5 @@
 //! Edits, request IDs, and overwrites of merged keys.
 
-use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::{EditAction, FieldEdit};
 use atoll_protocol::version;
 use atoll_protocol::wire::Request;
@@ -126,26 +125,4 @@ async fn a_delete_retries_an_unknown_outcome_with_its_context() {
     cluster.script([Act::Serve, Act::Fail(UNKNOWN)]);
     shop.delete("k").await.unwrap();
     assert!(!last_put_covers_nothing(&cluster));
-}
-
-#[tokio::test]
-async fn a_session_removes_nothing_before_it_has_read_its_own_writes() {
-    let (cluster, client) = start().await;
-    let shop = client.session().keyspace("default");
-    shop.set("k", "1").await.unwrap();
-    // This fails the read, which must come first.
-    cluster.script([refuse(ErrorCode::WrongType)]);
-    shop.edit_map("k").remove("f").await.unwrap_err();
-    assert!(cluster.shared.edits.lock().is_empty());
-    shop.edit_map("k").add("f", 1).await.unwrap();
-    shop.edit_map("unseen").remove("f").await.unwrap();
-}
-
-#[tokio::test]
-async fn an_older_node_is_sent_no_renewal() {
-    let cluster = FakeCluster::three();
-    *cluster.shared.features.lock() = Some(ClusterVersion::V5.features());
-    let shop = cluster.client().await.keyspace("default");
-    assert!(shop.add("k", 1).renew_ttl(PATIENCE).await.unwrap_err().is_not_understood());
-    assert!(cluster.shared.edits.lock().is_empty());
 }

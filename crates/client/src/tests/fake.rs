@@ -16,9 +16,10 @@ use atoll_protocol::token::Token;
 use atoll_protocol::topology::{Addresses, ClusterId, DcEntry, NodeEntry, Topology, TopologyFile};
 use atoll_protocol::types::{Edited, KeyEdit, encode_replies};
 use atoll_protocol::version::{Context, Dot, Timestamp};
+use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     self, Acknowledged, CellMeta, ClusterClaim, ClusterView, Envelope, Failure, Features,
-    GetRequest, Invalid, PutBody, PutRequest, Reply, Request, Revocations,
+    GetRequest, Invalid, Method, PutBody, PutRequest, Reply, Request, Revocations,
 };
 use atoll_quic::{CloseCode, Connection, Credentials, Endpoint, EndpointConfig};
 use bytes::Bytes;
@@ -26,8 +27,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::pki::Authority;
+use super::{is_get, is_put};
 use crate::runtime;
-use crate::{Client, ClientBuilder};
+use crate::{Client, ClientBuilder, TraceContext};
 
 /// What a node does with the next get or put.
 #[derive(Clone, Debug)]
@@ -73,10 +75,10 @@ pub(super) struct Shared {
     pub(super) otherwise: Mutex<Act>,
     /// A node that answers no request of any kind, but keeps its connections open.
     pub(super) silent: Mutex<Option<Name>>,
-    /// What the nodes understand; `None` are nodes of the first release, which refuse the question.
-    pub(super) features: Mutex<Option<Features>>,
-    /// The nodes whose claim is not that of cluster 1; `None` for a release that sends none.
+    /// The nodes whose claim is not that of cluster 1; `None` for the first release, which refuses the question.
     claims: Mutex<BTreeMap<Name, Option<ClusterClaim>>>,
+    /// The trace context of every get and put.
+    pub(super) traces: Mutex<Vec<Option<TraceContext>>>,
     connections: Mutex<Vec<(Name, Arc<Connection>)>>,
     /// Every request with the node that got it.
     pub(super) log: watch::Sender<Vec<(Name, Request)>>,
@@ -105,7 +107,9 @@ pub(super) fn nowhere(port: usize) -> String {
 
 /// The claim of a founder at `epoch`. Its cluster has got `id` in that epoch, or has none if it is 0.
 pub(super) fn claim(id: u64, epoch: u64) -> ClusterClaim {
-    let mut claim = ClusterClaim::decode(&[], Epoch(epoch), Features::OWN).unwrap();
+    // These bytes encode a claim in which everything is zero or absent.
+    let mut claim = ClusterClaim::decode(&[0; 27], Epoch(epoch), Features::OWN).unwrap();
+    claim.ancestry.epoch = Epoch(epoch);
     claim.ancestry.id = ClusterId::new(id).map(|id| (id, Epoch(epoch)));
     (claim.directory, claim.founders) = (Some(DirectoryId(7)), vec![DirectoryId(7)]);
     claim
@@ -183,7 +187,7 @@ impl FakeCluster {
     /// Serves the gets that are held.
     pub(super) fn release(&self) {
         for (connection, frame) in self.shared.held.lock().drain(..) {
-            let Request::Get(get) = decode(&frame, Features::OWN) else { panic!("not a get") };
+            let Request::Get(get) = decode(&frame).message else { panic!("not a get") };
             let (reply, payload) = self.shared.get(&get);
             connection.send(reply_to(&frame, self.shared.epoch(), &reply, payload)).unwrap();
         }
@@ -196,12 +200,7 @@ impl FakeCluster {
 
     /// Gets and puts so far, with the node that got them.
     pub(super) fn data_requests(&self) -> Vec<(Name, Request)> {
-        let is_data = |(_, request): &&(Name, Request)| {
-            matches!(
-                request,
-                Request::Get(_) | Request::Put(_) | Request::TracedGet(..) | Request::TracedPut(..)
-            )
-        };
+        let is_data = |(_, request): &&(Name, Request)| is_get(request) || is_put(request);
         self.shared.log.borrow().iter().filter(is_data).cloned().collect()
     }
 
@@ -223,7 +222,7 @@ impl Shared {
             script: Mutex::default(),
             otherwise: Mutex::new(Act::Serve),
             silent: Mutex::default(),
-            features: Mutex::new(Some(Features::OWN)),
+            traces: Mutex::default(),
             claims: Mutex::default(),
             connections: Mutex::default(),
             log: watch::Sender::new(Vec::new()),
@@ -242,8 +241,7 @@ impl Shared {
         payload: &Bytes,
     ) -> Result<(Reply, Bytes), Act> {
         let empty = Bytes::new();
-        let refused =
-            Reply::Failed(Invalid::Message { detail: "unknown variant".to_owned() }.into());
+        let refused = Reply::Failed(Failure::unsupported("unknown variant"));
         match request {
             Request::Cluster => {
                 let topology = self.topology.lock().clone();
@@ -265,46 +263,26 @@ impl Shared {
                 return Ok((Reply::Revocations(none), empty));
             }
             Request::Features => return Ok(self.greet(node).unwrap_or((refused, empty))),
-            Request::Topology
-            | Request::ChangeTopology(_)
-            | Request::EditTopology(_)
-            | Request::EditTopologyWithScaling(_)
-            | Request::ReplaceVoters { .. } => {
+            Request::EditTopologyWithScaling(_) | Request::ReplaceVoters { .. } => {
                 let document = self.topology.lock().to_document().unwrap();
                 return Ok((Reply::Topology, document));
             }
             Request::Call(call) if call.method == "feed.read" => {}
-            Request::Typed(_) => return Ok((Reply::Failed(Failure::unsupported("types")), empty)),
-            Request::Change(_)
-            | Request::Passwords
-            | Request::ConsoleLink(_)
-            | Request::Call(_)
-            | Request::Catalog { .. }
-            | Request::Serial(_)
-            | Request::Databases
-            | Request::Contexts(_)
-            | Request::Puts(_)
-            | Request::CreateSerialKeyspace(..)
-            | Request::Records(_) => return Ok((refused, empty)),
+            Request::Call(call) if call.method == CreateKeyspace::NAME => {
+                self.create(&wire::from_json(&call.params).unwrap());
+                return Ok((Reply::Call(r#"{"known_by":1}"#.to_owned()), empty));
+            }
             Request::Scan(_) => {
                 let page = Reply::Page { items: Vec::new(), cursor: None, examined: 0 };
                 return Ok((page, empty));
             }
             Request::Tombstones => return Ok((Reply::Tombstones(Vec::new()), empty)),
             Request::Explain { .. } => return Ok((Reply::KeyspaceCreated { known_by: 0 }, empty)),
-            Request::CreateKeyspace(wanted) | Request::CreateGroupedKeyspace(wanted, _) => {
-                self.create(wanted);
-                return Ok((Reply::KeyspaceCreated { known_by: 1 }, empty));
-            }
             Request::Keyspaces | Request::ChangeKeyspace { .. } | Request::DropKeyspace { .. } => {
                 return Ok((Reply::Keyspaces(Vec::new()), empty));
             }
-            Request::Get(_)
-            | Request::Put(_)
-            | Request::Touch(..)
-            | Request::Redis(_)
-            | Request::TracedGet(..)
-            | Request::TracedPut(..) => {}
+            Request::Get(_) | Request::Put(_) | Request::Touch(..) | Request::Redis(_) => {}
+            _ => return Ok((refused, empty)),
         }
         self.follow_script(request, payload)
     }
@@ -318,18 +296,11 @@ impl Shared {
     }
 
     fn greet(&self, node: &Name) -> Option<(Reply, Bytes)> {
-        let features = (*self.features.lock())?;
-        let claim = self.claims.lock().get(node).cloned().unwrap_or_else(|| Some(claim(1, 2)));
-        let features =
-            if claim.is_some() { features } else { features.common(Features(0xdff_ffff)) };
-        let claim = claim.filter(|_| features.has(wire::Feature::Finalization));
-        Some((
-            Reply::Features(features),
-            claim.map(|claim| claim.encode().unwrap()).unwrap_or_default(),
-        ))
+        let claim = self.claims.lock().get(node).cloned().unwrap_or_else(|| Some(claim(1, 2)))?;
+        Some((Reply::Features(claim.features), claim.encode().unwrap()))
     }
 
-    fn create(&self, wanted: &wire::KeyspaceRequest) {
+    fn create(&self, wanted: &CreateKeyspace) {
         let mut keyspace = Keyspace::default_for(&self.topology.lock());
         keyspace.id = atoll_protocol::ids::KeyspaceId(7);
         keyspace.name = wanted.name.clone();
@@ -353,13 +324,8 @@ impl Shared {
                 self.put(&blind, &value);
                 Ok(self.put(put, payload))
             }
-            (Act::Serve, Request::Put(put) | Request::TracedPut(_, put)) => {
-                Ok(self.put(put, payload))
-            }
-            (
-                Act::Serve,
-                Request::Get(get) | Request::TracedGet(_, get) | Request::Touch(get, _),
-            ) => Ok(self.get(get)),
+            (Act::Serve, Request::Put(put)) => Ok(self.put(put, payload)),
+            (Act::Serve, Request::Get(get) | Request::Touch(get, _)) => Ok(self.get(get)),
             (act, _) => Err(act),
         }
     }
@@ -446,7 +412,10 @@ async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
     let connection = Arc::new(connection);
     shared.connections.lock().push((node.clone(), Arc::clone(&connection)));
     while let Some(frame) = connection.recv().await {
-        let request = decode(&frame, shared.features.lock().unwrap_or_default());
+        let wire::Extended { message: request, extensions, .. } = decode(&frame);
+        if is_get(&request) || is_put(&request) {
+            shared.traces.lock().push(extensions.trace);
+        }
         shared.log.send_modify(|log| log.push((node.clone(), request.clone())));
         if shared.silent.lock().as_ref() == Some(&node) {
             continue;
@@ -476,13 +445,8 @@ async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
     shared.ended.send_modify(|count| *count += 1);
 }
 
-/// Decodes as a node with `features` does. A trace context is embedded, so that the log has it.
-fn decode(frame: &Frame, features: Features) -> Request {
-    if !features.has(wire::Feature::Extensions) {
-        return atoll_protocol::codec::decode(&frame.meta).unwrap();
-    }
-    let request = wire::from_extended_frame(frame).unwrap();
-    request.extensions.trace.into_iter().fold(request.message, wire::Message::embed_trace)
+fn decode(frame: &Frame) -> wire::Extended<Request> {
+    wire::from_extended_frame(frame).unwrap()
 }
 
 fn reply_to(frame: &Frame, epoch: Epoch, reply: &Reply, payload: Bytes) -> Frame {

@@ -1,21 +1,30 @@
-//! Clusters with the same name.
+//! Clusters with the same name, and nodes of older releases.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DirectoryId, Epoch};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{ClusterClaim, Features};
 
 use super::fake::{FakeCluster, claim, nowhere, up};
 use super::{name, within};
-use crate::{Client, ErrorKind};
+use crate::admin::FaultCommand;
+use crate::{Client, Error, ErrorKind};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 fn emptied() -> ClusterClaim {
     let mut claim = claim(0, 1);
     claim.directory = Some(DirectoryId(8));
+    claim
+}
+
+/// A member whose release supports cluster versions up to `latest`.
+fn of_release(latest: ClusterVersion) -> ClusterClaim {
+    let mut claim = claim(1, 2);
+    claim.features = latest.features();
     claim
 }
 
@@ -56,8 +65,6 @@ async fn writers(cluster: &FakeCluster, client: &Client) -> Vec<String> {
 
 #[tokio::test]
 async fn only_members_get_requests_even_if_they_lag() {
-    let mut demanding = claim(0, 5);
-    demanding.required = Features::OWN;
     for (ours, theirs, is_member) in [
         (claim(1, 5), Some(claim(0, 1)), true),
         (claim(1, 5), Some(claim(0, 4)), true),
@@ -67,8 +74,9 @@ async fn only_members_get_requests_even_if_they_lag() {
         (claim(1, 5), None, false),
         (claim(0, 5), Some(claim(1, 6)), true),
         (claim(0, 5), Some(claim(2, 2)), false),
-        (claim(0, 5), None, true),
-        (demanding, None, false),
+        (claim(0, 5), None, false),
+        (claim(1, 2), Some(of_release(ClusterVersion::V6)), false),
+        (claim(1, 2), Some(of_release(ClusterVersion::V7)), true),
     ] {
         let cluster = FakeCluster::new(&NODES.map(|node| up("eu", node)), 1);
         NODES.iter().for_each(|node| cluster.set_claim(node, Some(ours.clone())));
@@ -83,6 +91,34 @@ async fn only_members_get_requests_even_if_they_lag() {
         assert!(is_member || writers == ["n1"], "{theirs:?}: {writers:?}");
         assert_eq!(client.counters().retries, 0);
     }
+}
+
+#[tokio::test]
+async fn older_nodes_are_named_with_the_fix_unless_another_seed_can_serve() {
+    for older in [None, Some(of_release(ClusterVersion::V6))] {
+        let cluster = FakeCluster::three();
+        NODES.iter().for_each(|node| cluster.set_claim(node, older.clone()));
+        let error = within(cluster.builder().connect()).await.unwrap_err();
+        let Error::OlderRelease { node } = &error else { panic!("{error}") };
+        let text = error.to_string();
+        assert!(text.starts_with(&format!("node {node} runs an older release")), "{text}");
+        assert!(text.contains("upgrade the node") && !error.is_retryable(), "{text}");
+
+        cluster.set_claim("n3", Some(claim(1, 2)));
+        let client = within(cluster.client()).await;
+        assert_eq!(writers(&cluster, &client).await, ["n3"]);
+        let error = client.fault("n1", FaultCommand::Show).await.unwrap_err();
+        assert!(error.to_string().starts_with("node n1 runs an older release"), "{error}");
+    }
+}
+
+#[test]
+fn an_older_node_does_not_hide_those_that_may_return() {
+    let errors = vec![Error::OlderRelease { node: name("n1") }, Error::unreachable("n2", &"down")];
+    let error = Error::from_dials(errors, None);
+    let text = error.to_string();
+    assert!(text.contains("n1: it runs an older release") && text.contains("n2: down"), "{text}");
+    assert!(error.is_retryable());
 }
 
 #[tokio::test]

@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use super::fake::{Act, CLUSTER, FakeCluster};
 use super::{is_get, is_put, name, within};
+use crate::admin::FaultCommand;
 use crate::{
-    Conflict, Context, Deleted, Error, ErrorKind, FaultCommand, Level, Resolution, Siblings, Value,
-    Versions,
+    Conflict, Context, Deleted, Error, ErrorKind, Level, Resolution, Siblings, Value, Versions,
 };
 
 fn texts(versions: &Versions) -> Vec<String> {

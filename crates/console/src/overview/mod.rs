@@ -15,7 +15,7 @@ mod rates;
 use std::sync::Arc;
 
 use atoll_admin::documents::per_node::NodeResult;
-use atoll_admin::report::{Liveness, NodeHealth};
+use atoll_admin::report::NodeHealth;
 use atoll_admin::text::wall_moment;
 use atoll_gateway::console::{Call, Route};
 use atoll_node::server::node::GatewayHost;
@@ -76,7 +76,6 @@ async fn certificates(sampler: Arc<Sampler>, call: Call) -> Reply<Vec<NodeResult
                 expires_at: summary.certificate_expiry.map(wall_moment),
                 warnings: warnings.map(|condition| condition.detail.clone()).collect(),
             }),
-            None if node.liveness == Liveness::Up => Err("it runs an older release"),
             None => Err("it does not answer"),
         };
         NodeResult::new(&node.name, &node.dc, certificate)

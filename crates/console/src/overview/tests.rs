@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use atoll_admin::report::{ClusterReport, NodeHealth};
-use atoll_client::{Condition, Level, Name, Severity, Topology};
+use atoll_client::admin::{Condition, Severity, Topology};
+use atoll_client::{Level, Name};
 use atoll_protocol::report::{Availability, ClusterAvailability, SummaryAnswer};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -88,16 +89,20 @@ fn a_large_cluster_is_summed_up_by_datacenter() {
     assert_eq!(all["links"][0]["bytes_per_second"], 700.0);
 }
 
+fn notice(code: &str) -> Condition {
+    Condition {
+        code: code.to_owned(),
+        severity: Severity::Notice,
+        detail: String::new(),
+        since: Duration::ZERO,
+    }
+}
+
 /// The overview while each node reports one notice. `code` maps the node's index to it.
 fn overview_with_notices(code: impl Fn(usize) -> &'static str) -> Value {
     overview(|index, answer| {
         if let SummaryAnswer::Summary(summary) = answer {
-            summary.conditions.push(Condition {
-                code: code(index).to_owned(),
-                severity: Severity::Notice,
-                detail: String::new(),
-                since: Duration::ZERO,
-            });
+            summary.conditions.push(notice(code(index)));
         }
     })
 }
@@ -125,14 +130,16 @@ fn other_quota_notices_do_not_change_the_summary() {
 #[test]
 fn problems_are_bounded_and_the_worst_come_first() {
     let all = overview(|index, answer| match (index, answer) {
-        (1..60, answer) => *answer = SummaryAnswer::Unsupported,
+        (1..60, SummaryAnswer::Summary(summary)) => {
+            summary.conditions.push(notice("certificate-ends"))
+        }
         (100, SummaryAnswer::Summary(summary)) => summary.links[0].reachable = 1,
         (101, answer) => *answer = SummaryAnswer::Silent,
         (199.., answer) => *answer = SummaryAnswer::Down(None),
         _ => {}
     });
     let codes = [0, 1, 2, 3, 4].map(|index| all["problems"][index]["code"].as_str().unwrap());
-    assert_eq!(codes, ["dc-cut-off", "link-down", "node-silent", "node-down", "older-release"]);
+    assert_eq!(codes, ["dc-cut-off", "link-down", "node-silent", "node-down", "certificate-ends"]);
     assert_eq!(all["problems_omitted"], 13);
     let groups = all["problem_groups"].as_array().unwrap();
     assert_eq!(

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, HintsCommand, ReplicaState};
+use atoll_client::Client;
+use atoll_client::admin::{HintsCommand, ReplicaState};
 use rig::{Failure, pause};
 
 /// Longest wait for replicas to become equal.
@@ -28,7 +29,7 @@ pub(crate) async fn until<F: Future<Output = Result<bool, Failure>>>(
 /// Hints that wait at all nodes; a node that does not answer counts as one.
 pub(crate) async fn waiting(client: &Client) -> Result<u64, Failure> {
     let reports = client.hints(HintsCommand::List).await?;
-    let count = |report: &atoll_client::HintsReport| match &report.told {
+    let count = |report: &atoll_client::admin::HintsReport| match &report.told {
         Ok(status) => status.waiting.iter().map(|waiting| waiting.hints).sum(),
         Err(_) => 1,
     };

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_client::{ClusterView, Error as ClientError, Invalid, Topology};
+use atoll_client::admin::{ClusterView, Topology};
+use atoll_client::{Error as ClientError, Invalid};
 use atoll_format::size;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::report::activity::SAMPLES_MIN;
@@ -192,11 +193,8 @@ impl<'a> Known<'a> {
     /// already.
     fn gained_while_calm(&self, node: NodeIndex) -> Option<usize> {
         let own = Some(self.of(node)).filter(|own| !own.has_requests)?;
-        // In thousandths. An older release only says whether it has many.
-        let timed = |measured: Measured| {
-            let many = if measured.has_requests { SAMPLES_MIN.into() } else { 0 };
-            Some(measured.timed_requests.unwrap_or(many) * 1_000)
-        };
+        // In thousandths.
+        let timed = |measured: Measured| Some(measured.timed_requests * 1_000);
         let room = (u64::from(SAMPLES_MIN) * 1_000).saturating_sub(timed(own)?);
         let each = self.average(self.next.node(node)?.dc, timed).unwrap_or(0);
         Some(room.checked_div(each).and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))

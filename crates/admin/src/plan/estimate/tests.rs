@@ -1,6 +1,6 @@
 //! Plans of small clusters, whose numbers can be told by hand.
 
-use atoll_client::TopologyEdit;
+use atoll_client::admin::TopologyEdit;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::report::activity::DiskSpace;
@@ -119,10 +119,9 @@ fn a_node_copies_faster_until_its_partitions_bring_it_many_requests() {
     let switch = SWITCH.as_secs();
     // It gets 128 partitions of 3 MiB, and half of the requests of the node in its rack.
     let joining = |timed| seconds(add("eu/a/eu-4=10.0.0.4:7400"), timed) - switch;
-    assert_eq!(joining(Some(100)), 128, "only its source rests");
-    assert_eq!(joining(Some(200)), 64 + 192, "it rests itself for the second half");
-    assert_eq!(joining(Some(100_000)), 384);
-    assert_eq!(joining(None), 128, "an older release does not tell how many");
+    assert_eq!(joining(100), 128, "only its source rests");
+    assert_eq!(joining(200), 64 + 192, "it rests itself for the second half");
+    assert_eq!(joining(100_000), 384);
 }
 
 #[test]
@@ -137,7 +136,7 @@ fn a_change_that_would_fill_a_disk_is_refused() {
     let refused = plan_with(&four, &leave, free(1 << 20)).refuse_full_disks().unwrap_err();
     assert!(refused.to_string().contains("its disk has 1.0 MiB free"), "{refused}");
     assert!(plan_with(&four, &leave, free(1 << 33)).refuse_full_disks().is_ok());
-    // Nothing is known of the disks of older nodes.
+    // Nothing is known of the disk of a node that has not answered.
     let unknown = Measured { room: None, ..free(0) };
     assert!(plan_with(&four, &leave, unknown).refuse_full_disks().is_ok());
 }

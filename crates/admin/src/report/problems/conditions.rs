@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Condition, Name};
+use atoll_client::Name;
+use atoll_client::admin::Condition;
 use atoll_protocol::report::ConditionKind;
 
 use super::{Cause, ClusterProblem};

@@ -7,7 +7,8 @@ mod keyspaces;
 
 use std::time::Duration;
 
-use atoll_client::{Condition, KeyspaceDefinition, Level, Name, Severity};
+use atoll_client::admin::{Condition, Severity};
+use atoll_client::{KeyspaceDefinition, Level, Name};
 use atoll_protocol::report::Availability;
 use atoll_protocol::report::ConditionKind;
 use schemars::JsonSchema;
@@ -77,7 +78,6 @@ pub(crate) enum Cause {
     /// Nothing has failed, but the operator may want to act.
     Advice,
     MovesPaused,
-    OlderRelease,
 }
 
 impl ClusterReport {
@@ -390,14 +390,6 @@ fn of_node(node: &NodeHealth) -> Option<ClusterProblem> {
         Liveness::Silent => {
             outage("node-silent", name, format!("Node {name} has not answered in time."), &[node])
                 .remedy("If this lasts, check its load and its network.")
-        }
-        Liveness::Up if node.connections.is_none() => {
-            let detail = format!(
-                "Node {name} runs an older release, so its rates and conditions are missing here."
-            );
-            ClusterProblem::new("older-release", name, detail, Cause::OlderRelease)
-                .remedy("Upgrade it. Until then, use `atoll status`.")
-                .notice()
         }
         Liveness::Up => return None,
     })

@@ -328,6 +328,9 @@ impl<'a> Run<'a> {
             link.on_timeout();
             return Err(Error::unreachable(name, &NO_ANSWER));
         };
+        if let Err(error @ Error::OlderRelease { .. }) = &verdict {
+            peer.reject(&link, error.clone());
+        }
         let Err(mismatch) = verdict? else { return Ok(link) };
         // A refresh must neither trigger nor wait for another one.
         if mismatch == ClusterMismatch::OtherCluster && self.job.request != Request::Cluster {
