@@ -26,13 +26,15 @@ impl Consumer {
         // The first scan makes the replicas equal, but a value can still expire afterwards. So repeat until the scans before and
         // after a pass over the feed agree.
         let mut scanned = self.scan().await;
-        loop {
+        let copy = loop {
             self.complete_new_pass().await;
-            if std::mem::replace(&mut scanned, self.scan().await) == scanned {
-                break;
-            }
-        }
-        let copied = self.copy.values().flat_map(|state| {
+            // The cursor may expire during the scan, which discards the copy.
+            let copy = self.copy.clone();
+if std::mem::replace(&mut scanned, self.scan().await) == scanned {
+if self.copy.len() < copy.len() { self.recorder.reach("feed cursor expired during the last scan"); }
+break copy; }
+        };
+        let copied = copy.values().flat_map(|state| {
             state
                 .values
                 .iter()
