@@ -87,7 +87,7 @@ impl ClientService {
         order: Order,
         params: RequestParams,
     ) -> Result<(Reply, Bytes), Failure> {
-        let (scan, beginning) = self.begin_scan(order, request, params)?;
+        let (scan, beginning) = self.begin_scan_in(order, request, params)?;
         let page = if scan.range.start < scan.range.end {
             self.parts.coordinator.scan(order, scan).await?
         } else {
@@ -112,10 +112,10 @@ impl ClientService {
         request: ScanRequest,
         params: RequestParams,
     ) -> Result<(Scan, Cursor), Failure> {
-        self.begin_scan(Order::Forward, request, params)
+        self.begin_scan_in(Order::Forward, request, params)
     }
 
-    fn begin_scan(
+    fn begin_scan_in(
         &self,
         order: Order,
         request: ScanRequest,
