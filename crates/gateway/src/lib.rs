@@ -38,4 +38,4 @@ pub mod local;
 #[doc(hidden)]
 pub use http::{Elements, LineBatch, LineResult, LookupResult, score_text};
 pub use redis::command_table;
-pub use server::{BoundGateway, Gateway, GatewayError, certificate_warning, check};
+pub use server::{BoundGateway, Gateway, GatewayError, certificate_warning};

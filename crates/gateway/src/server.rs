@@ -103,15 +103,7 @@ pub struct Gateway {
     tasks: Tasks,
 }
 
-/// Checks the certificate that `config` names, if any.
-///
-/// # Errors
-/// [`GatewayError::Certificate`].
-pub fn check(config: &GatewayConfig, now: WallTime) -> Result<(), GatewayError> {
-    certificate_warning(config, now)?.map(GatewayError::Certificate).map_or(Ok(()), Err)
-}
-
-/// Like [`check`], but returns a warning for a certificate that is expired or not valid yet, because the node starts with it.
+/// Checks the certificate that `config` names, if any. One that is expired or not valid yet gives a warning, because the node starts with it.
 ///
 /// # Errors
 /// [`GatewayError::Certificate`] if the node would not start.

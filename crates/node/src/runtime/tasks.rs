@@ -75,11 +75,6 @@ impl Tasks {
         self.token.is_cancelled()
     }
 
-    /// Tasks that have not ended yet.
-    pub fn running(&self) -> usize {
-        self.tracker.len()
-    }
-
     /// Asks every task to stop, and waits until all have.
     pub async fn stop(&self) {
         self.token.cancel();

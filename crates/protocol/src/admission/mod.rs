@@ -294,11 +294,6 @@ impl Gate {
 }
 
 impl Ticket {
-    /// The deadline of the request.
-    pub fn deadline(&self) -> MonoTime {
-        self.deadline
-    }
-
     /// Whether a failure at `now` should count as a timeout. That is so in the last quarter of the request's time, because later
     /// processing stages give up early to leave time for the reply.
     pub fn is_nearly_due(&self, now: MonoTime) -> bool {

@@ -148,11 +148,6 @@ impl ClockAnchor {
         }
     }
 
-    /// When the machine's clock was last found to have stepped. The peers should then be asked again.
-    pub fn stepped_at(&self) -> MonoTime {
-        self.stepped_at
-    }
-
     /// The machine's clock as it was last compared with the peers. A clock that agrees with neither this nor the estimated
     /// cluster time is *in doubt*: either it is wrong, or the monotonic clock has stood still.
     pub fn checked(&self) -> i64 {

@@ -25,11 +25,6 @@ impl<T> VecSet<T> {
         self.0.is_empty()
     }
 
-    /// Removes all members.
-    pub fn clear(&mut self) {
-        self.0.clear();
-    }
-
     /// The members, in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator + Clone {
         self.0.keys()

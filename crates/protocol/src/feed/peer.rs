@@ -10,7 +10,6 @@ use super::history::Continuity;
 use super::position::Position;
 use crate::ids::KeyspaceId;
 use crate::scan::KeyFilter;
-use crate::wire::{Call, PeerRequest};
 
 /// The name of the call.
 pub const METHOD: &str = "feed.replica";
@@ -111,9 +110,4 @@ pub struct List {
     pub purge_after: Duration,
     /// The keyspace's `keep_deletions` in the node's topology.
     pub keep_deletions: Duration,
-}
-
-/// The request that carries a [`Query`].
-pub fn request() -> PeerRequest {
-    PeerRequest::Call(Call { method: METHOD.to_owned(), params: "{}".to_owned() })
 }

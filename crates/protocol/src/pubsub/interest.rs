@@ -107,11 +107,6 @@ impl Announcer {
     pub fn on_confirmed(&mut self, update: InterestUpdate) {
         self.confirmed = update.version;
     }
-
-    /// The latest version that the peer has confirmed.
-    pub fn confirmed(&self) -> u64 {
-        self.confirmed
-    }
 }
 
 impl Interest {

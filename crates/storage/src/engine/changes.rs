@@ -46,22 +46,6 @@ pub struct ChangePage {
 }
 
 impl Engine {
-    /// The existing keys in `range` that `takes` selects, and whose last write has a sequence number above `since`.
-    ///
-    /// Cost: proportional to the writes since then, until compaction has mixed them with older keys.
-    ///
-    /// # Errors
-    /// As [`scan_digests`](Engine::scan_digests).
-    pub fn changed_since(
-        &self,
-        range: Range<&[u8]>,
-        since: u64,
-        limit: ScanLimit,
-        takes: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<ChangePage, Error> {
-        self.for_tags(&|_| true).changed_since(range, since, limit, takes)
-    }
-
     /// The revision of `key`; `None` if it does not exist.
     ///
     /// # Errors
@@ -74,10 +58,12 @@ impl Engine {
 }
 
 impl TagScan<'_> {
-    /// See [`Engine::changed_since`].
+    /// The existing keys in `range` that `takes` selects, and whose last write has a sequence number above `since`.
+    ///
+    /// Cost: proportional to the writes since then, until compaction has mixed them with older keys.
     ///
     /// # Errors
-    /// As [`Engine::scan_digests`].
+    /// As [`scan_digests`](Engine::scan_digests).
     pub fn changed_since(
         &self,
         range: Range<&[u8]>,

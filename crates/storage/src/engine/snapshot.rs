@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::merge::MergeOperator;
 
 use super::health::Health;
-use super::scan::{DigestPage, Direction, ScanLimit, ScanPage};
+use super::scan::{Direction, ScanLimit, ScanPage};
 use super::tree::Tree;
 use super::view::View;
 
@@ -43,15 +43,6 @@ impl Snapshot {
     pub fn scan(&self, range: Range<&[u8]>, limit: ScanLimit) -> Result<ScanPage, Error> {
         self.health.check_readable()?;
         self.view().scan(range, limit, &|_| true)
-    }
-
-    /// Keys and digests at the snapshot's moment. See [`Engine::scan_digests`](super::Engine::scan_digests).
-    ///
-    /// # Errors
-    /// As [`Engine::scan_digests`](super::Engine::scan_digests).
-    pub fn scan_digests(&self, range: Range<&[u8]>, limit: ScanLimit) -> Result<DigestPage, Error> {
-        self.health.check_readable()?;
-        self.view().scan_digests(range, limit, &|_| true)
     }
 
     /// Sequence number of the last write that is visible here.

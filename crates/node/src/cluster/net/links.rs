@@ -83,11 +83,6 @@ impl LinkServer {
         self.handler.on_peer_closed(reason);
     }
 
-    /// Registers a peer link and reads it until it closes.
-    pub fn serve_peer(&self, peer: NodeIndex, link: Arc<dyn Link>) {
-        self.adopt(AdmittedPeer { peer, frames: Vec::new() }, link, self.peers.next_link_number());
-    }
-
     /// Runs the handshake on a new peer link, and then serves it.
     ///
     /// # Errors

@@ -39,21 +39,9 @@ impl Changes {
         changes
     }
 
-    /// Executes a topology change. Returns a report and the resulting topology.
-    ///
-    /// # Errors
-    /// [`ChangeError`].
-    pub async fn execute(
-        &self,
-        change: &Change,
-        deadline: MonoTime,
-    ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
-        self.execute_at(change, None, deadline).await
-    }
-
-    /// Like [`execute`](Self::execute), but fails if an `expected` epoch is given and the topology is at another one when the
-    /// voters decide.
-    pub(crate) async fn execute_at(
+    /// Executes a topology change, and returns a report and the resulting topology. It fails if an `expected` epoch is given and the
+    /// topology is at another one when the voters decide.
+    pub(crate) async fn execute(
         &self,
         change: &Change,
         expected: Option<Epoch>,

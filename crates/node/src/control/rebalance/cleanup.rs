@@ -145,7 +145,7 @@ fn scan_page(
     let Some(range) = replica.partitions().token_range(partition) else {
         return Ok(Page { keys: Vec::new(), last: None });
     };
-    let (page, has_more) = replica.holdings_for(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
+    let (page, has_more) = replica.holdings(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
     let last = page.last().filter(|_| has_more).map(|holding| holding.key.to_vec());
     let is_stray = |key: &StoredKey| {
         StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| keyspaces.contains(&id))

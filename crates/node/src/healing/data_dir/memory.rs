@@ -68,9 +68,6 @@ impl Directory {
         standing == ServingState::Serving
     }
 
-    /// Whether the peer has ever sent this node its handshake message.
-    pub fn has_met(&self, node: NodeIndex) -> bool {
-        self.inner.others.nodes[node].lock().known.directory.is_some()
     }
 }
 

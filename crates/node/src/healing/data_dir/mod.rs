@@ -164,12 +164,7 @@ impl Worker for Watcher {
 
 impl Directory {
     /// Creates the state for the `opened` directory. A founder with a new one first waits for connections from an existing
-    /// cluster.
-    pub fn new(deps: &Deps, repair: Repair, boot: u64, opened: Opened) -> Self {
-        Self::open(deps, repair, boot, opened, Founding::Allowed)
-    }
-
-    /// Like [`new`](Self::new); `founding` decides whether that wait has a time limit.
+    /// cluster; `founding` decides whether that wait has a time limit.
     pub(crate) fn open(
         deps: &Deps,
         repair: Repair,

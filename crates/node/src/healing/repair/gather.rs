@@ -39,8 +39,6 @@ use crate::store::replica::StoredKey;
 /// The outcome of recovering keys from other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gathered {
-    /// Every other replica has replied. Contains the number of records joined.
-    Complete(usize),
     /// Some keys have no other replica.
     Alone,
     /// A replica is busy: ask again soon.
@@ -64,7 +62,7 @@ pub(crate) struct Recovery {
     pub(crate) ranges: Vec<KeyRange>,
     /// The number of records joined.
     pub(crate) records: usize,
-    /// Why other ranges were not recovered. Never [`Gathered::Complete`].
+    /// Why other ranges were not recovered.
     pub(crate) obstacle: Option<Gathered>,
     /// The keyspaces that were not recovered because they have no other replica.
     pub(crate) alone: BTreeSet<KeyspaceId>,

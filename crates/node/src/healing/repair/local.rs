@@ -141,7 +141,7 @@ fn page(
         }
         let mut after = after.map(<[u8]>::to_vec);
         loop {
-            let (found, more) = replica.holdings_for(&wants, range, after.as_deref(), bytes_max)?;
+            let (found, more) = replica.holdings(&wants, range, after.as_deref(), bytes_max)?;
             after = found.last().map(|last| last.key.to_vec());
             let ours = found.into_iter().filter(|h| sets_of(view, &h.key) == Some(group));
             for holding in ours {

@@ -286,14 +286,8 @@ impl Repair {
         self.initiator.refill(is_source, progress).await;
     }
 
-    /// Fetches the records in `ranges` from all other replicas that are not declared lost, and joins them locally.
-    pub async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
-        let all = Selection::all(&self.initiator.cluster.view());
-        let Recovery { records, obstacle, .. } = self.recover(ranges, &all).await;
-        obstacle.unwrap_or(Gathered::Complete(records))
-    }
-
-    /// Like [`gather`](Self::gather), but also tells which ranges were recovered if others were not.
+    /// Fetches the records in `ranges` from all other replicas that are not declared lost, and joins them locally. Tells which
+    /// ranges were recovered if others were not.
     pub(crate) async fn recover(&self, ranges: &[KeyRange], selection: &Selection) -> Recovery {
         self.initiator.recover(ranges, selection).await
     }

@@ -211,7 +211,7 @@ impl PartitionTrees {
             loop {
                 // `Trees::tree` withholds the trees of quarantined keyspaces.
                 let (page, more) =
-                    replica.holdings_for(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
+                    replica.holdings(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
                 for holding in &page {
                     let token = StoredKey::head(&holding.key).unwrap_or(Token(0));
                     let found = Leaf::of(token, partitions);

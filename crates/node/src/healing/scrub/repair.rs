@@ -58,7 +58,7 @@ impl From<Gathered> for Outcome {
         match obstacle {
             Gathered::Alone => Self::Alone,
             Gathered::Missing(reason) => Self::Later(reason),
-            Gathered::Busy | Gathered::Complete(_) => Self::Again,
+            Gathered::Busy => Self::Again,
         }
     }
 }

@@ -152,10 +152,6 @@ impl Gates {
         self.of(pass.class).lock().gate.cancel(pass.ticket);
     }
 
-    pub(super) fn is_shedding(&self, now: MonoTime) -> bool {
-        self.0.iter().any(|shard| shard.lock().gate.is_shedding(now))
-    }
-
     fn of(&self, class: RequestClass) -> &Mutex<ClassGate> {
         class.select(&self.0)
     }

@@ -176,11 +176,6 @@ impl Accounts {
         }
     }
 
-    /// Whether admission control has recently refused requests of any class.
-    pub(super) fn is_shedding(&self, now: MonoTime) -> bool {
-        self.gates.is_shedding(now)
-    }
-
     /// Increments one counter of a client, and returns its value for this thread and period.
     pub(super) fn count(
         &self,

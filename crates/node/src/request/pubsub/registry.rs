@@ -242,10 +242,6 @@ impl Registry {
         self.queued_bytes
     }
 
-    pub(super) fn queued_bytes_of(&mut self, id: SubscriberId) -> usize {
-        self.entry(id).queued_bytes
-    }
-
     fn slowest_beyond_node_limit(&self) -> Option<SubscriberId> {
         if self.queued_bytes <= NODE_QUEUE_BYTES_MAX {
             return None;

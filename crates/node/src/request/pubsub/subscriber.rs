@@ -43,14 +43,6 @@ impl Registration {
         self.pubsub.update(|state| state.registry.unsubscribe(self.id, topic));
     }
 
-    pub(crate) fn with_topics<T>(&self, read: impl FnOnce(&BTreeSet<Topic>) -> T) -> T {
-        read(self.pubsub.state.lock().registry.topics_of(self.id))
-    }
-
-    pub(crate) fn queued_bytes(&self) -> usize {
-        self.pubsub.state.lock().registry.queued_bytes_of(self.id)
-    }
-
     pub(crate) fn poll_next(&self, context: &Context<'_>) -> Poll<Result<Message, Closed>> {
         let registry = &mut self.pubsub.state.lock().registry;
         match registry.pop(self.id) {

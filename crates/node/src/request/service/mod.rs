@@ -52,7 +52,6 @@ use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
 use super::accounts::Accounts;
-use super::console_links::ConsoleLinks;
 use super::grants;
 use super::pubsub::PubSub;
 use super::reports::Reports;
@@ -81,17 +80,11 @@ pub struct Service {
     clients: Arc<ClientService>,
     peers: Arc<PeerService>,
     pubsub: Arc<PubSub>,
-    pub(crate) console_links: Arc<ConsoleLinks>,
 }
 
 impl Service {
-    /// A service on `parts`, without an audit log.
-    pub fn new(parts: ServiceParts) -> Self {
-        Self::with_audit_log(parts, None)
-    }
-
-    /// A service that keeps its audit log in the data directory `disk`.
-    pub(crate) fn with_audit_log(parts: ServiceParts, disk: Option<Arc<dyn Disk>>) -> Self {
+    /// A service on `parts`. With the data directory `disk`, it keeps an audit log there.
+    pub(crate) fn new(parts: ServiceParts, disk: Option<Arc<dyn Disk>>) -> Self {
         let ServiceParts { deps, facts, .. } = &parts;
         let audit = AuditLog::new(
             deps.env.clone(),
@@ -120,9 +113,8 @@ impl Service {
             reports: reports.clone(),
             keyspaces: keyspaces.clone(),
         });
-        let console_links = reports.console.links.clone();
         let admin = Arc::new(AdminService {
-            console_links: console_links.clone(),
+            console_links: reports.console.links.clone(),
             parts: parts.clone(),
             reports: reports.clone(),
             keyspaces: keyspaces.clone(),
@@ -142,7 +134,7 @@ impl Service {
             puts,
             pubsub.clone(),
         ));
-        Self { parts, reports, clients, peers, pubsub, console_links }
+        Self { parts, reports, clients, peers, pubsub }
     }
 
     /// The entry for the Redis and memcached gateways.

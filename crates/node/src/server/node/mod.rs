@@ -120,7 +120,6 @@ pub struct Node {
     coordinator: Coordinator,
     repair: Repair,
     handoff: Handoff,
-    purge: Purge,
     scaling: Scaling,
     directory: Directory,
     detection: Detection,
@@ -175,11 +174,6 @@ impl Node {
     /// The hinted handoff component.
     pub fn handoff(&self) -> &Handoff {
         &self.handoff
-    }
-
-    /// The tombstone purging component.
-    pub fn purge(&self) -> &Purge {
-        &self.purge
     }
 
     /// The autoscaling component.
@@ -268,7 +262,6 @@ impl Node {
             coordinator,
             repair,
             handoff,
-            purge,
             scaling,
             directory,
             detection,
@@ -426,5 +419,5 @@ fn start_service(
 ) -> Service {
     let coordinator = parts.coordinator.clone();
     Adopter::start(&parts.moves, &parts.handoff, move || coordinator.clear_delta_bases(), engines);
-    Service::with_audit_log(parts, root)
+    Service::new(parts, root)
 }

@@ -4,10 +4,8 @@ use std::ops::Range;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::merkle::Holding;
-use atoll_protocol::record::Record;
 use atoll_protocol::token::{Partition, Token};
 use atoll_storage::{Batch, Packer, Purpose, ScanLimit, ScanPage};
-use bytes::Bytes;
 
 use super::sizes::Stored;
 use super::{Replica, ReplicaError, StoredKey};
@@ -19,7 +17,7 @@ impl Replica {
     /// As [`holdings`](Replica::holdings).
     pub fn has_any(&self, partition: Partition) -> Result<bool, ReplicaError> {
         let Some(tokens) = self.inner.partitions.token_range(partition) else { return Ok(false) };
-        Ok(!self.holdings_for(&|_| false, tokens, None, 1)?.0.is_empty())
+        Ok(!self.holdings(&|_| false, tokens, None, 1)?.0.is_empty())
     }
 
     /// The stored keys of the partitions from `first` to `last`; `None` if there are no such partitions.
@@ -66,22 +64,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Lists the keys and record digests in the inclusive token `range`, starting after the key `after`. Returns a page with
-    /// about `bytes_max` bytes of keys, and whether more follow.
-    ///
-    /// # Errors
-    /// [`ReplicaError::Damaged`] and [`ReplicaError::Storage`]; damage is never "absent".
-    ///
-    /// Cost: reads no value. Blocks on disk.
-    pub fn holdings(
-        &self,
-        range: (Token, Token),
-        after: Option<&[u8]>,
-        bytes_max: usize,
-    ) -> Result<(Vec<Holding>, bool), ReplicaError> {
-        self.holdings_for(&|_| true, range, after, bytes_max)
-    }
-
     /// Fails if a part of `partition` is quarantined for a keyspace that `wants` accepts.
     pub(crate) fn check_quarantine(
         &self,
@@ -97,9 +79,15 @@ impl Replica {
         checked.map_err(|error| self.inner.read_error(&error))
     }
 
-    /// Like [`holdings`](Self::holdings), but ignores the quarantine of keyspaces that `wants` rejects. Their keys may be missing or
-    /// outdated.
-    pub(crate) fn holdings_for(
+    /// Lists the keys and record digests in the inclusive token `range`, starting after the key `after`. Returns a page with
+    /// about `bytes_max` bytes of keys, and whether more follow. It ignores the quarantine of keyspaces that `wants` rejects, so their
+    /// keys may be missing or outdated.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Damaged`] and [`ReplicaError::Storage`]; damage is never "absent".
+    ///
+    /// Cost: reads no value. Blocks on disk.
+    pub(crate) fn holdings(
         &self,
         wants: &dyn Fn(KeyspaceId) -> bool,
         range: (Token, Token),
@@ -142,38 +130,6 @@ impl Replica {
             .for_tags(&|tag| wants(KeyspaceId(tag)))
             .scan(range, limit, &takes, packer);
         page.map_err(|error| self.inner.read_error(&error))
-    }
-
-    /// Reads the records in the inclusive token `range`, starting after the key `after`. Returns a page of about `bytes_max`
-    /// bytes, and whether more follow.
-    ///
-    /// # Errors
-    /// As [`read`](Replica::read), for any key of the page.
-    ///
-    /// Cost: reads values. Blocks on disk.
-    pub fn records(
-        &self,
-        range: (Token, Token),
-        after: Option<&[u8]>,
-        bytes_max: usize,
-    ) -> Result<(Vec<(Bytes, Record)>, bool), ReplicaError> {
-        let mut range = above(range, after);
-        let limit = ScanLimit { entries_max: bytes_max, bytes_max };
-        let mut records = Vec::new();
-        loop {
-            let page = self.inner.engine.scan(&range.start..&range.end, limit);
-            let page = page.map_err(|error| self.inner.read_error(&error))?;
-            for (key, bytes) in page.entries {
-                let record = Record::decode(bytes);
-                let record = record.map_err(|error| ReplicaError::Storage(error.to_string()))?;
-                records.push((key, record));
-            }
-            match page.next {
-                None => return Ok((records, false)),
-                Some(_) if !records.is_empty() => return Ok((records, true)),
-                Some(next) => range.start = next,
-            }
-        }
     }
 }
 

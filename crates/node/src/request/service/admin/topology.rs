@@ -73,7 +73,7 @@ impl AdminService {
                         )
                         .await
                 }
-                change => service.parts.changes.execute_at(change, expected, deadline).await,
+                change => service.parts.changes.execute(change, expected, deadline).await,
             };
             if let (Change::Password(_) | Change::Restore(_), Ok((_, topology))) =
                 (&change, &changed)

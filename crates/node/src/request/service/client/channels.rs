@@ -1,6 +1,6 @@
 //! Publish and subscribe for gateways. Subscribing needs a read grant, and publishing a write grant.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -66,19 +66,6 @@ impl RedisService {
 }
 
 impl Subscriber {
-    /// [`subscribe_all`](Self::subscribe_all) for one topic.
-    ///
-    /// # Errors
-    /// As for `subscribe_all`.
-    pub async fn subscribe(
-        &self,
-        client: &Identity,
-        open: &OpenDatabase,
-        topic: Topic,
-    ) -> Result<(), Failure> {
-        self.subscribe_all(client, open, &[topic]).await
-    }
-
     /// Subscribes, and waits up to two seconds until the live nodes know it. Messages may be queued before it returns.
     ///
     /// # Errors
@@ -103,21 +90,6 @@ impl Subscriber {
     /// Ends a subscription, if it exists. Its queued messages stay queued.
     pub fn unsubscribe(&self, topic: &Topic) {
         self.registration.unsubscribe(topic);
-    }
-
-    /// Its channels, and then its patterns.
-    pub fn topics(&self) -> Vec<Topic> {
-        self.registration.with_topics(|topics| topics.iter().cloned().collect())
-    }
-
-    /// The number of its topics.
-    pub fn count(&self) -> usize {
-        self.registration.with_topics(BTreeSet::len)
-    }
-
-    /// The size of its queued messages.
-    pub fn queued_bytes(&self) -> usize {
-        self.registration.queued_bytes()
     }
 
     /// Takes the next message. Only the task that polled last is woken.

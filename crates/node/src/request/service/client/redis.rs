@@ -70,11 +70,6 @@ impl RedisService {
         &self.0.admin.reports.audit
     }
 
-    /// Whether the node is beyond its capacity, as opposed to having a full queue for a moment.
-    pub fn is_shedding(&self) -> bool {
-        self.0.admin.reports.accounts.is_shedding(self.0.parts.deps.env.mono())
-    }
-
     /// The database with this number, if `client` has any right to it.
     pub fn open(&self, client: &Identity, number: u16) -> Option<OpenDatabase> {
         let view = self.0.parts.deps.cluster.view();
