@@ -36,7 +36,7 @@ use crate::cluster::state::{Replicas, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 
-/// The outcome of recovering keys from other replicas.
+/// Why keys could not be recovered from other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gathered {
     /// Some keys have no other replica.

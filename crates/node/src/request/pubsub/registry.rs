@@ -234,7 +234,7 @@ impl Registry {
         &self.topics
     }
 
-    pub(super) fn topics_of(&mut self, id: SubscriberId) -> &BTreeSet<Topic> {
+    fn topics_of(&mut self, id: SubscriberId) -> &BTreeSet<Topic> {
         &self.entry(id).topics
     }
 

@@ -1,6 +1,5 @@
 //! The operations of one subscriber, after admission.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
