@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wan::BUNDLE_KIND;
 use atoll_protocol::wire::Kind;
 use tokio::sync::mpsc;
