@@ -61,16 +61,12 @@ async fn an_upgrade_is_finalized_only_when_confirmed_and_all_members_run() {
 async fn a_change_that_blocked_an_older_release_completes() {
     let _seat = Seats::one().await;
     let folder = released_folder();
-    accept_oversized_change(&Meta::open(&folder.path("eu-0/meta.redb")).unwrap());
+    let parent = accept_oversized_change(&Meta::open(&folder.path("eu-0/meta.redb")).unwrap());
     let mut node = start(&folder).await;
     let cli = folder.cli();
     until("the change completes", async || {
-        let report = cli.ok(&["upgrade", "status"]).await;
-        report
-            .text()
-            .contains("a rollback is no longer possible")
-            .then_some(())
-            .ok_or_else(|| report.to_string())
+        let epoch = cli.ok(&["topology", "show", "-o", "json"]).await.json()["epoch"].as_u64();
+        (epoch > Some(parent)).then_some(()).ok_or_else(|| format!("the epoch is {epoch:?}"))
     })
     .await;
     node.kill();
@@ -121,7 +117,7 @@ async fn a_damaged_table_is_quarantined_only_after_finalization() {
 }
 
 /// Stores a topology just below 1 MiB, and an accepted change that takes it above.
-fn accept_oversized_change(meta: &Meta) {
+fn accept_oversized_change(meta: &Meta) -> u64 {
     let node = name(&"n".repeat(48));
     let add = Edit::Add {
         node: node.clone(),
@@ -144,6 +140,7 @@ fn accept_oversized_change(meta: &Meta) {
     );
     meta.store_vote(&Vote { parent, promised: ballot, accepted: Some(Accepted { ballot, edits }) })
         .unwrap();
+    topology.epoch().0
 }
 
 /// A node with the released data. Its stored address is replaced, because clients connect to it.
