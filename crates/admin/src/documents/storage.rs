@@ -2,8 +2,7 @@
 
 use atoll_client::Name;
 use atoll_client::admin::{Activity, ActivityReport, StorageReport, StorageStatus};
-use atoll_protocol::report::activity::DiskSpace;
-use atoll_protocol::report::activity::VALUE_SIZES;
+use atoll_protocol::report::activity::{DiskSpace, VALUE_SIZES};
 use atoll_protocol::wire::{FilesStatus, ScrubStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus};
 use atoll_storage::ValueSizes;
 use schemars::JsonSchema;

@@ -8,6 +8,7 @@ use atoll_protocol::health::{
     Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated, is_partly_isolated,
 };
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 
 use super::overload::sample_overload;
@@ -15,7 +16,6 @@ use crate::cluster::state::Impairment;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::IoKind;
-use atoll_protocol::report::ConditionKind;
 
 /// The silence after which a peer is probed. Gossip and heartbeats arrive once a second.
 const PROBE_AFTER: Duration = Duration::from_millis(1_100);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::bottleneck::{BottleneckDetector, Resource, Sample};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::Class;
 use atoll_protocol::wire::Condition;
@@ -10,7 +11,6 @@ use atoll_protocol::wire::Condition;
 use crate::deps::Deps;
 use crate::runtime::env::IoKind;
 use crate::telemetry::counters::Counter;
-use atoll_protocol::report::ConditionKind;
 
 /// A gauge reported with the counters: 1 while most writes and disk reads wait in a queue, otherwise 0.
 pub(crate) const HAS_DISK_QUEUE: &str = "has_disk_queue";

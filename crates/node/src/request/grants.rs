@@ -4,11 +4,11 @@
 
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::topology::{Right, Topology};
 use atoll_protocol::wire::{Condition, Failure, Invalid};
 
 use crate::cluster::state::View;
-use atoll_protocol::report::ConditionKind;
 
 /// The right of `identity` to a keyspace; `None` if the keyspace is hidden from it.
 pub(super) fn right_to(

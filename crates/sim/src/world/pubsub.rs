@@ -146,10 +146,11 @@ impl World {
     pub(crate) fn log_outages_for_messages(&self) {
         let can_break = |a, b| self.channels.fragile_links.lock().contains(&(a, b));
         let is_gone = |node| self.nodes.iter().all(|member| member.own.0 != node);
-if self.channels.fragile_links.lock().iter().any(|&(a, b)| is_gone(a) || is_gone(b)) {
-self.recorder.reach("messages crossed a broken link of a renumbered node");
-}
-let mut state = self.recorder.state(); let mut outages = state.history.outages.clone();
+        if self.channels.fragile_links.lock().iter().any(|&(a, b)| is_gone(a) || is_gone(b)) {
+            self.recorder.reach("messages crossed a broken link of a renumbered node");
+        }
+        let mut state = self.recorder.state();
+        let mut outages = state.history.outages.clone();
         state.pubsub.outages.clone_from(&outages);
         outages.retain(|outage| !matches!(outage.of, Affected::Link(a, b) if !can_break(a, b)));
         state.pubsub.breaks = outages;

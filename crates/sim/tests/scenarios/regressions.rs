@@ -471,19 +471,22 @@ fn finalization_lets_a_key_from_the_future_accept_request_ids() {
 #[test]
 #[ignore = "slow"]
 fn a_feed_advances_with_a_timeout_of_few_round_trips() {
-    SavedPlan::load(include_str!("feed_with_a_short_timeout.json")).reproduces(["feed cursor expired during the last scan"]);
+    SavedPlan::load(include_str!("feed_with_a_short_timeout.json"))
+        .reproduces(["feed cursor expired during the last scan"]);
 }
 
 /// The heir of a lost node fetched recent writes from another datacenter, although a nearby replica had them (I37).
 #[test]
 #[ignore = "slow"]
 fn a_lost_node_is_replaced_over_a_busy_link() {
-    SavedPlan::load(include_str!("lost_node_on_a_busy_link.json")).reproduces(["lost node replaced over a loaded link"]);
+    SavedPlan::load(include_str!("lost_node_on_a_busy_link.json"))
+        .reproduces(["lost node replaced over a loaded link"]);
 }
 
 /// A lost machine returned under a new index, so the check no longer knew that its link had been cut (I56).
 #[test]
 #[ignore = "slow"]
 fn a_cut_counts_after_its_node_is_renumbered() {
-    SavedPlan::load(include_str!("subscriber_beside_a_renumbered_node.json")).reproduces(["messages crossed a broken link of a renumbered node"]);
+    SavedPlan::load(include_str!("subscriber_beside_a_renumbered_node.json"))
+        .reproduces(["messages crossed a broken link of a renumbered node"]);
 }

@@ -68,9 +68,8 @@ update_addresses() {
     return 1
 }
 
-# Older images lack --ignore, so the plain check comes first.
 may_restart() {
-    atoll status --check >/dev/null 2>&1 || atoll status --check --ignore "$IGNORED_PROBLEMS" >/dev/null
+    atoll status --check --ignore "$IGNORED_PROBLEMS" >/dev/null
 }
 
 # Evicts one outdated pod. Unlike deletion, eviction respects the disruption budget.

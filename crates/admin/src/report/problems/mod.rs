@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use atoll_client::admin::{Condition, Severity};
 use atoll_client::{KeyspaceDefinition, Level, Name};
-use atoll_protocol::report::Availability;
-use atoll_protocol::report::ConditionKind;
+use atoll_protocol::report::{Availability, ConditionKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 

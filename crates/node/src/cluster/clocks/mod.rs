@@ -9,13 +9,13 @@ use std::time::Duration;
 use atoll_protocol::clocks::{ClockAnchor, agree, agreed, base};
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::units::format_span;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::Conditions;
-use atoll_protocol::report::ConditionKind;
 
 pub(crate) use comparison::ClockComparison;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::scale::{DcScaling, Decision, Group, Kind, ScaleChange, Server, Why};
 use atoll_protocol::time::MonoTime;
 
 use super::Scaling;
-use atoll_protocol::report::ConditionKind;
 
 /// How long the scaling command may fail unreported. Single calls to a cloud's API fail now and then.
 const COMMAND_GRACE: Duration = Duration::from_secs(30);

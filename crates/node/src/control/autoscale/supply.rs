@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::Name;
+use atoll_protocol::report::due_before_leaving;
 use atoll_protocol::scale::{DcScaling, Stage};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Provided, Topology};
@@ -13,7 +14,6 @@ use crate::control::topology::ChangeError;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
 use crate::runtime::workers::{Next, Report, Worker};
-use atoll_protocol::report::due_before_leaving;
 
 /// How often the topology is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

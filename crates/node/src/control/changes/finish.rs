@@ -6,6 +6,7 @@ use std::time::Duration;
 use atoll_protocol::change::{describe_loss, describe_lost_majority, due_steps};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::KeyspaceMap;
+use atoll_protocol::report::{ConditionKind, due_before_leaving};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Loss, Topology};
 
@@ -14,8 +15,6 @@ use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
-use atoll_protocol::report::ConditionKind;
-use atoll_protocol::report::due_before_leaving;
 
 /// How often to check for due steps. This is short compared with the duration of a move.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

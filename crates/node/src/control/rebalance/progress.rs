@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 
@@ -10,7 +11,6 @@ use super::plan::Incoming;
 use super::transfers::Transfers;
 use crate::deps::Deps;
 use crate::healing::repair::{CopyProgress, REPORT_INTERVAL};
-use atoll_protocol::report::ConditionKind;
 
 /// The subject of moves in the condition `copy-stalled`.
 const MOVES: &str = "moves";

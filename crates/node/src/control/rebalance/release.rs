@@ -17,6 +17,7 @@ use std::time::Duration;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::token::Partition;
 
 use super::Moves;
@@ -28,7 +29,6 @@ use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::{Replica, ReplicaError};
-use atoll_protocol::report::ConditionKind;
 
 /// How often ownership and the cleanup queue are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

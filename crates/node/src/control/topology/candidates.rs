@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::topology::DirectoryVersion;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +13,6 @@ use super::Epochs;
 use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
 use crate::runtime::join::join_all;
-use atoll_protocol::report::ConditionKind;
 
 /// The timeout of the question: three round trips between distant regions.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -33,6 +33,7 @@ use std::sync::atomic::AtomicU64;
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Hello;
@@ -43,7 +44,6 @@ use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::store::meta::MetaError;
-use atoll_protocol::report::ConditionKind;
 
 use follow::Follower;
 use tables::TableKeeper;

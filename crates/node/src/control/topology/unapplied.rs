@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::report::ConditionKind;
 
 use super::Epochs;
-use atoll_protocol::report::ConditionKind;
 
 impl Epochs {
     /// Reports that the decided topology of `epoch` is not in use here.

@@ -3,13 +3,13 @@
 use atoll_protocol::ballot::{BallotReply, BallotRequest, Parent, Vote};
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::topology::Topology;
 
 use super::Epochs;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
-use atoll_protocol::report::ConditionKind;
 
 /// The condition message of a voter whose data directory is not the one in the topology.
 const REPLACED: &str = "this voter's data directory was replaced. It votes again once it is filled and the cluster has recorded \

@@ -16,6 +16,7 @@ use std::time::Duration;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::directory::{CaughtUp, Opinion, ServingState, Source, Verdict};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 
 use super::Directory;
 use crate::cluster::state::View;
@@ -25,7 +26,6 @@ use crate::healing::repair::{
 };
 use crate::runtime::join::join_all;
 use crate::store::meta::{Meta, MetaError};
-use atoll_protocol::report::ConditionKind;
 
 /// The longest time that a put can be in flight: the maximum request timeout.
 const PUT_MAX: Duration = Duration::from_secs(60);

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use atoll_protocol::directory::{Opinion, ServingState, Verdict};
 use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::DirectoryVersion;
 
@@ -23,7 +24,6 @@ use super::Directory;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::FirstStart;
-use atoll_protocol::report::ConditionKind;
 
 /// How long a founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
 /// connections are reset within 1 s (`server/node/reset_secret.rs`), or time out after 4 s if its secret has changed. They then

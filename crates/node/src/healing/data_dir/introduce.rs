@@ -3,13 +3,13 @@
 
 use atoll_protocol::directory::{Opinion, Presented, Progress, Verdict};
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Introduction, PeerReply, PeerRequest};
 
 use super::{Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
 use crate::runtime::join::join_all;
-use atoll_protocol::report::ConditionKind;
 
 impl Directory {
     /// Sends this node's handshake message on a new connection, and records whether the peer accepts our data directory.

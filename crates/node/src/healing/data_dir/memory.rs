@@ -67,8 +67,6 @@ impl Directory {
         };
         standing == ServingState::Serving
     }
-
-    }
 }
 
 impl Others {

@@ -34,6 +34,7 @@ use atoll_protocol::clocks::base;
 use atoll_protocol::directory::{Opinion, Origin, Progress, ServingState, Verdict, standing};
 use atoll_protocol::feed::{Position, StartHistory};
 use atoll_protocol::ids::{Epoch, Incarnation, Name, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::Introduction;
@@ -46,7 +47,6 @@ use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
-use atoll_protocol::report::ConditionKind;
 
 use founding::Hold;
 pub use founding::{FOUNDING_WAIT, Founding};

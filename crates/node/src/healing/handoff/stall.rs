@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
 use super::Handoff;
 use crate::healing::repair::STALLED_AFTER;
-use atoll_protocol::report::ConditionKind;
 
 /// Since when hints have waited for one connected target without any delivery.
 #[derive(Default)]

@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::ScrubStatus;
@@ -44,7 +45,6 @@ use crate::healing::handoff::HintStore;
 use crate::healing::repair::{Repair, Uncovering};
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
-use atoll_protocol::report::ConditionKind;
 
 /// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::report::ConditionKind;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{DamagedFile, Evidence, Inner, Scrub};
@@ -26,7 +27,6 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 use crate::store::replica::StoredKey;
-use atoll_protocol::report::ConditionKind;
 
 /// The retry delays. At first, a peer may be busy or not yet connected. They grow because each search for unreadable keys reads
 /// tables, and a replica may stay unavailable for days.

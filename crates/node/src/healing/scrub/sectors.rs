@@ -3,6 +3,7 @@
 //! The engine decides whether a range is a bad sector. If so, its file is repaired like one with a wrong checksum. Until then the
 //! node reports `reads-fail`, and nothing is discarded.
 
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_storage::RECHECK_INTERVAL;
 use futures_util::FutureExt;
@@ -11,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Evidence, Inner, POLL_INTERVAL, Scrub};
 use crate::mutants::{Mutant, seeded_bug};
-use atoll_protocol::report::ConditionKind;
 
 impl Scrub {
     /// Reads the failing files again, if there are any and the recheck is `due`. That is `None` while nothing fails.

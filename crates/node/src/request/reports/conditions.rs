@@ -1,10 +1,10 @@
 //! Reports the conditions (active problems) of each node.
 
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Condition;
 
 use super::Reports;
-use atoll_protocol::report::ConditionKind;
 
 impl Reports {
     /// This node's conditions. After startup it first waits for its peers to verify its data directory, so that an operator does

@@ -6,10 +6,10 @@
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::directory::ServingState;
+use atoll_protocol::report::ConditionKind;
 
 use super::Service;
 use crate::cluster::state::Impairment;
-use atoll_protocol::report::ConditionKind;
 
 impl Service {
     /// Why this node is not a complete, writable replica; empty if it is.

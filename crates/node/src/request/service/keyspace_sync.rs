@@ -17,6 +17,7 @@ use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::{KeyspaceChange, KeyspaceMap};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
@@ -29,7 +30,6 @@ use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
 use crate::store::meta::MetaError;
-use atoll_protocol::report::ConditionKind;
 
 /// The interval between attempts to read the metadata after a write with an unknown outcome.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);

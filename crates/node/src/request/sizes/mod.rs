@@ -16,6 +16,7 @@ use atoll_protocol::change::RestoreMarker;
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quota::{self, Share, SizeCursor, WARNING_PERCENT};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Failure;
@@ -24,7 +25,6 @@ use tokio::sync::{Mutex, oneshot};
 
 use super::parts::ServiceParts;
 use crate::request::coordinator::Target;
-use atoll_protocol::report::ConditionKind;
 
 use exchange::Exchange;
 pub(super) use exchange::PollSizes;

@@ -7,7 +7,9 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::redis::ScriptEngine;
-use atoll_protocol::report::{ClusterAvailability, IsCut, SummaryAnswer};
+use atoll_protocol::report::{
+    ClusterAvailability, ConditionKind, IsCut, ReplicaAccess, SummaryAnswer,
+};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
 use atoll_protocol::types::Kind;
@@ -22,8 +24,6 @@ use crate::deps::Deps;
 use crate::request::service::{ConsoleLogins, RedisService, Service};
 use crate::runtime::env::Env;
 use crate::telemetry::protocols::GatewayMeter;
-use atoll_protocol::report::ConditionKind;
-use atoll_protocol::report::ReplicaAccess;
 
 /// The subject of conditions about the gateway certificate.
 const SUBJECT: &str = "gateway";

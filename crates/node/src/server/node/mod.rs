@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::units::format_span;
 use atoll_storage::{Disk, Engine};
@@ -69,7 +70,6 @@ use crate::server::admin::AdminSocket;
 use crate::server::config::Durability;
 use crate::store::replica::{KeyIndexer, Replica};
 use crate::telemetry::counters::Counters;
-use atoll_protocol::report::ConditionKind;
 
 use maintenance::Maintenance;
 use parts::deps;

@@ -13,6 +13,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::report::ConditionKind;
 use atoll_storage::{Batch, Engine, Error, Limit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -21,7 +22,6 @@ use super::{BINDING, Replica, stripe};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::Conditions;
-use atoll_protocol::report::ConditionKind;
 
 /// The interval between attempts to write again after a failure, such as a full disk.
 const TRY_EVERY: Duration = Duration::from_secs(1);

@@ -176,23 +176,6 @@ impl CreateKeyspace {
             settings: KeyspaceSettings::default(),
         }
     }
-
-    /// The equivalent request of wire format 1; `None` if it has settings other than the TTL and the record size limit.
-    #[doc(hidden)]
-    pub fn to_released(&self) -> Option<Request> {
-        let request = KeyspaceRequest {
-            name: self.name.clone(),
-            replication_factor: self.replication_factor.clone(),
-            conflict: self.conflict,
-            ttl: self.settings.ttl.flatten(),
-            record_bytes_max: self.settings.record_bytes_max,
-        };
-        self.settings.extended().is_empty().then_some(match self.grouping {
-            grouping if self.serial => Request::CreateSerialKeyspace(request, grouping),
-            Grouping::WholeKey => Request::CreateKeyspace(request),
-            grouping => Request::CreateGroupedKeyspace(request, grouping),
-        })
-    }
 }
 
 impl From<KeyspaceRequest> for CreateKeyspace {
@@ -237,16 +220,6 @@ impl AlterKeyspace {
     /// Changes only `settings`.
     pub fn new(name: Name, settings: KeyspaceSettings) -> Self {
         Self { name, replication_factor: Vec::new(), settings }
-    }
-
-    /// The equivalent change of wire format 1; `None` if it has settings other than the TTL and the record size limit.
-    #[doc(hidden)]
-    pub fn to_released(&self) -> Option<Change> {
-        self.settings.extended().is_empty().then(|| Change::Keyspace {
-            keyspace: self.name.clone(),
-            edits: self.settings.released_edits(),
-            factors: self.replication_factor.clone(),
-        })
     }
 }
 

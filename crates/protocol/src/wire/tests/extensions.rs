@@ -154,9 +154,7 @@ fn golden_json_of_keyspace_commands() {
     create.replication_factor = vec![(name("eu"), 3)];
     create.grouping = Grouping::Before(b'/');
     create.settings.ttl = Some(Some(SECOND));
-    assert!(matches!(create.to_released(), Some(Request::CreateGroupedKeyspace(..))));
     create.settings.comment = Some("c".to_owned());
-    assert_eq!(create.to_released(), None);
     let json = r#"{"name":"a","replication_factor":[["eu",3]],"conflict":"siblings","serial":false,"grouping":{"Before":47},"settings":{"ttl":{"secs":1,"nanos":0},"comment":"c"}}"#;
     assert_eq!(to_json(&create), json);
     assert_eq!(from_json(json), Ok(create));

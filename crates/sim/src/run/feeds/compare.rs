@@ -30,9 +30,12 @@ impl Consumer {
             self.complete_new_pass().await;
             // The cursor may expire during the scan, which discards the copy.
             let copy = self.copy.clone();
-if std::mem::replace(&mut scanned, self.scan().await) == scanned {
-if self.copy.len() < copy.len() { self.recorder.reach("feed cursor expired during the last scan"); }
-break copy; }
+            if std::mem::replace(&mut scanned, self.scan().await) == scanned {
+                if self.copy.len() < copy.len() {
+                    self.recorder.reach("feed cursor expired during the last scan");
+                }
+                break copy;
+            }
         };
         let copied = copy.values().flat_map(|state| {
             state

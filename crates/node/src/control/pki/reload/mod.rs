@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::identity::Identity;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::methods::GatewayCertificate;
 use atoll_quic::{
@@ -36,7 +37,6 @@ use crate::control::pki::issue::rfc3339;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
-use atoll_protocol::report::ConditionKind;
 
 use revocations::RevocationSender;
 

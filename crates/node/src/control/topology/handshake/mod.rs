@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{Growth, Hello};
 
@@ -22,7 +23,6 @@ use crate::cluster::net::{AdmittedPeer, Link};
 use crate::cluster::state::{admit_peer, removal_reason};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use atoll_protocol::report::ConditionKind;
 
 use exchange::Exchange;
 

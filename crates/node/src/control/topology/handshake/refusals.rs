@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::topology::{ClusterVersion, DocumentError, Topology};
 use atoll_protocol::wire::{Hello, Incompatible};
 
 use crate::cluster::net::LinkClose;
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
-use atoll_protocol::report::ConditionKind;
 
 /// How long a refusal is reported. A peer that still runs is refused again within 4 s.
 const REPORTED_FOR: Duration = Duration::from_secs(10);

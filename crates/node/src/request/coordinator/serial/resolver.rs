@@ -9,6 +9,7 @@ use std::time::Duration;
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::record::Lock;
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::Driver;
 use bytes::Bytes;
@@ -17,7 +18,6 @@ use parking_lot::Mutex;
 use super::attempt::{Attempt, StepTimeout};
 use crate::request::coordinator::Coordinator;
 use crate::telemetry::counters::Counter;
-use atoll_protocol::report::ConditionKind;
 
 /// The most resolutions at once. Further locks are resolved when they are met again.
 const RUNNING_MAX: usize = 1_024;

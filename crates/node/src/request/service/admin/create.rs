@@ -9,6 +9,7 @@ use atoll_protocol::change::Plan;
 use atoll_protocol::collections::VecSet;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::GROUP_BYTES_MAX;
 use atoll_protocol::topology::{
@@ -22,7 +23,6 @@ use super::AdminService;
 use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::keyspace_sync::METADATA;
-use atoll_protocol::report::ConditionKind;
 
 impl AdminService {
     /// Returns the number of nodes that know the new keyspace.

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::report::ConditionKind;
 use atoll_protocol::report::activity::DiskSpace;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{
@@ -36,7 +37,6 @@ use crate::runtime::env::Env;
 use crate::runtime::logging;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot, protocols};
-use atoll_protocol::report::ConditionKind;
 
 use catalogue::{
     BUILD, CA_EXPIRY, CLIENT_EXPIRY, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, COMPRESSION_RATIO,
