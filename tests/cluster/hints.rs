@@ -16,20 +16,20 @@ async fn write(client: &Client, round: usize) {
 }
 
 /// What every running node says of its hints.
-async fn hints(cluster: &Cluster) -> Vec<Value> {
+pub(crate) async fn hints(cluster: &Cluster) -> Vec<Value> {
     let listed = cluster.cli().ok(&["hints", "list", "-o", "json"]).await.json();
     listed.as_array().unwrap().iter().filter(|node| node["error"].is_null()).cloned().collect()
 }
 
 /// Hints that wait for `target` at all running nodes.
-fn waiting(nodes: &[Value], target: &str) -> u64 {
+pub(crate) fn waiting(nodes: &[Value], target: &str) -> u64 {
     let all = nodes.iter().flat_map(|node| node["waiting"].as_array().unwrap());
     all.filter(|waiting| waiting["target"] == target)
         .map(|waiting| waiting["hints"].as_u64().unwrap())
         .sum()
 }
 
-fn sum(nodes: &[Value], counter: &str) -> u64 {
+pub(crate) fn sum(nodes: &[Value], counter: &str) -> u64 {
     nodes.iter().map(|node| node[counter].as_u64().unwrap()).sum()
 }
 
@@ -42,7 +42,7 @@ async fn all_hinted(cluster: &Cluster, target: &str) {
     .await;
 }
 
-async fn all_delivered(cluster: &Cluster) -> Vec<Value> {
+pub(crate) async fn all_delivered(cluster: &Cluster) -> Vec<Value> {
     until("no hint is left", async || {
         let nodes = hints(cluster).await;
         let has_none = |node: &Value| node["waiting"].as_array().is_some_and(Vec::is_empty);

@@ -35,7 +35,7 @@
 //! | `maximums` | a node stores, sends and reports the largest documented clusters |
 //! | `operator` | commands are checked as a whole, lose no data silently, and lead out of every state |
 //! | `storage` | `atoll storage` verifies and shows a store, and changes nothing |
-//! | `released_data` | a data directory of a release opens |
+//! | `released_data` | the data directories, backups and cursors of every release work, also after finalization |
 //! | `broken_disk` | a disk that fails stops the node or the request, and nothing acknowledged is lost |
 //! | `unwritable_log` | a log that cannot be written holds up neither requests nor the end of a node |
 //! | `admin` | health and metrics over HTTP, whatever port there is |

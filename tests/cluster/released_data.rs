@@ -1,293 +1,139 @@
-//! The data directory of each release opens, with its values, keyspaces, grants and passwords.
+//! What each release has stored still works: its data directories, cursors and backups.
 //!
-//! The stored topology has the address of the node that wrote it, which an SDK would connect to. So the test uses the gateways.
+//! A row of the table is a test with these steps:
+//!
+//! 1. The nodes start on the release's `archive`, at its cluster `version`. The last node receives the `hints` that the others have for it.
+//! 2. The checks in `contents` compare the data with what the release has written, and resume its cursors.
+//! 3. The upgrade is finalized, all nodes restart, and the checks run again.
+//! 4. Each of the `backups` is restored into a new cluster.
+//!
+//! To add a release, store a small cluster and a backup in `tests/fixtures`, and add a row.
 
-use std::fs::{self, File};
+mod failures;
+mod gateways;
+mod hints;
+mod recorded;
 
-use flate2::read::GzDecoder;
-use futures_util::future::join_all;
+use atoll_protocol::topology::ClusterVersion;
+use serde_json::{Value, json};
 
-use crate::gateway::Gateway;
-use crate::harness::{Folder, Process, ROOT, Seats, Start, spawn_node, started, until};
-use crate::redis::connection::Connection;
+use crate::backups::released as backups;
+use crate::harness::Cluster;
+use crate::redis::restore_backup_2;
+use crate::topology::decided;
 
-const GATEWAYS: &str = "[gateway]\nhttp = '127.0.0.1:0'\nconsole_hosts = ['atoll']\n\
-    redis = '127.0.0.1:0'\nredis_client = 'client'";
+const OLDEST: &str = "crates/node/src/server/node/tests/3dc9da8.tar.zst";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_of_e788ebc1_opens() {
-    check_release("e788ebc1", 1_798_523_576_258_521, async |_, _, _| {}).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_of_40105c18_opens() {
-    check_release("40105c18", 1_798_694_432_429_869, check_since_0_1_1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_of_d5bae545_opens() {
-    check_release("d5bae545", 1_798_823_681_820_951, check_since_0_1_2).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_of_4ed2fce9_opens() {
-    check_release("4ed2fce9", 1_799_033_569_256_220, async |folder, http, redis| {
-        check_since_0_1_2(folder, http, redis).await;
-        check_renewals(redis).await;
-        check_reverse_cursor(folder, http).await;
-    })
-    .await;
-}
-
-/// The keys in a quarantined block must stay errors, instead of becoming absent.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_quarantine_and_a_lost_majority_of_4ed2fce9_are_still_reported() {
-    const QUARANTINED: [u32; 24] = [
-        6, 12, 13, 15, 33, 34, 35, 41, 44, 45, 51, 54, 56, 59, 61, 63, 67, 69, 75, 79, 80, 83, 87,
-        98,
-    ];
-    let _seat = Seats::one().await;
-    let folder = unpack("data-4ed2fce9/failures.tar.gz");
-    for _ in 0..2 {
-        let (mut node, http) = start(&folder).await;
-        until("both conditions are reported", async || {
-            let overview = http.send("GET /v1/admin/overview", "").await.json();
-            let problems = overview["problems"].as_array().into_iter().flatten();
-            let is_reported = [("files-damaged", "`damaged`"), ("majority-lost", "eu-1, eu-2")]
-                .iter()
-                .all(|(code, words)| {
-                    problems.clone().any(|problem| {
-                        problem["code"] == *code && problem["detail"].to_string().contains(words)
-                    })
-                });
-            is_reported.then_some(()).ok_or_else(|| overview.to_string())
-        })
-        .await;
-        serves(&http, "damaged/keys/key-0").await;
-        for number in 0..100 {
-            let get = format!("GET /v1/keyspaces/damaged/keys/key-{number}");
-            let response = http.send(&get, "").await;
-            if QUARANTINED.contains(&number) {
-                response.is(503);
-            } else {
-                assert_eq!(
-                    response.is(200).body,
-                    format!("value of {number} ").repeat(8).as_bytes()
-                );
-            }
+/// Defines a test for each row, so that the rows run in parallel and fail by name.
+macro_rules! releases {
+    ($($test:ident {
+        archive: $archive:expr, version: $version:ident, hints: $hints:expr,
+        contents: [$($($check:ident)::+ $(($argument:expr))?),+],
+        backups: [$($restore:path),*],
+    })+) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $test() {
+            let contents = async |cluster: &Cluster, stage: Stage| {
+                $(Box::pin($($check)::+(cluster, stage $(, $argument)?)).await;)+
+            };
+            Box::pin(upgrade($archive, ClusterVersion::$version, $hints, contents)).await;
+            $(Box::pin($restore()).await;)*
         }
-        assert!(node.terminate().await.success());
+    )+};
+}
+
+releases! {
+    release_3dc9da8 {
+        archive: OLDEST, version: V1, hints: 5,
+        contents: [recorded::values, recorded::session],
+        backups: [],
+    }
+    release_4bece52 {
+        archive: "crates/node/src/server/node/tests/4bece52.tar.zst", version: V1, hints: 0,
+        contents: [recorded::keyspace_changes, recorded::values],
+        backups: [],
+    }
+    release_e788ebc1 {
+        archive: "tests/fixtures/data-e788ebc1/data.tar.gz", version: V1, hints: 0,
+        contents: [gateways::since_0_1_0(1_798_523_576_258_521)],
+        backups: [backups::format_1, restore_backup_2],
+    }
+    release_40105c18 {
+        archive: "tests/fixtures/data-40105c18/data.tar.gz", version: V1, hints: 0,
+        contents: [gateways::since_0_1_0(1_798_694_432_429_869), gateways::since_0_1_1],
+        backups: [backups::format_3, backups::change_log_1],
+    }
+    release_d5bae545 {
+        archive: "tests/fixtures/data-d5bae545/data.tar.gz", version: V5, hints: 0,
+        contents: [gateways::since_0_1_0(1_798_823_681_820_951), gateways::since_0_1_1, gateways::since_0_1_2],
+        backups: [backups::of_d5bae545],
+    }
+    release_4ed2fce9 {
+        archive: "tests/fixtures/data-4ed2fce9/data.tar.gz", version: V6, hints: 0,
+        contents: [gateways::since_0_1_0(1_799_033_569_256_220), gateways::since_0_1_1, gateways::since_0_1_2, gateways::since_0_1_3],
+        backups: [backups::of_4ed2fce9],
+    }
+    release_f64c48b9 {
+        archive: "tests/fixtures/data-f64c48b9/data.tar.gz", version: V7, hints: 3,
+        contents: [recorded::transactions, recorded::values, recorded::residency, recorded::feed],
+        backups: [backups::of_f64c48b9],
     }
 }
 
-async fn check_since_0_1_2(folder: &Folder, http: &Gateway, redis: &mut Connection) {
-    check_since_0_1_1(folder, http, redis).await;
-    check_data_types(redis).await;
-    check_quota(http).await;
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The first start, at the release's cluster version.
+    Opened,
+    /// The second start, which reads what the first one has recovered and written.
+    Finalized,
 }
 
-async fn check_since_0_1_1(folder: &Folder, http: &Gateway, redis: &mut Connection) {
-    for number in 0..100 {
-        let order = http.send(&format!("GET /v1/keyspaces/default/keys/order/{number}"), "").await;
-        let expected = format!("order {number} is ready for delivery; ").repeat(160);
-        assert_eq!(order.is(200).body, expected.as_bytes());
-    }
-    let session = read_line(folder, "session.txt");
-    let city = format!("GET /v1/keyspaces/default/keys/city?session={session}");
-    assert_eq!(http.send(&city, "").await.is(200).body, b"London");
-    check_settings(folder, http).await;
-    for (command, reply) in [
-        ("SELECT 0", "+OK"),
-        ("PFCOUNT visitors", ":3"),
-        ("EXPIRETIME expiring", ":4102444800"),
-        ("SELECT 1", "+OK"),
-        ("SMISMEMBER renewed a b", "*[:1 :1]"),
-        ("TTL renewed", ":-1"),
-    ] {
-        redis.becomes(command, reply).await;
-    }
-}
-
-/// Checks the contents that all fixtures share, and calls `check_more` for the rest.
-async fn check_release(
-    commit: &str,
-    lock_version: u64,
-    check_more: impl AsyncFn(&Folder, &Gateway, &mut Connection),
+async fn upgrade(
+    archive: &str,
+    version: ClusterVersion,
+    hints: u64,
+    check_contents: impl AsyncFn(&Cluster, Stage),
 ) {
-    let _seat = Seats::one().await;
-    let folder = unpack(&format!("data-{commit}/data.tar.gz"));
-    // The second start reads what the first one has recovered and written.
-    for sum in ["43\n", "44\n"] {
-        folder.cli().ok(&["storage", "verify", "eu-0"]).await;
-        let (mut node, http) = start(&folder).await;
-        if sum == "44\n" {
-            converted(&folder).await;
-        }
-        check_keyspaces(&http, lock_version).await;
-        let mut redis = Connection::to(&address(&node, "redis").await).await;
-        check_databases(&mut redis).await;
-        check_more(&folder, &http, &mut redis).await;
-        let added = http.send("POST /v1/keyspaces/serial/add/count", "").await.is(200);
-        assert_eq!(added.body, sum.as_bytes());
-        assert!(node.terminate().await.success());
+    let mut cluster = Cluster::unpack(archive).await;
+    gateways::configure(&cluster);
+    verify_stores(&cluster).await;
+    if hints > 0 {
+        hints::start_and_deliver(&mut cluster, hints).await;
+    }
+    cluster.restart_all().await;
+    check_contents(&cluster, Stage::Opened).await;
+    finalize(&cluster, version).await;
+    cluster.stop_all().await;
+
+    verify_stores(&cluster).await;
+    cluster.restart_all().await;
+    assert_eq!(status(&cluster).await["version"], json!(ClusterVersion::LATEST));
+    check_contents(&cluster, Stage::Finalized).await;
+    cluster.stop_all().await;
+}
+
+async fn verify_stores(cluster: &Cluster) {
+    for member in &cluster.members {
+        cluster.cli().ok(&["storage", "verify", &member.id]).await;
     }
 }
 
-/// A folder with the contents of the archive `fixture`, and a node that has gateways.
-fn unpack(fixture: &str) -> Folder {
-    let folder = Folder::create(&[("eu", 1)]);
-    let archive = File::open(format!("{ROOT}/tests/fixtures/{fixture}")).unwrap();
-    tar::Archive::new(GzDecoder::new(archive)).unpack(folder.path("")).unwrap();
-    let config = fs::read_to_string(folder.config("eu-0")).unwrap();
-    folder.write("eu-0.toml", format!("{config}\n{GATEWAYS}"));
-    folder
+/// The cluster must have stayed at `version` until now, and reach the latest one with one command.
+async fn finalize(cluster: &Cluster, version: ClusterVersion) {
+    let cli = cluster.cli();
+    decided(&cli).await;
+    assert_eq!(status(cluster).await["version"], json!(version));
+    let finalize = ["upgrade", "finalize", "--confirm", cluster.name.as_str(), "-o", "json"];
+    let finalized = cli.ok(&finalize).await.json();
+    assert_eq!(finalized["state"], "finalized", "{finalized}");
+    assert_eq!(finalized["version"], json!(ClusterVersion::LATEST));
 }
 
-async fn start(folder: &Folder) -> (Process, Gateway) {
-    let mut node = spawn_node(&folder.config("eu-0"), &folder.log("eu-0"), &[]);
-    let start = started(&mut node).await;
-    assert!(matches!(start, Start::Serving), "{start:?}");
-    let password = Some(read_line(folder, "password.txt"));
-    let http = Gateway { address: address(&node, "http").await, password };
-    (node, http)
+async fn status(cluster: &Cluster) -> Value {
+    cluster.cli().ok(&["upgrade", "status", "-o", "json"]).await.json()
 }
 
-/// Waits until the values have left the log: only the active segment remains.
-async fn converted(folder: &Folder) {
-    until("the values are converted", async || {
-        let entries = fs::read_dir(folder.path("eu-0/storage")).unwrap();
-        let names: Vec<_> =
-            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        let count = |extension| names.iter().filter(|name| name.ends_with(extension)).count();
-        (count(".wal") == 1 && count(".vlog") > 0).then_some(()).ok_or_else(|| format!("{names:?}"))
-    })
-    .await;
-}
-
-fn read_line(folder: &Folder, file: &str) -> String {
-    fs::read_to_string(folder.path(file)).unwrap().trim().to_owned()
-}
-
-async fn address(node: &Process, scheme: &str) -> String {
-    let line = node.prints(&["gateway open", &format!("{scheme}://")]).await;
-    line.split_once("://").unwrap().1.to_owned()
-}
-
-async fn serves(http: &Gateway, path: &str) {
-    until("the node serves reads", async || {
-        let response = http.send(&format!("GET /v1/keyspaces/{path}"), "").await;
-        if response.status == 503 { Err(format!("{response:?}")) } else { Ok(()) }
-    })
-    .await;
-}
-
-async fn check_keyspaces(http: &Gateway, lock_version: u64) {
-    let get = async |path: &str| http.send(&format!("GET /v1/keyspaces/{path}"), "").await;
-    serves(http, "default/keys/plain").await;
-    for (path, value) in [
-        ("default/keys/plain", "new"),
-        ("default/keys/large", &"x".repeat(5000)),
-        ("mail/keys/ada/1", "longer-than-the-later-limit"),
-        ("serial/keys/lock", "held"),
-    ] {
-        assert_eq!(get(path).await.is(200).body, value.as_bytes(), "{path}");
-    }
-    assert_eq!(get("serial/keys/lock").await.header("etag"), format!("\"{lock_version}\""));
-    get("default/keys/deleted").await.refused(404, "key-not-found");
-    let cart = get("default/keys/cart").await.refused(409, "siblings").json();
-    let mut values = [0, 1].map(|index| cart["values"][index]["value"].as_str().unwrap());
-    values.sort_unstable();
-    assert_eq!(values, ["apples", "pears"]);
-    let mail = get("mail").await.is(200).json();
-    assert_eq!(mail["conflict"], "lww", "{mail}");
-    assert_eq!(mail["ttl_seconds"], 3600.0, "{mail}");
-    assert_eq!(mail["record_bytes_max"], 20, "{mail}");
-    http.send("PUT /v1/keyspaces/mail/keys/ada/2", "v").await.refused(403, "denied");
-}
-
-/// The version floor, the default access and a rate limit are still enforced.
-async fn check_settings(folder: &Folder, http: &Gateway) {
-    let written = http.send("PUT /v1/keyspaces/fenced/keys/lease", "v").await.is(204);
-    let version: u64 = written.header("etag").trim_matches('"').parse().unwrap();
-    assert!(version > 4_000_000_000_000_000, "{version}");
-    // A closed keyspace is hidden from clients without a grant.
-    http.send("GET /v1/keyspaces/closed/keys/any", "").await.refused(404, "keyspace-not-found");
-    let limited = http.with_password(Some(&read_line(folder, "limited-password.txt")));
-    // The gateway delays a request that is only slightly early, so consecutive ones are rarely refused.
-    until("the client exceeds its rate limit", async || {
-        let burst = (0..8).map(|_| limited.send("GET /v1/keyspaces/default/keys/plain", ""));
-        let refused = join_all(burst).await.into_iter().find(|response| response.status != 200);
-        refused.ok_or_else(|| "all requests succeeded".to_owned())
-    })
-    .await
-    .refused(429, "rate-limited");
-}
-
-async fn check_databases(redis: &mut Connection) {
-    redis.becomes("GET string", "$text").await;
-    for (command, reply) in [
-        ("HGETALL hash", "*[$a $1]"),
-        ("SMEMBERS set", "*[$a]"),
-        ("LRANGE list 0 -1", "*[$a $b $c]"),
-        ("ZRANGE sorted 0 -1 WITHSCORES", "*[$a $1.5]"),
-        ("SELECT 1", "+OK"),
-        ("HMGET hash a b gone", "*[$1 $2 nil$]"),
-        ("SMEMBERS set", "*[$a]"),
-    ] {
-        redis.becomes(command, reply).await;
-    }
-}
-
-/// Each sum has additions from before and after a restart.
-async fn check_data_types(redis: &mut Connection) {
-    for (command, reply) in [
-        ("SELECT 2", "+OK"),
-        ("GET views", "$12"),
-        ("GET reset", "$103"),
-        ("HMGET cart apples coupon pears", "*[$5 $SPRING nil$]"),
-        ("SMEMBERS tags", "*[$new]"),
-        ("ZRANGE scores 0 -1 WITHSCORES", "*[$ada $3.5]"),
-        ("PFCOUNT visitors", ":3"),
-        ("INCR views", ":13"),
-        ("DECR views", ":12"),
-    ] {
-        redis.becomes(command, reply).await;
-    }
-}
-
-/// `sliding` and `recent` keep the additions from before their renewal. `window` has none from before it expired.
-async fn check_renewals(redis: &mut Connection) {
-    for (command, reply) in [
-        ("SELECT 2", "+OK"),
-        ("INCR sliding", ":6"),
-        ("DECR sliding", ":5"),
-        ("EXPIRETIME sliding", ":4952633582"),
-        ("HGET recent ada", "$3"),
-        ("EXPIRETIME recent", ":4952633582"),
-        ("GET window", "$1"),
-        ("TTL window", ":-1"),
-    ] {
-        redis.becomes(command, reply).await;
-    }
-}
-
-/// The first page had `ada/4` and `ada/3`.
-async fn check_reverse_cursor(folder: &Folder, http: &Gateway) {
-    let cursor = read_line(folder, "reverse-cursor.txt");
-    let scan = format!("GET /v1/keyspaces/events/scan?prefix=ada/&reverse=true&cursor={cursor}");
-    let page = http.send(&scan, "").await.is(200).json();
-    let keys: Vec<_> = page["items"].as_array().unwrap().iter().map(|item| &item["key"]).collect();
-    assert_eq!(keys, ["ada/2", "ada/1"]);
-}
-
-/// Sizes are not stored, so the node must find out again that the keyspace is full.
-async fn check_quota(http: &Gateway) {
-    let full = http.send("GET /v1/keyspaces/full", "").await.is(200).json();
-    assert_eq!(full["quota_bytes"], 4096, "{full}");
-    until("the keyspace is full", async || {
-        let response = http.send("PUT /v1/keyspaces/full/keys/more", "v").await;
-        if response.status == 204 { Err(format!("{response:?}")) } else { Ok(response) }
-    })
-    .await
-    .refused(507, "quota-exceeded");
+/// The only line of a file of the fixture.
+fn read_line(cluster: &Cluster, file: &str) -> String {
+    std::fs::read_to_string(cluster.path(file)).unwrap().trim().to_owned()
 }

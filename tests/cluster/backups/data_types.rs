@@ -1,14 +1,13 @@
 //! Gets, scans, mirrors, exports and backups all have the merged values of a merged keyspace.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use atoll_client::{Client, Level, Versions};
 use bytes::Bytes;
 
 use super::point_in_time::{FOLLOW, caught_up};
 use super::{Vault, run, run_all};
-use crate::harness::{Cli, Cluster, PATIENCE, ROOT, Seats, until};
+use crate::harness::{Cli, Cluster, PATIENCE, Seats, until};
 
 /// The tagged value of each key.
 type Contents = BTreeMap<Bytes, Bytes>;
@@ -105,47 +104,6 @@ async fn every_reader_has_the_sums_of_both_sides_of_a_partition() {
         let refused = run(&cli, &format!("backup restore -k shop {options}")).await;
         refused.expect_code(2).expect_words(&["kind merged"]);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_of_d5bae545_restores() {
-    restore_release(&Cluster::single().await, "d5bae545").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_of_4ed2fce9_restores() {
-    let cluster = Cluster::single().await;
-    let cli = restore_release(&cluster, "4ed2fce9").await;
-    for (line, expected) in
-        [("add sliding 1", "6"), ("edit recent --add ada=1", "4"), ("add window 1", "2")]
-    {
-        let sum = run(&cli, &format!("{line} -k types")).await.expect_code(0);
-        assert_eq!(sum.text().trim(), expected, "{line}");
-    }
-    let renewed = run(&cli, "get sliding -k types -o json").await.expect_code(0).json();
-    let expiry = renewed["values"][0]["expires_at"].as_str();
-    assert!(expiry.is_some_and(|time| time.starts_with("2126-12-11T03:33:0")), "{renewed}");
-}
-
-/// Restores the backup of `commit`, and checks the contents that these fixtures share.
-async fn restore_release(cluster: &Cluster, commit: &str) -> Cli {
-    let root = Path::new(ROOT).join(format!("tests/fixtures/backup-{commit}"));
-    let cli = Vault { root, _temporary: None }.with(cluster.cli());
-    run_all(&cli, &["backup verify", "backup restore"]).await;
-    for (line, expected) in [
-        ("add views 1", "13"),
-        ("add reset 1", "104"),
-        ("edit cart --add apples=1", "6"),
-        ("edit scores --type zset --add ada=1", "4.5"),
-    ] {
-        let sum = run(&cli, &format!("{line} -k types")).await.expect_code(0);
-        assert_eq!(sum.text().trim(), expected, "{line}");
-    }
-    let tags = run(&cli, "get tags -k types --types").await.expect_code(0);
-    assert!(tags.text().contains("new"), "{}", tags.text());
-    let shown = run(&cli, "keyspace show types -o json").await.expect_code(0).json();
-    assert_eq!(shown["quota_bytes"], 1 << 30, "{shown}");
-    cli
 }
 
 #[tokio::test(flavor = "multi_thread")]

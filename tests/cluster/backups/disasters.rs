@@ -1,7 +1,5 @@
 //! A dead region, and the loss of the whole cluster.
 
-use std::path::Path;
-
 use super::{Vault, pairs, run, run_all};
 use crate::gateway::Gateway;
 use crate::harness::{Cluster, ROOT, Seats};
@@ -99,15 +97,4 @@ async fn a_dead_region_costs_only_its_own_keyspace() {
     let choice = format!("keyspace `limits`: backup {}", listed[0]["id"].as_str().unwrap());
     run(&cli, "backup restore --rf eu=1").await.expect_code(0).expect_words(&[&choice]);
     assert_eq!([pairs(&cli, "default").await, pairs(&cli, "limits").await], [["a=new"], ["a=1"]]);
-}
-
-/// The fixture has a complete backup, and a partial one that lacks `limits`.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_of_format_3_restores() {
-    let vault = Vault { root: Path::new(ROOT).join("tests/fixtures/backup-3"), _temporary: None };
-    let cluster = Cluster::single().await;
-    let cli = vault.with(cluster.cli());
-    run_all(&cli, &["backup verify", "backup restore --rf eu=1"]).await;
-    assert_eq!([pairs(&cli, "default").await, pairs(&cli, "limits").await], [["a=new"], ["a=1"]]);
-    assert!(fence(&cluster).await > FUTURE);
 }

@@ -6,6 +6,7 @@ mod interrupted;
 mod parts;
 mod point_in_time;
 mod quotas;
+pub(crate) mod released;
 mod stores;
 
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use crate::grants::{run, shop};
-use crate::harness::{Cli, Cluster, Process, ROOT};
+use crate::harness::{Cli, Cluster, Process};
 
 /// A folder with a key file and a repository, which outlives clusters.
 struct Vault {
@@ -155,12 +156,6 @@ async fn check_restore(vault: &Vault, cluster: &Cluster) {
         "{mail}"
     );
     assert_eq!(run(&cli, "password list -o json").await.json()[0]["name"], "shop");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_of_format_1_restores() {
-    let vault = Vault { root: Path::new(ROOT).join("tests/fixtures/backup-1"), _temporary: None };
-    check_restore(&vault, &Cluster::single().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,14 +1,12 @@
 //! `backup create --follow` and `backup restore --at`.
 
-use std::path::Path;
-
 use atoll_backup::format_time;
 use atoll_node::runtime::env::RealEnv;
 use serde_json::Value;
 
 use super::disasters::{FUTURE, fence};
 use super::{Vault, fill, pairs, run, run_all, shop, values};
-use crate::harness::{Cli, Cluster, Process, ROOT, Seats, http, until};
+use crate::harness::{Cli, Cluster, Process, Seats, http, until};
 
 pub(super) const FOLLOW: &str = "backup create --every 1h --follow --metrics 127.0.0.1:0";
 
@@ -101,7 +99,7 @@ async fn a_restore_to_just_before_a_mass_deletion_survives_kills_of_follower_and
 }
 
 /// Restores a repository with the history of the next test.
-async fn check_history(vault: &Vault) -> Cluster {
+pub(super) async fn check_history(vault: &Vault) -> Cluster {
     let cluster = Cluster::single().await;
     let cli = vault.with(cluster.cli());
     let shop = shop(&cluster);
@@ -163,15 +161,6 @@ async fn keyspaces_grants_passwords_and_versions_are_followed() {
     assert_eq!(vault.objects("backups").len(), 1);
     drop(cluster);
     check_history(&vault).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_change_log_of_format_1_restores() {
-    // format: change log
-    let vault = Vault { root: Path::new(ROOT).join("tests/fixtures/changes-1"), _temporary: None };
-    let cluster = check_history(&vault).await;
-    let row = run(&cluster.cli(), "export -k redis").await.expect_code(0).json();
-    assert!(row["atoll"]["type"] == "hash" && row["value"] == r#"["field","value"]"#, "{row}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,8 +7,9 @@ use atoll_client::admin::NodeReport;
 use atoll_client::{Client, ProfileFile, Role};
 use atoll_node::server::config::RawConfig;
 use atoll_protocol::wire::{NodeState, ReplicaState};
+use futures_util::future::join_all;
 
-use super::{Folder, Process, Seats, Start, name, spawn_node, started, until};
+use super::{Folder, Process, Seats, Start, fixture, name, spawn_node, started, until};
 
 /// Starts that are tried with other ports when one was taken meanwhile.
 const STARTS_MAX: usize = 5;
@@ -55,6 +56,14 @@ impl Cluster {
             cluster.folder = Folder::create_varied(dcs, &change);
         }
         panic!("a port was taken at each of {STARTS_MAX} starts");
+    }
+
+    /// The cluster that a release has stored in `archive`, a path in the repository. No node runs yet.
+    pub(crate) async fn unpack(archive: &str) -> Self {
+        let seats = Seats::one().await;
+        let folder = fixture::unpack(archive);
+        let nodes = folder.members.iter().map(|_| None).collect();
+        Self { nodes, arguments: Vec::new(), folder, _seats: seats }
     }
 
     /// Starts every node; false if a port was taken.
@@ -113,6 +122,23 @@ impl Cluster {
         })
         .await;
         self.nodes[index] = Some(process);
+    }
+
+    /// Starts every node that does not run, and waits until all are connected.
+    pub(crate) async fn restart_all(&mut self) {
+        for index in 0..self.nodes.len() {
+            if self.nodes[index].is_none() {
+                self.restart(index).await;
+            }
+        }
+        self.connected().await;
+    }
+
+    /// Stops every node that runs. Each must exit with 0.
+    pub(crate) async fn stop_all(&mut self) {
+        let running = self.nodes.iter_mut().filter_map(Option::take);
+        let statuses = join_all(running.map(async |mut node| node.terminate().await)).await;
+        assert!(statuses.iter().all(ExitStatus::success), "{statuses:?}");
     }
 
     /// Waits until every running node says that it is connected to every other running one.

@@ -19,11 +19,12 @@ use atoll_node::server::config::{
     RawTls,
 };
 use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::ids::Name;
 use tempfile::TempDir;
 
 use super::{Cli, Outcome, free_address, name, now};
 
-/// Name of every test's cluster.
+/// Name of every cluster that a test founds.
 pub(crate) const CLUSTER: &str = "reef";
 
 /// Time that a request may take: a second is much, but this machine may be busy with something else.
@@ -42,6 +43,7 @@ pub(crate) struct Member {
 #[derive(Debug)]
 pub(crate) struct Folder {
     root: TempDir,
+    pub(crate) name: Name,
     pub(crate) members: Vec<Member>,
 }
 
@@ -53,7 +55,6 @@ impl Folder {
 
     /// The same with a variation of every node's configuration.
     pub(crate) fn create_varied(dcs: &[(&str, usize)], change: impl Fn(&mut RawConfig)) -> Self {
-        let root = TempDir::new().unwrap();
         let mut members = Vec::new();
         for (dc, count) in dcs {
             members.extend((0..*count).map(|index| Member {
@@ -63,9 +64,19 @@ impl Folder {
                 address: free_address(),
             }));
         }
-        let folder = Self { root, members };
+        Self::create_in(TempDir::new().unwrap(), name(CLUSTER), members, change)
+    }
+
+    /// Makes everything for these `members` in `root`, which may already have their data directories.
+    pub(super) fn create_in(
+        root: TempDir,
+        cluster: Name,
+        members: Vec<Member>,
+        change: impl Fn(&mut RawConfig),
+    ) -> Self {
+        let folder = Self { root, name: cluster, members };
         fs::write(folder.topology(), folder.topology_text()).unwrap();
-        issue::create_ca(&folder.certificates(), &name(CLUSTER), Validity::of_ca(now())).unwrap();
+        issue::create_ca(&folder.certificates(), &folder.name, Validity::of_ca(now())).unwrap();
         for member in &folder.members {
             let (dc, rack, node) = (name(&member.dc), name(&member.rack), name(&member.id));
             folder.issue(Role::Node { dc, rack, node });
@@ -120,7 +131,7 @@ impl Folder {
 
     /// Issues a certificate with the cluster's CA.
     pub(crate) fn issue(&self, role: Role) -> IssuedPaths {
-        let identity = Identity { cluster: name(CLUSTER), role };
+        let identity = Identity { cluster: self.name.clone(), role };
         let certs = self.certificates();
         issue::issue(&certs, &certs, &identity, Validity::of_leaf(now())).unwrap()
     }
@@ -140,7 +151,7 @@ impl Folder {
     pub(crate) fn profile(&self) -> ProfileFile {
         let certs = self.certificates();
         ProfileFile {
-            cluster: name(CLUSTER),
+            cluster: self.name.clone(),
             seeds: self.members.iter().map(|member| member.address.to_string()).collect(),
             dc: self.members.first().map(|member| name(&member.dc)),
             ca: certs.join("ca.crt"),
@@ -201,7 +212,7 @@ impl Folder {
     }
 
     fn topology_text(&self) -> String {
-        let mut text = format!("cluster = \"{CLUSTER}\"\npartitions = 16\n");
+        let mut text = format!("cluster = \"{}\"\npartitions = 16\n", self.name);
         let mut dcs: Vec<&str> = self.members.iter().map(|member| member.dc.as_str()).collect();
         dcs.dedup();
         for dc in dcs {

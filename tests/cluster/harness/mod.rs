@@ -3,6 +3,7 @@
 //! ```text
 //! Folder   topology, certificates, configurations, profile        folder.rs
 //!   └ Cluster   one process per node, killed on drop              cluster.rs, node.rs
+//!       └ unpack   the data directories of a release               fixture.rs
 //! DevCluster    one `atoll dev`                                   dev.rs
 //! http     requests to an admin port                              http.rs
 //! Collector   takes the telemetry that nodes push                 collector.rs
@@ -22,6 +23,7 @@ mod cluster;
 mod collector;
 mod counters;
 mod dev;
+mod fixture;
 mod folder;
 mod http;
 mod load;
@@ -44,6 +46,7 @@ pub(crate) use cluster::{Cluster, connect, connected, replicas_equal};
 pub(crate) use collector::Collector;
 pub(crate) use counters::counter;
 pub(crate) use dev::DevCluster;
+pub(crate) use fixture::replaced;
 pub(crate) use folder::{CLUSTER, Folder};
 pub(crate) use http::{admin_port, http};
 pub(crate) use load::Load;

@@ -118,22 +118,7 @@ async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
     assert!(listed.text().contains("PIPELINES"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn a_backup_of_an_older_release_restores_concurrent_pipelines() {
-    let cluster = Cluster::single().await;
-    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2/repository");
-    let cli = cluster.cli().with_env("ATOLL_BACKUP_REPOSITORY", fixture);
-    atoll(&cli, "backup restore --no-encryption").await;
-    assert_eq!(pipeline_modes(&cli).await, ["concurrent", "concurrent"]);
-    let listed = atoll(&cli, "redis list -o json").await.json();
-    let name = listed[0]["keyspace"].as_str().unwrap();
-    let renamed =
-        atoll(&cli, &format!("backup restore --no-encryption --keyspace {name} --as copy")).await;
-    renamed.expect_words(&["--pipelines concurrent"]);
-}
-
-async fn pipeline_modes(cli: &Cli) -> Vec<serde_json::Value> {
+pub(super) async fn pipeline_modes(cli: &Cli) -> Vec<serde_json::Value> {
     let listed = atoll(cli, "redis list -o json").await.json();
     listed.as_array().unwrap().iter().map(|database| database["pipelines"].clone()).collect()
 }

@@ -25,6 +25,7 @@ pub(crate) mod connection;
 use std::process::Command;
 
 use self::connection::Connection;
+pub(crate) use self::moving::restore_backup_2;
 use crate::grants::run;
 use crate::harness::{
     Cli, Cluster, Folder, Outcome, Process, Start, free_address, is_available, until,

@@ -1,5 +1,6 @@
 //! Types, flags and expiry times survive an import, an export and a backup.
 
+use super::databases::pipeline_modes;
 use super::{Connection, Gateways, OPEN, RealRedis, atoll, run, single};
 use crate::harness::{Cli, Cluster};
 
@@ -76,16 +77,19 @@ async fn exports_and_backups_keep_everything() {
     check_copy(&Gateways::enable(&mut cluster, 0, OPEN).await).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn backup_format_2_is_restored() {
+/// A check of the table in `released_data.rs`. The backup is older than ordered pipelines, so its databases keep concurrent ones.
+pub(crate) async fn restore_backup_2() {
     let mut cluster = Cluster::single().await;
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2/repository");
-    atoll(
-        &cluster.cli().with_env("ATOLL_BACKUP_REPOSITORY", fixture),
-        "backup restore --no-encryption",
-    )
-    .await;
-    assert_eq!(atoll(&cluster.cli(), "redis list -o json").await.json()[1]["if_absent"], "local");
+    let cli = cluster.cli().with_env("ATOLL_BACKUP_REPOSITORY", fixture);
+    atoll(&cli, "backup restore --no-encryption").await;
+    let listed = atoll(&cli, "redis list -o json").await.json();
+    assert_eq!(listed[1]["if_absent"], "local");
+    assert_eq!(pipeline_modes(&cli).await, ["concurrent", "concurrent"]);
+    let name = listed[0]["keyspace"].as_str().unwrap();
+    let renamed =
+        atoll(&cli, &format!("backup restore --no-encryption --keyspace {name} --as copy")).await;
+    renamed.expect_words(&["--pipelines concurrent"]);
     check_copy(&Gateways::enable(&mut cluster, 0, OPEN).await).await;
 }
 
