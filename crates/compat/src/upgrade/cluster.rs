@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use atoll_launcher::{Process, Start, free_address, until};
-use atoll_protocol::topology::ClusterVersion;
 
 use crate::Result;
 use crate::programs::Programs;
@@ -24,8 +23,6 @@ pub(super) enum Build {
 /// The files and addresses, which the workloads share.
 pub(super) struct Cluster {
     pub(super) home: PathBuf,
-    /// The cluster version before the upgrade.
-    pub(super) old_version: ClusterVersion,
     old: Programs,
     new: Programs,
     /// The UDP port of an address serves QUIC, and its TCP port serves Redis.
@@ -39,7 +36,7 @@ pub(super) struct Nodes(BTreeMap<usize, Process>);
 impl Cluster {
     pub(super) async fn create(home: PathBuf, old: Programs, new: Programs) -> Result<Self> {
         let addresses = std::array::from_fn(|_| free_address());
-        let cluster = Self { home, old_version: ClusterVersion::V1, old, new, addresses };
+        let cluster = Self { home, old, new, addresses };
         let mut topology = "cluster = 'upgrade'\npartitions = 16\n[[dc]]\nname = 'eu'\n".to_owned();
         for (node, address) in cluster.addresses.iter().enumerate() {
             let identity = format!("id = 'n{node}'\ndc = 'eu'\nrack = 'r{node}'");
@@ -68,11 +65,6 @@ impl Cluster {
         let joiner = format!("cert node n{FOUNDERS} --dc eu --rack r{FOUNDERS}");
         cluster.atoll(Build::Old, &joiner).await?;
         Ok(cluster)
-    }
-
-    /// Whether the new build has a newer cluster version than the old one.
-    pub(super) fn needs_finalization(&self) -> bool {
-        self.old_version < ClusterVersion::LATEST
     }
 
     pub(super) fn address(&self, node: usize) -> String {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::cluster::{Build, Cluster};
 use crate::Result;
 
-const REPORTS: [&str; 10] = [
+const REPORTS: [&str; 11] = [
     "status --storage",
     "status --workers",
     "status --counters",
@@ -17,6 +17,7 @@ const REPORTS: [&str; 10] = [
     "scale status",
     "redis list",
     "password list",
+    "upgrade status",
 ];
 
 /// Runs the commands with each build, and reads their results with the other one.

@@ -1,7 +1,6 @@
 //! Counters that only the old build writes until finalization. Unlike those of the workloads, they keep their old cells throughout.
 
 use atoll_launcher::until;
-use atoll_protocol::topology::ClusterVersion;
 use serde_json::{Value, json};
 
 use super::cluster::{Build, Cluster};
@@ -39,14 +38,14 @@ const LATER: &[(&str, &str)] = &[
 ];
 
 pub(super) async fn create(cluster: &Cluster) -> Result<()> {
-    for write in WRITES.iter().filter(|_| has_counters(cluster)) {
+    for write in WRITES {
         run(cluster, write).await?;
     }
     Ok(())
 }
 
 pub(super) async fn verify(cluster: &Cluster) -> Result<()> {
-    for (key, expected) in VALUES.iter().filter(|_| has_counters(cluster)) {
+    for (key, expected) in VALUES {
         let get = format!("get {key} --types -o json");
         let found = until("a counter is read", async || {
             run(cluster, &get).await.map_err(|error| error.to_string())
@@ -63,9 +62,6 @@ pub(super) async fn verify(cluster: &Cluster) -> Result<()> {
 
 /// The counters must continue from their values, and the old client must be able to overwrite a busy one.
 pub(super) async fn finish(cluster: &Cluster) -> Result<()> {
-    if !has_counters(cluster) {
-        return Ok(());
-    }
     for (addition, expected) in LATER {
         let sum = run(cluster, addition).await?;
         if sum.trim() != *expected {
@@ -90,10 +86,6 @@ async fn overwrite_busy(cluster: &Cluster) -> Result<()> {
         run(cluster, command).await?;
     }
     Ok(())
-}
-
-fn has_counters(cluster: &Cluster) -> bool {
-    cluster.old_version >= ClusterVersion::V5
 }
 
 async fn run(cluster: &Cluster, command: &str) -> Result<String> {

@@ -12,33 +12,30 @@ use super::cluster::{Build, Cluster, Nodes};
 use crate::Result;
 
 const FINALIZE: &str = "atoll upgrade finalize --confirm upgrade";
-const CREATE_WITH_DATA_TYPES: &str = "atoll keyspace create merged --data-types";
+
+/// The cluster version of the old build.
+const OLD_VERSION: ClusterVersion = ClusterVersion::V7;
 
 const EXIT_USAGE: i32 = 2;
 const EXIT_DEGRADED: i32 = 8;
 
-/// The version of a new cluster, once it has finalized itself if its release does so.
-pub(super) async fn founded_version(cluster: &Cluster) -> Result<ClusterVersion> {
-    let version = until("the cluster is founded", async || {
-        let status = status(cluster).await.map_err(|error| error.to_string())?;
-        let is_founded = status.get("state") != Some(&json!("founding"));
-        let version = status.get("version").filter(|version| is_founded && !version.is_null());
-        version.cloned().ok_or_else(|| status.to_string())
-    });
-    Ok(serde_json::from_value(version.await)?)
+/// Whether the new build has a newer cluster version than the old one.
+pub(super) fn is_needed() -> bool {
+    OLD_VERSION < ClusterVersion::LATEST
 }
 
-/// A release that has `atoll upgrade` has finalized its new cluster at its own version. An older one cannot be finalized.
-pub(super) async fn check_all_old(cluster: &Cluster) -> Result<()> {
-    match cluster.atoll(Build::Old, "upgrade --help").await {
-        Ok(_) => check_status(cluster, "finalized", &[]).await,
-        Err(_) => check_blocked(cluster, &["n0", "n1", "n2"]).await,
-    }
+/// The old nodes must finalize their new cluster themselves, at [`OLD_VERSION`].
+pub(super) async fn check_founded(cluster: &Cluster) -> Result<()> {
+    until("the cluster is founded", async || {
+        check_status(cluster, "finalized", &[]).await.map_err(|error| error.to_string())
+    })
+    .await;
+    check_version(cluster, OLD_VERSION).await
 }
 
 /// Finalization must be refused because of the `old` nodes.
 pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()> {
-    if !cluster.needs_finalization() {
+    if !is_needed() {
         return check_finalize(cluster).await;
     }
     let refused = cluster.programs(Build::New).run(&cluster.home, FINALIZE).await?;
@@ -50,19 +47,8 @@ pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()>
 
 /// The cluster must wait for the operator, although all nodes are new.
 pub(super) async fn check_ready(cluster: &Cluster) -> Result<()> {
-    if !cluster.needs_finalization() {
-        return check_status(cluster, "finalized", &[]).await;
-    }
-    if cluster.old_version < ClusterVersion::V5 {
-        let refused =
-            cluster.programs(Build::New).run(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
-        if refused.code == 0 || !refused.stderr.contains("atoll upgrade finalize") {
-            return Err(
-                format!("data types are not refused before finalization: {refused:?}").into()
-            );
-        }
-    }
-    check_status(cluster, "ready", &[]).await
+    check_version(cluster, OLD_VERSION).await?;
+    check_status(cluster, if is_needed() { "ready" } else { "finalized" }, &[]).await
 }
 
 pub(super) async fn finalize(cluster: &Cluster) -> Result<()> {
@@ -72,18 +58,14 @@ pub(super) async fn finalize(cluster: &Cluster) -> Result<()> {
 
 /// The command must succeed, and leave the cluster at the latest version.
 async fn check_finalize(cluster: &Cluster) -> Result<()> {
-    let latest = ClusterVersion::LATEST;
     cluster.programs(Build::New).stdout(&cluster.home, FINALIZE).await?;
-    let status = status(cluster).await?;
-    if status.get("version") != Some(&json!(latest)) {
-        return Err(format!("expected cluster version {latest}: {status}").into());
-    }
+    check_version(cluster, ClusterVersion::LATEST).await?;
     check_status(cluster, "finalized", &[]).await
 }
 
-/// The old command line must be able to count in a merged keyspace.
+/// The old command line must be able to count in a merged keyspace that the new one has created.
 async fn check_data_types(cluster: &Cluster) -> Result<()> {
-    cluster.programs(Build::New).stdout(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
+    cluster.atoll(Build::New, "keyspace create merged --kind merged").await?;
     cluster.healthy().await;
     for build in [Build::New, Build::Old] {
         cluster.atoll(build, "add views 2 -k merged").await?;
@@ -110,15 +92,8 @@ pub(super) async fn check_old_node_is_refused(
     let data = cluster.home.join(format!("n{node}"));
     fs::rename(&data, data.with_extension("kept"))?;
     nodes.start(cluster, node, Build::Old).await?;
-    let problem = format!("node n{node} runs a release that is too old");
     until("status names the old node", async || {
-        let programs = cluster.programs(Build::New);
-        match programs.run(&cluster.home, "atoll status --check").await {
-            Ok(status) if status.code == EXIT_DEGRADED && status.stderr.contains(&problem) => {
-                Ok(())
-            }
-            other => Err(format!("{other:?}")),
-        }
+        check_too_old(cluster, node).await.map_err(|error| error.to_string())
     })
     .await;
     check_status(cluster, "finalized", &[]).await?;
@@ -129,8 +104,31 @@ pub(super) async fn check_old_node_is_refused(
     Ok(())
 }
 
+async fn check_too_old(cluster: &Cluster, node: usize) -> Result<()> {
+    let programs = cluster.programs(Build::New);
+    let output = programs.run(&cluster.home, "atoll status --check -o json").await?;
+    let status: Value = serde_json::from_str(&output.body)?;
+    let mut problems = status.get("problems").and_then(Value::as_array).into_iter().flatten();
+    let is_named = problems.any(|problem| {
+        problem.get("code") == Some(&json!("release-too-old"))
+            && problem.get("subject") == Some(&json!(format!("n{node}")))
+    });
+    if output.code != EXIT_DEGRADED || !is_named {
+        return Err(format!("expected the problem `release-too-old` of n{node}: {output:?}").into());
+    }
+    Ok(())
+}
+
 async fn status(cluster: &Cluster) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.atoll(Build::New, "upgrade status -o json").await?)?)
+}
+
+async fn check_version(cluster: &Cluster, version: ClusterVersion) -> Result<()> {
+    let status = status(cluster).await?;
+    if status.get("version") != Some(&json!(version)) {
+        return Err(format!("expected cluster version {version}: {status}").into());
+    }
+    Ok(())
 }
 
 async fn check_status(cluster: &Cluster, state: &str, blockers: &[&str]) -> Result<()> {

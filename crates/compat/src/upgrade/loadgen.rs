@@ -1,4 +1,4 @@
-//! The old `loadgen`: a client that stays connected throughout the upgrade, and validates what it reads.
+//! The old `loadgen`: a client that stays connected while nodes restart, and validates what it reads.
 
 use atoll_launcher::{Process, until};
 use rustix::process::Signal;
@@ -8,25 +8,33 @@ use super::cluster::{Build, Cluster};
 use crate::Result;
 
 /// Few requests in flight, so that it cannot overload debug builds on a busy machine.
-const COMMAND: &str = "loadgen run --keyspace load --keys 100 --rate 25 --max-inflight 16 \
-    --workload a --validate --level QUORUM --warmup 0s --duration 1h --out load";
+const COMMAND: &str = "loadgen run --keys 100 --rate 25 --max-inflight 16 \
+    --workload a --validate --level QUORUM --warmup 0s --duration 1h";
 
 const EXIT_INTERRUPTED: i32 = 130;
 
-pub(super) struct Loadgen(Process);
+pub(super) struct Loadgen {
+    process: Process,
+    /// The name of its keyspace, and of its report.
+    name: &'static str,
+}
 
 impl Loadgen {
-    pub(super) fn start(cluster: &Cluster) -> Result<Self> {
-        let mut command = cluster.programs(Build::Old).command(&cluster.home, COMMAND);
-        Ok(Self(Process::spawn(&mut command, &cluster.home.join("loadgen.log"))?))
+    pub(super) async fn start(cluster: &Cluster, name: &'static str) -> Result<Self> {
+        // Not `lww`: there the earlier of two concurrent puts can win, which loadgen counts as a stale read.
+        cluster.atoll(Build::Old, &format!("keyspace create {name}")).await?;
+        let line = format!("{COMMAND} --keyspace {name} --out {name}");
+        let mut command = cluster.programs(Build::Old).command(&cluster.home, &line);
+        let process = Process::spawn(&mut command, &cluster.home.join("loadgen.log"))?;
+        Ok(Self { process, name })
     }
 
     /// Waits for a new progress line with successful requests and no error.
     pub(super) async fn progress(&self) {
-        let seen = self.0.output().lines().count();
+        let seen = self.process.output().lines().count();
         let is_served = |line: &str| line.contains(" errors 0 ") && !line.contains(" 0/s ");
         until("the old loadgen is served without errors", async || {
-            let output = self.0.output();
+            let output = self.process.output();
             if output.lines().skip(seen).any(is_served) { Ok(()) } else { Err(output) }
         })
         .await;
@@ -34,12 +42,13 @@ impl Loadgen {
 
     /// Stops it, and checks its report.
     pub(super) async fn finish(&mut self, cluster: &Cluster) -> Result<()> {
-        self.0.signal(Signal::INT);
-        let (status, output) = self.0.ended().await;
+        self.process.signal(Signal::INT);
+        let (status, output) = self.process.ended().await;
         if status.code() != Some(EXIT_INTERRUPTED) {
             return Err(format!("loadgen ended early with {status}:\n{output}").into());
         }
-        let show = cluster.programs(Build::Old).stdout(&cluster.home, "loadgen show load -o json");
+        let line = format!("loadgen show {} -o json", self.name);
+        let show = cluster.programs(Build::Old).stdout(&cluster.home, &line);
         let report: Value = serde_json::from_str(&show.await?)?;
         let series = report.get("series").and_then(Value::as_array);
         let sum = |name: &str| -> Option<u64> {

@@ -1,17 +1,18 @@
-//! `cargo xtask upgrade-test`: an upgrade of real nodes from the last release, its rollback and its finalization, under load.
+//! `cargo xtask upgrade-test`: an upgrade of real nodes from release 0.1.4, its rollback and its finalization, under load.
 //!
 //! 1. Three old nodes start. The workloads and the old `loadgen` run until the end, and no data directory is emptied.
 //! 2. The nodes are upgraded one at a time, and a fourth one joins. Both builds use a backup repository with a change log.
 //! 3. All four are rolled back, and then upgraded again. The topology changes whenever the builds are mixed.
-//! 4. Finalization is refused until the last node is upgraded. Afterwards, data moves by the new rules, and the old build is refused.
-//!    If both builds have the same cluster version, finalizing changes nothing, and the old build must still run.
+//! 4. Finalization is refused until the last node is upgraded. Afterwards, data moves by the new rules.
+//! 5. The old command line, `loadgen` and backup program work with the finalized cluster, and an old node is refused.
+//!
+//! If both builds have the same cluster version, finalizing changes nothing, and an old node must still run.
 //!
 //! Every acknowledged write is verified after each step. If the test fails, its directory is kept.
 
 mod backups;
 mod commands;
 mod counters;
-mod residency;
 mod transactions;
 mod finalization;
 mod loadgen;
@@ -29,6 +30,7 @@ use crate::programs::Programs;
 use crate::{Result, release};
 use cluster::{Build, Cluster, FOUNDERS, Nodes};
 use loadgen::Loadgen;
+use workloads::{SETUP, WORKLOADS};
 use writer::Writer;
 
 #[derive(Debug, clap::Args)]
@@ -57,21 +59,20 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let old = Programs::find(Some(old))?;
     let home = tempfile::Builder::new().prefix("atoll-upgrade-").tempdir()?.keep();
     eprintln!("logs and data are in {}", home.display());
-    let mut cluster = Cluster::create(home, old, new).await?;
+    let cluster = Cluster::create(home, old, new).await?;
     let mut nodes = Nodes::default();
     for node in 0..FOUNDERS {
         nodes.start(&cluster, node, Build::Old).await?;
     }
     cluster.healthy().await;
-    cluster.old_version = finalization::founded_version(&cluster).await?;
-    eprintln!("the old build has cluster version {}", cluster.old_version);
-    let suites = workloads::SUITES.iter().filter(|suite| suite.since <= cluster.old_version);
-    for command in suites.clone().flat_map(|suite| suite.setup) {
+    finalization::check_founded(&cluster).await?;
+    for command in SETUP {
         cluster.atoll(Build::Old, command).await?;
     }
-    let loadgen = Loadgen::start(&cluster)?;
-    let workloads = suites.flat_map(|suite| suite.workloads);
-    let writers: Vec<_> = workloads.map(|workload| Writer::new(&cluster, workload)).collect();
+    transactions::create(&cluster)?;
+    let loadgen = Loadgen::start(&cluster, "load").await?;
+    let writers: Vec<_> =
+        WORKLOADS.iter().map(|workload| Writer::new(&cluster, workload)).collect();
     let mut upgrade = Upgrade { cluster: &cluster, writers: &writers, loadgen, nodes };
     tokio::select! {
         result = upgrade.run() => result?,
@@ -93,28 +94,21 @@ impl Upgrade<'_> {
         let cluster = self.cluster;
         join_all(self.writers.iter().map(Writer::progress)).await;
         counters::create(cluster).await?;
-        transactions::create(cluster).await?;
-        transactions::check_refused(cluster).await?;
         commands::check(cluster, "old").await?;
-        finalization::check_all_old(cluster).await?;
         self.verify("all nodes are old").await?;
         self.upgrade().await?;
         self.roll_back().await?;
         self.upgrade_again().await?;
-        transactions::check_refused(cluster).await?;
-        residency::check_refused(cluster).await?;
         finalization::finalize(cluster).await?;
         self.verify("the upgrade is finalized").await?;
         self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
-        commands::check(cluster, "finalized").await?;
-        if cluster.needs_finalization() {
+        self.run_old_clients().await?;
+        if finalization::is_needed() {
             finalization::check_old_node_is_refused(cluster, &mut self.nodes, 2).await?;
         } else {
             self.restart(2, Build::Old).await?;
         }
         self.restart(2, Build::New).await?;
-        transactions::finish(cluster).await?;
-        residency::finish(cluster).await?;
         counters::finish(cluster).await
     }
 
@@ -132,7 +126,7 @@ impl Upgrade<'_> {
         self.move_data(Build::Old, &format!("topology drain n{FOUNDERS}")).await?;
         self.restart(2, Build::New).await?;
         commands::check(cluster, "n2").await?;
-        backups::check(cluster).await?;
+        backups::check(cluster, "upgraded", [Build::New, Build::Old]).await?;
         finalization::check_ready(cluster).await
     }
 
@@ -165,6 +159,16 @@ impl Upgrade<'_> {
         finalization::check_ready(cluster).await
     }
 
+    /// The first `loadgen` has stayed connected through the finalization. The second one has never seen the old version.
+    async fn run_old_clients(&mut self) -> Result<()> {
+        let cluster = self.cluster;
+        self.loadgen.finish(cluster).await?;
+        self.loadgen = Loadgen::start(cluster, "load-finalized").await?;
+        commands::check(cluster, "finalized").await?;
+        backups::check(cluster, "finalized", [Build::Old, Build::New]).await?;
+        self.verify("the old clients work with the finalized cluster").await
+    }
+
     async fn restart(&mut self, node: usize, build: Build) -> Result<()> {
         self.nodes.stop(node).await?;
         // The node misses writes, so it receives hints.
@@ -184,6 +188,7 @@ impl Upgrade<'_> {
         let writers = try_join_all(self.writers.iter().map(Writer::verify));
         tokio::join!(writers, self.loadgen.progress()).0?;
         counters::verify(self.cluster).await?;
+        transactions::verify(self.cluster).await?;
         eprintln!("verified: {stage}");
         Ok(())
     }

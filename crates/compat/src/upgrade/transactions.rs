@@ -1,65 +1,39 @@
-//! Atomic batches are refused until finalization. Afterwards, the old build's clients work on the keys that they lock.
+//! Two workloads, one of each build, transfer from the same account. No transfer may be applied in part.
 
 use std::fs;
 
-use atoll_protocol::topology::ClusterVersion;
+use atoll_launcher::until;
+use serde_json::{Value, json};
 
 use super::cluster::{Build, Cluster};
 use crate::Result;
 
-const TRANSFER: &str = "atoll batch transfer.jsonl --atomic -k accounts";
-const OPERATIONS: &str =
-    "{\"op\":\"add\",\"key\":\"from\",\"by\":-1}\n{\"op\":\"add\",\"key\":\"to\",\"by\":1}\n";
+const SOURCE: &str = "from";
+const TARGETS: [&str; 2] = ["to-old", "to-new"];
 
-/// The number of transfers, and of the old client's additions beside them.
-const ROUNDS: i64 = 30;
-
-/// Creates the keyspace on nodes of the old build.
-pub(super) async fn create(cluster: &Cluster) -> Result<()> {
-    fs::write(cluster.home.join("transfer.jsonl"), OPERATIONS)?;
-    if is_tested(cluster) {
-        cluster.atoll(Build::Old, "keyspace create accounts --conflict serial").await?;
+/// Writes the file of each transfer, and that of a read of all accounts.
+pub(super) fn create(cluster: &Cluster) -> Result<()> {
+    let add = |key, by| format!("{}\n", json!({"op": "add", "key": key, "by": by}));
+    let get = |key| format!("{}\n", json!({"op": "get", "key": key}));
+    for target in TARGETS {
+        fs::write(cluster.home.join(format!("{target}.jsonl")), add(SOURCE, -1) + &add(target, 1))?;
     }
-    Ok(())
+    Ok(fs::write(cluster.home.join("balances.jsonl"), get(SOURCE) + &TARGETS.map(get).concat())?)
 }
 
-/// [`finish`] finds any write of a refused batch.
-pub(super) async fn check_refused(cluster: &Cluster) -> Result<()> {
-    if is_tested(cluster) {
-        let refused = cluster.programs(Build::New).run(&cluster.home, TRANSFER).await?;
-        if refused.code == 0 || !refused.stderr.contains("upgrade") {
-            return Err(
-                format!("a transaction is not refused before finalization: {refused:?}").into()
-            );
-        }
-    }
-    Ok(())
-}
-
-pub(super) async fn finish(cluster: &Cluster) -> Result<()> {
-    if !is_tested(cluster) {
-        return Ok(());
-    }
-    let repeat = async |build, command| -> Result<()> {
-        for _ in 0..ROUNDS {
-            cluster.programs(build).stdout(&cluster.home, command).await?;
-        }
-        Ok(())
+pub(super) async fn verify(cluster: &Cluster) -> Result<()> {
+    let read = until("the accounts are read", async || {
+        let read = cluster.atoll(Build::Old, "batch balances.jsonl --atomic -k serial").await;
+        read.map_err(|error| error.to_string())
+    })
+    .await;
+    let balance = |line| -> Option<i64> {
+        let result: Value = serde_json::from_str(line).ok()?;
+        result.pointer("/values/0/value")?.as_str()?.parse().ok()
     };
-    tokio::try_join!(
-        repeat(Build::New, TRANSFER),
-        repeat(Build::Old, "atoll add to 100 -k accounts")
-    )?;
-    for (key, expected) in [("from", -ROUNDS), ("to", 101 * ROUNDS)] {
-        let found = cluster.atoll(Build::Old, &format!("get {key} -k accounts -o raw")).await?;
-        if found.trim() != expected.to_string() {
-            return Err(format!("expected {expected} in `{key}`, not `{found}`").into());
-        }
+    let total: Option<i64> = read.lines().map(balance).sum();
+    if total != Some(0) || read.lines().count() != 1 + TARGETS.len() {
+        return Err(format!("the balances do not add up to 0:\n{read}").into());
     }
     Ok(())
-}
-
-/// Whether the old build has `atoll upgrade`, and lacks transactions.
-fn is_tested(cluster: &Cluster) -> bool {
-    (ClusterVersion::V2..ClusterVersion::V7).contains(&cluster.old_version)
 }

@@ -1,57 +1,20 @@
-//! The workloads that run throughout the upgrade. To add one, add its row and its keyspace to one of the [`SUITES`].
-
-use atoll_protocol::topology::ClusterVersion;
+//! The workloads that run throughout the upgrade. To add one, add its row and its keyspace.
 
 use super::cluster::Build::{self, New, Old};
 use super::history::Model::{self, Counter, Members, Register};
 use Client::{Cli, Redis};
 
-pub(super) const SUITES: &[Suite] = &[
-    Suite { since: ClusterVersion::V1, setup: SETUP, workloads: WORKLOADS },
-    Suite {
-        since: ClusterVersion::V5,
-        setup: &[
-            "redis create 2 types --available --data-types",
-            "keyspace alter types --quota 1GiB",
-        ],
-        workloads: &[
-            row(Cli(Old), Counter, "add old 1 -k types --once new", "get old -k types -o raw"),
-            row(Redis(2), Counter, "HINCRBY sums field 1", "HGET sums field"),
-            // Both builds must read each other's cancelled additions.
-            row(
-                Redis(2),
-                Counter,
-                "HINCRBY churn kept 1; HINCRBY churn {n} 1; HDEL churn {n}",
-                "HGET churn kept",
-            ),
-            row(Redis(2), Members, "ZADD scores {n} v{n}", "ZRANGE scores 0 -1"),
-        ],
-    },
-    Suite {
-        since: ClusterVersion::V6,
-        setup: &["keyspace create grouped --group-by /"],
-        workloads: &[
-            // Both builds must read each other's renewals.
-            row(
-                Cli(Old),
-                Counter,
-                "add sliding 1 -k types --renew-ttl 1d",
-                "get sliding -k types -o raw",
-            ),
-            row(Cli(Old), Members, "set old/{n} v{n} -k grouped", "scan old/ -k grouped --reverse"),
-        ],
-    },
-];
-
-const SETUP: &[&str] = &[
+/// Commands of the old build that prepare the cluster.
+pub(super) const SETUP: &[&str] = &[
     "keyspace create serial --conflict serial",
-    // Not `lww`: there the earlier of two concurrent puts can win, which loadgen counts as a stale read.
-    "keyspace create load",
+    "keyspace create grouped --group-by / --residency eu",
     "redis create 0 redis",
     "redis create 1 available --available",
+    "redis create 2 types --available --data-types",
+    "keyspace alter types --quota 1GiB",
 ];
 
-const WORKLOADS: &[Workload] = &[
+pub(super) const WORKLOADS: &[Workload] = &[
     row(Cli(Old), Members, "set old/{n} v{n}", "export old/"),
     row(Cli(New), Members, "set new/{n} v{n}", "export new/"),
     row(Cli(Old), Members, "set once/{n} v{n} -k serial --if-absent", "export once/ -k serial"),
@@ -67,15 +30,23 @@ const WORKLOADS: &[Workload] = &[
     // A change of expiry is stored in the newest common format.
     row(Redis(1), Members, "SADD renewed v{n}; EXPIRE renewed 86400", "SMEMBERS renewed"),
     row(Redis(1), Register, "SET expiring {n}; EXPIRE expiring 86400", "GET expiring"),
+    row(Cli(Old), Counter, "add old 1 -k types --once new", "get old -k types -o raw"),
+    row(Redis(2), Counter, "HINCRBY sums field 1", "HGET sums field"),
+    // Both builds must read each other's cancelled additions.
+    row(
+        Redis(2),
+        Counter,
+        "HINCRBY churn kept 1; HINCRBY churn {n} 1; HDEL churn {n}",
+        "HGET churn kept",
+    ),
+    row(Redis(2), Members, "ZADD scores {n} v{n}", "ZRANGE scores 0 -1"),
+    // Both builds must read each other's renewals.
+    row(Cli(Old), Counter, "add sliding 1 -k types --renew-ttl 1d", "get sliding -k types -o raw"),
+    row(Cli(Old), Members, "set old/{n} v{n} -k grouped", "scan old/ -k grouped --reverse"),
+    // `transactions.rs` writes these files.
+    row(Cli(Old), Counter, "batch to-old.jsonl --atomic -k serial", "get to-old -k serial -o raw"),
+    row(Cli(New), Counter, "batch to-new.jsonl --atomic -k serial", "get to-new -k serial -o raw"),
 ];
-
-/// Workloads that run if the old build has at least the cluster version `since`.
-pub(super) struct Suite {
-    pub(super) since: ClusterVersion,
-    /// Commands of the old build that prepare the cluster.
-    pub(super) setup: &'static [&'static str],
-    pub(super) workloads: &'static [Workload],
-}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Client {
