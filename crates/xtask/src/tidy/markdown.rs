@@ -23,6 +23,8 @@ fn check_title(page: &File) -> Option<Problem> {
         .filter(|(_, event)| {
             matches!(event, Event::Start(Tag::Heading { level: HeadingLevel::H1, .. }))
         })
+        // The parts of `SUMMARY.md` are underlined instead.
+        .filter(|(offset, _)| page.text.as_bytes().get(*offset) == Some(&b'#'))
         .map(|(offset, _)| line_at(&page.text, offset))
         .collect();
     match titles.as_slice() {
