@@ -253,7 +253,7 @@ mod tests {
             let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
             assert_eq!(read(&utf16[..]).unwrap(), expected, "{text}");
         }
-        assert_eq!(read(&b"Z\xfcrich\n0,5,fr\xfch\n60,7\n"[..]).unwrap(), expected);
+        assert_eq!(read(&b"Z\xfcrich\n0,5,fr\xfch\n60,7,\0\n"[..]).unwrap(), expected);
     }
 
     #[test]

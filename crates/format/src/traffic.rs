@@ -29,7 +29,7 @@ struct Columns {
 /// Other bytes become U+FFFD, which is harmless in titles and notes, and makes a number invalid.
 ///
 /// # Errors
-/// The file is unreadable or too large, or has a zero byte.
+/// The file is unreadable or too large, or its first row has a zero byte.
 pub fn read_traffic_text(file: impl Read) -> io::Result<String> {
     let invalid = |problem| Err(io::Error::new(io::ErrorKind::InvalidData, problem));
     let mut bytes = Vec::new();
@@ -37,9 +37,10 @@ pub fn read_traffic_text(file: impl Read) -> io::Result<String> {
         return invalid(format!("it exceeds the limit of {FILE_BYTES_MAX} bytes; use fewer rows"));
     }
     let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
-    match text.lines().position(|line| line.contains('\0')) {
+    let first = text.lines().enumerate().find(|(_, line)| !line.is_empty());
+    match first.filter(|(_, line)| line.contains('\0')) {
         None => Ok(text.into_owned()),
-        Some(index) => invalid(format!(
+        Some((index, _)) => invalid(format!(
             "line {} has a zero byte, like a compressed file, or UTF-16 without a byte order mark; save it as plain UTF-8",
             index + 1
         )),
