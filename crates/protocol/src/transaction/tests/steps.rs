@@ -206,7 +206,7 @@ fn stored_locks_and_decisions_still_decode() {
     assert_eq!(fixtures.len(), expected.len());
     for (hex, record) in fixtures.into_iter().zip(expected) {
         let hex: String = hex.split_whitespace().collect();
-        let bytes = Bytes::from(hex::decode(hex).unwrap());
+        let bytes = Bytes::from(hex::decode(&hex).unwrap());
         assert_eq!(format!("{:x}", record.encode()), hex);
         assert_eq!(Record::decode(bytes.clone()), Ok(record));
         assert!((0..bytes.len()).all(|at| Record::decode(bytes.slice(..at)).is_err()));

@@ -5,7 +5,7 @@ use crate::codec;
 
 #[track_caller]
 pub(super) fn assert_hex(bytes: &[u8], golden: &str) {
-    let hex = hex::encode(&bytes);
+    let hex = hex::encode(bytes);
     assert_eq!(hex, String::from_iter(golden.split_whitespace()));
 }
 
