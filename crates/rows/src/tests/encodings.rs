@@ -85,7 +85,7 @@ fn utf16_without_a_mark_is_refused() {
 #[test]
 fn checkpoints_of_a_detected_encoding_match_the_named_one() {
     let settings = source(b"key,value\nu,\xfc\n", &["--encoding", "cp1252"]).unwrap().settings();
-    let expected = ["Some(Named(Encoding { windows-1252 }))", "None"].map(|charset| {
+    let expected = ["Some(Named(Encoding { name: \"windows-1252\", .. }))", "None"].map(|charset| {
         format!(
             "windows-1252 Table(TableLayout {{ dialect: Dialect {{ delimiter: 44, quoting: Doubled }}, names: [\"key\", \"value\"], \
              selection: Selection {{ key: 0, value: Some(1) }}, rest: None, start: Header(0), spacing: None }}) \

@@ -90,7 +90,7 @@ fn a_strict_load_accepts_an_object_whose_members_are_all_selected() {
 fn the_hint_for_a_file_without_a_header_names_all_key_fields() {
     let (content, keys) = ("1,2,x\n", ["--key-field", "user", "--key-field", "order"]);
     fails(content, &keys, "--columns user,order,value");
-    fails(content, &["--key-field", "user id"], "--columns 'user id,value'");
+    fails(content, &["--key-field", "user id"], "--columns 'user id',value");
     check(content, &[&keys[..], &["--columns", "user,order,value"]].concat(), "1/2=x", "");
 }
 

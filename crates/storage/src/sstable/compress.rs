@@ -172,7 +172,7 @@ mod tests {
         for (compression, hex) in [(Compression::Lz4, LZ4), (Compression::Zstd, ZSTD)] {
             let mut compressor = Compressor::new(compression);
             let (_, stored) = compressor.compress(&text);
-            let now = hex::encode(&stored);
+            let now = hex::encode(stored);
             let raw = decompress(compression, Bytes::from(unhex(hex)));
             assert_eq!(raw.as_ref(), Some(&text), "{compression:?}, today: {now}");
         }
