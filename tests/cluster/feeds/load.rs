@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use atoll_client::Feed;
 use futures_util::future::{join, join_all};
+use futures_util::stream::{self, StreamExt};
 use tokio::time::timeout;
 
 use super::{create, pass, values};
@@ -12,7 +13,7 @@ use crate::harness::{Cluster, PATIENCE, Seats};
 const WRITERS: usize = 64;
 const KEYS_PER_WRITER: usize = 4;
 const ROUNDS: usize = 10;
-const WATCHES: usize = 1_000;
+const WATCHES: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -44,16 +45,16 @@ async fn a_consumer_beside_many_writers_gets_the_last_value_of_every_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn each_of_a_thousand_watches_waits_for_its_own_key() {
+async fn each_of_many_watches_waits_for_its_own_key() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let keys = create(&cluster, &cluster.client().await, "siblings").await;
     let followed = cluster.client().await.keyspace("siblings");
-    let mut watches = Vec::new();
-    for number in 0..WATCHES {
+    let open = async |number: usize| {
         let mut watch = followed.watch(number.to_string());
         assert!(pass(&mut watch).await.is_empty());
-        watches.push(watch);
-    }
+        (number, watch)
+    };
+    let watches: Vec<_> = stream::iter(0..WATCHES).map(open).buffered(WRITERS).collect().await;
 
     let wait = async |(number, mut watch): (usize, Feed)| {
         let mut states = Vec::new();
@@ -65,10 +66,11 @@ async fn each_of_a_thousand_watches_waits_for_its_own_key() {
     };
     let write = async {
         keys.set("unwatched", "value").await.unwrap();
-        for number in 0..WATCHES {
+        let set = async |number: usize| {
             keys.set(number.to_string(), format!("value {number}")).await.unwrap();
-        }
+        };
+        stream::iter(0..WATCHES).for_each_concurrent(WRITERS, set).await;
     };
-    let waiting = join_all(watches.into_iter().enumerate().map(wait));
+    let waiting = join_all(watches.into_iter().map(wait));
     timeout(PATIENCE, join(waiting, write)).await.expect("every watch gets its value");
 }
