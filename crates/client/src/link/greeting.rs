@@ -55,7 +55,7 @@ impl Greeting {
             Reply::Failed(failure) => return Err(failure.to_string()),
             _ => return Err("it did not report its features".to_owned()),
         };
-        let claim = ClusterClaim::decode(&reply.payload, reply.epoch, features);
+        let claim = ClusterClaim::decode(&reply.payload, features);
         let claim = Arc::new(claim.map_err(|error| error.to_string())?);
         self.claim.store(Some(Arc::clone(&claim)));
         self.verified.store(0, Ordering::Release);

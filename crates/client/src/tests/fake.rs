@@ -108,7 +108,7 @@ pub(super) fn nowhere(port: usize) -> String {
 /// The claim of a founder at `epoch`. Its cluster has got `id` in that epoch, or has none if it is 0.
 pub(super) fn claim(id: u64, epoch: u64) -> ClusterClaim {
     // These bytes encode a claim in which everything is zero or absent.
-    let mut claim = ClusterClaim::decode(&[0; 27], Epoch(epoch), Features::OWN).unwrap();
+    let mut claim = ClusterClaim::decode(&[0; 27], Features::OWN).unwrap();
     claim.ancestry.epoch = Epoch(epoch);
     claim.ancestry.id = ClusterId::new(id).map(|id| (id, Epoch(epoch)));
     (claim.directory, claim.founders) = (Some(DirectoryId(7)), vec![DirectoryId(7)]);

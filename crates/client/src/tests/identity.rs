@@ -229,5 +229,5 @@ fn a_claim_has_fixed_bytes_and_may_be_extended() {
     let bytes = [&n(2)[..], &[1], &n(5), &n(2), &n(0), &[0, 1], &n(7), &n(1), &n(7)].concat();
     assert_eq!(claim(5, 2).encode().unwrap(), bytes);
     let later = [bytes, vec![9]].concat();
-    assert_eq!(ClusterClaim::decode(&later, Epoch(2), Features::OWN), Ok(claim(5, 2)));
+    assert_eq!(ClusterClaim::decode(&later, Features::OWN), Ok(claim(5, 2)));
 }

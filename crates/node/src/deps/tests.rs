@@ -126,8 +126,3 @@ pub(crate) async fn with_peer<T>(
         never = answering => never,
     }
 }
-
-/// Records that every peer has announced `features`.
-pub(crate) fn announce_all(deps: &Deps, features: wire::Features) {
-    deps.cluster.others().for_each(|node| deps.cluster.features.announce(node, features));
-}

@@ -69,23 +69,12 @@ impl ClusterClaim {
         }
     }
 
-    /// Decodes the payload of a reply with `epoch` and `features`. An older release leaves it empty.
+    /// Decodes the payload of a reply with `features`.
     ///
     /// # Errors
     /// The payload is malformed.
-    pub fn decode(payload: &[u8], epoch: Epoch, features: Features) -> Result<Self, CodecError> {
-        if !payload.is_empty() {
-            return Ok(Self { features, ..codec::decode_prefix::<Self>(payload)?.0 });
-        }
-        let ancestry = Ancestry { epoch, id: None };
-        Ok(Self {
-            ancestry,
-            features,
-            required: Features::default(),
-            is_isolated: false,
-            directory: None,
-            founders: Vec::new(),
-        })
+    pub fn decode(payload: &[u8], features: Features) -> Result<Self, CodecError> {
+        Ok(Self { features, ..codec::decode_prefix::<Self>(payload)?.0 })
     }
 
     /// Encodes the payload.

@@ -4,7 +4,7 @@ use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::pubsub::{Batch, Publication, RetainedBatch};
+use atoll_protocol::pubsub::{Batch, Publication};
 use atoll_protocol::wire::Method;
 
 use super::Recorder;
@@ -16,13 +16,9 @@ impl Recorder {
     pub(super) fn note_crossing(&self, from: NodeIndex, to: &Identity, frame: &Frame) {
         let Role::Node { dc, .. } = &to.role else { return };
         let log = &mut self.state().pubsub;
-        // Look up the sender's datacenter through its subscriber. In runs with publishers, every node that supports publish and
-        // subscribe has one.
+        // Look up the sender's datacenter through its subscriber. In runs with publishers, every node has one.
         let is_remote = log.subscribers.iter().any(|at| at.node == from && at.dc != *dc);
-        if is_remote
-            && method_of(frame)
-                .is_some_and(|method| [Batch::NAME, RetainedBatch::NAME].contains(&method.as_str()))
-        {
+        if is_remote && method_of(frame).is_some_and(|method| method == Batch::NAME) {
             let batch: Vec<Publication> =
                 codec::decode_payload(&frame.payload).expect("a node encoded it");
             for publication in batch {

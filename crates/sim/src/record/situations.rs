@@ -243,7 +243,7 @@ impl LinkWatch {
             {
                 "read of a full node refused for its old topology"
             }
-            (Sent::Ballot(parent), _) if frame.epoch > parent.next() => {
+            (Sent::Ballot(parent), _) if frame.epoch.0 > parent.0 + 1 => {
                 "ballot overtaken by two epochs"
             }
             (Sent::Salvage, Ok(PeerReply::Tree(RepairReply::Busy))) => "salvage met a busy replica",

@@ -301,7 +301,7 @@ impl TapLink {
             PeerNotice::Voted { vote: Vote::Ended(_), .. } => {
                 self.recorder.reach("offer of an ended term")
             }
-            PeerNotice::Voted { .. } | PeerNotice::Gossip(_) => {}
+            PeerNotice::Voted { .. } | PeerNotice::Gossip(_) | PeerNotice::RetiredTracedApply => {}
         }
     }
 

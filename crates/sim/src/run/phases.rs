@@ -10,7 +10,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::token::{Grouping, Token};
-use atoll_protocol::topology::{ClusterVersion, Placement};
+use atoll_protocol::topology::Placement;
 use atoll_protocol::wire::ClusterView;
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 39] = [
+    let changes: [(&str, Simplification); 40] = [
         ("no steady traffic", |plan| plan.knobs.steady_puts = None),
         ("no flood", |plan| plan.knobs.flood = None),
         ("no limited links", |plan| plan.knobs.wan = None),

@@ -1,23 +1,18 @@
-//! A data directory for tests of the parts that need one, and tests of feature negotiation, founding and refills.
+//! A data directory for tests of the parts that need one, and tests of founding and refills.
 
 use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
-use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit, SectionEdit};
+use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit};
 use atoll_protocol::wire::Features;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::cluster::net::Peers;
 use crate::cluster::net::fake_link::FakeLink;
-use crate::cluster::state::Cluster;
 use crate::deps::tests::{first_of, first_of_three};
 use crate::healing::repair::RepairPacing;
 
 const ADDED: NodeIndex = NodeIndex(3);
-
-/// The features that an older release (commit `e788ebc1`) announces.
-const OLDER: Features = Features(0xffff);
 
 /// A directory that serves reads, with the peer state stored in the metadata.
 pub(crate) fn serving(deps: &Deps) -> Directory {
@@ -65,111 +60,27 @@ pub(crate) fn change(deps: &Deps, edit: Edit) {
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
 }
 
-async fn report(directory: &Directory, reported: Vec<(NodeIndex, Features)>) {
-    directory.deps().cluster.features.report(&reported);
-    directory.store_reported(reported).await;
-}
-
-/// The node after a restart, which leaves only the stored features.
-fn restarted(deps: &Deps) -> Deps {
-    let (view, own) = (deps.cluster.view(), (deps.cluster.own(), deps.cluster.own_dc()));
-    let cluster =
-        Cluster::new(own, view.topology.clone(), view.keyspaces.clone(), deps.meta.clone());
-    let peers = Peers::new(deps.env.clone(), cluster.epoch(), 4, || 0)
-        .with_features(cluster.features.clone());
-    let deps = Deps { cluster: cluster.into(), peers: peers.into(), ..deps.clone() };
-    serving(&deps);
-    deps
-}
-
-/// The first of three upgraded founders, in a cluster with an added node that has not started.
-async fn with_added_node(folder: &TempDir) -> (Deps, Directory) {
+/// The first of three founders, in a cluster with an added node that has not started.
+fn with_added_node(folder: &TempDir) -> (Deps, Directory) {
     let deps = first_of_three(folder);
     let [add, _] = coordinator_edits();
     change(&deps, add);
     let directory = serving(&deps);
-    assert_eq!(deps.cluster.features.common(), Features::NONE, "the founders are unknown");
-    report(&directory, [1, 2].map(|node| (NodeIndex(node), Features::OWN)).into()).await;
     (deps, directory)
 }
 
+/// The previous release reads them after a rollback.
 #[tokio::test]
-async fn neither_a_node_that_never_started_nor_a_restart_switches_features_off() {
-    let folder = TempDir::new().unwrap();
-    let (deps, _) = with_added_node(&folder).await;
-    assert_eq!(deps.cluster.features.common(), Features::OWN);
-
-    let deps = restarted(&deps);
-    assert_eq!(deps.cluster.features.common(), Features::OWN);
-    assert_eq!(deps.cluster.features.lacking(Feature::Feeds, &[]), []);
-}
-
-#[tokio::test]
-async fn a_joining_node_is_sent_no_newer_format_and_counts_with_its_release() {
-    for features in [OLDER, Features::OWN] {
+async fn the_features_of_a_peer_are_stored() {
+    for features in [ClusterVersion::V7.features(), Features::OWN] {
         let folder = TempDir::new().unwrap();
-        let (deps, directory) = with_added_node(&folder).await;
+        let (deps, directory) = with_added_node(&folder);
         let link = FakeLink::create();
         let from = PeerLink { peer: ADDED, id: deps.peers.adopt(ADDED, link.clone()), link };
-        assert!(directory.introduce(&from).now_or_never().is_none());
-        assert!(!deps.peers.supports(Party::Cluster, Feature::Extensions).is_yes());
-        assert!(!deps.peers.supports(Party::Cluster, Feature::Wan).is_yes());
-        assert!(deps.peers.supports(Party::Cluster, Feature::RedisExpiry).is_yes());
-
         directory.judge(&from, Introduction { features, ..directory.introduction() }).await;
-        assert_eq!(deps.cluster.features.common(), features);
-        assert_eq!(
-            deps.peers.supports(Party::Cluster, Feature::RedisExpiry) == Support::No,
-            features == OLDER
-        );
-        let deps = restarted(&deps);
-        assert_eq!(deps.cluster.features.common(), features, "after a restart");
+        let stored = deps.meta.known_nodes().unwrap();
+        assert_eq!(stored[&"eu-4".parse().unwrap()].features, features);
     }
-}
-
-#[tokio::test]
-async fn a_node_that_only_others_have_met_is_neither_old_nor_new_until_they_report_it() {
-    let folder = TempDir::new().unwrap();
-    let (deps, directory) = with_added_node(&folder).await;
-    let version = DirectoryVersion { id: DirectoryId(4), generation: 0 };
-    change(&deps, Edit::Directories(vec![(ADDED, version)]));
-    assert!(!deps.peers.supports(Party::Cluster, Feature::RedisExpiry).is_yes());
-    assert!(deps.peers.supports(Party::Cluster, Feature::RedisExpiry) == Support::Unknown);
-
-    report(&directory, vec![(ADDED, OLDER)]).await;
-    assert!(deps.peers.supports(Party::Cluster, Feature::RedisExpiry) == Support::No);
-    change(&deps, Edit::Remove { node: "eu-4".parse().unwrap() });
-    assert_eq!(deps.cluster.features.common(), Features::OWN);
-}
-
-#[tokio::test]
-async fn a_new_node_waits_for_the_features_of_its_peers_within_the_deadline() {
-    let folder = TempDir::new().unwrap();
-    let (deps, directory) = with_added_node(&folder).await;
-    assert!(!directory.negotiation().is_pending(), "a node that never started is not awaited");
-    let version = DirectoryVersion { id: DirectoryId(4), generation: 0 };
-    change(&deps, Edit::Directories(vec![(ADDED, version)]));
-    assert!(directory.negotiation().wait(deps.env.mono()).now_or_never().is_some());
-
-    let restarted = serving(&deps);
-    let deadline = deps.env.mono().after(Duration::from_secs(600));
-    let mut wait = Box::pin(restarted.negotiation().wait(deadline));
-    assert!((&mut wait).now_or_never().is_none());
-    report(&restarted, vec![(ADDED, Features::OWN)]).await;
-    assert!(!restarted.negotiation().is_pending());
-    wait.await;
-}
-
-#[tokio::test]
-async fn a_finalized_cluster_does_not_wait_for_features() {
-    let folder = TempDir::new().unwrap();
-    let deps = first_of_three(&folder);
-    let version = DirectoryVersion { id: DirectoryId(1), generation: 0 };
-    change(&deps, Edit::Directories([0, 1, 2].map(|node| (NodeIndex(node), version)).into()));
-    let directory = serving(&deps);
-    assert!(directory.negotiation().is_pending());
-    change(&deps, SectionEdit::Finalize { version: ClusterVersion::LATEST }.to_edit());
-    assert!(!directory.negotiation().is_pending());
 }
 
 #[tokio::test]
@@ -198,7 +109,7 @@ async fn a_sole_founder_that_hears_of_its_cluster_waits_without_a_time_limit() {
 #[tokio::test]
 async fn a_refill_waits_for_a_coordinator_only_node_once_it_has_started() {
     let folder = TempDir::new().unwrap();
-    let (deps, directory) = with_added_node(&folder).await;
+    let (deps, directory) = with_added_node(&folder);
     let others = &directory.inner.others;
     let meet =
         |node| others.take_opinion(node, Opinion::Said(Verdict::Unknown), ServingState::Serving);
@@ -224,7 +135,7 @@ fn hear(directory: &Directory, verdict: Verdict, theirs: ServingState) -> Servin
         directory.inner.others.take_opinion(node, Opinion::Said(verdict), theirs);
     }
     directory.apply_verdicts();
-    directory.deps().replica.standing()
+    directory.inner.deps.replica.standing()
 }
 
 #[tokio::test]

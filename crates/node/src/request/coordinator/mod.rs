@@ -65,7 +65,7 @@ use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
 use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{Failure, Invalid, Message};
+use atoll_protocol::wire::{Failure, Invalid};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;

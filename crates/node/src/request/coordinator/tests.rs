@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
 use atoll_protocol::purge::PurgeFrontier;
@@ -13,7 +12,7 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Features, Kind, Pace, PeerNotice, PeerReply, PeerRequest, QuorumKind, Wanted,
+    self, Kind, Pace, PeerNotice, PeerReply, PeerRequest, QuorumKind, Wanted,
 };
 use atoll_storage::Options;
 use bytes::Bytes;
@@ -68,18 +67,13 @@ pub(super) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
 }
 
 /// The trace context in a put or read sent to a replica.
-fn trace_of(frame: &Frame, features: Features) -> Option<TraceContext> {
-    fn read<M: Message>(frame: &Frame, features: Features) -> Extended<M> {
-        let is_positional = codec::decode::<M>(&frame.meta).is_ok();
-        assert!(is_positional || features.has(Feature::Extensions), "{features:?}");
-        wire::from_extended_frame(frame).unwrap()
-    }
+fn trace_of(frame: &Frame) -> Option<TraceContext> {
     if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
-        let notice = read(frame, features);
+        let notice = wire::from_extended_frame(frame).unwrap();
         assert!(matches!(notice.message, PeerNotice::Apply { .. }), "{notice:?}");
         return notice.extensions.trace;
     }
-    let request = read(frame, features);
+    let request = wire::from_extended_frame(frame).unwrap();
     assert!(
         matches!(request.message, PeerRequest::Read { .. } | PeerRequest::Call(_)),
         "{request:?}"
@@ -88,7 +82,7 @@ fn trace_of(frame: &Frame, features: Features) -> Option<TraceContext> {
 }
 
 #[tokio::test]
-async fn traces_are_passed_on_only_when_every_node_understands_them() {
+async fn traces_are_passed_on_to_replicas() {
     let folder = TempDir::new().unwrap();
     let deps = deps::tests::first_of_three(&folder);
     let links = [NodeIndex(1), NodeIndex(2)].map(|peer| {
@@ -98,18 +92,7 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
     });
     let coordinator = coordinator(&folder, &deps);
     let trace: TraceContext = TRACEPARENT.parse().unwrap();
-    let table = [
-        // The cases are the feature sets of commit `3dc9da8`, a later commit without traces, commit `e788ebc1`, this release, and
-        // a future release.
-        (Features::NONE, Some(trace), None),
-        (Features::NONE.with(Feature::Introductions), Some(trace), None),
-        (Features(0xffff), Some(trace), Some(trace.trace)),
-        (Features::OWN, Some(trace), Some(trace.trace)),
-        (Features(u64::MAX), Some(trace), Some(trace.trace)),
-        (Features::OWN, None, None),
-    ];
-    for (common, trace, expected) in table {
-        deps.cluster.features.set_common(common);
+    for (trace, expected) in [(Some(trace), Some(trace.trace)), (None, None)] {
         let (get, put) = requests(&deps, trace);
         coordinator.get(get, drop);
         coordinator.put(put, Box::new(drop));
@@ -119,8 +102,8 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
                 deps.env.sleep(Duration::from_millis(1)).await;
             }
             let sent: Vec<_> = link.sent.lock().drain(..).collect();
-            let traces = sent.iter().map(|frame| trace_of(frame, common).map(|trace| trace.trace));
-            assert!(traces.eq([expected; 2]), "{common:?}: {sent:?}");
+            let traces = sent.iter().map(|frame| trace_of(frame).map(|trace| trace.trace));
+            assert!(traces.eq([expected; 2]), "{sent:?}");
         }
     }
     deps.tasks.stop().await;

@@ -40,7 +40,6 @@ impl Node {
     fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let deps = first_of_three(&folder);
-        deps.cluster.features.report(&[1, 2].map(|node| (NodeIndex(node), wire::Features::OWN)));
         Self {
             coordinator: coordinator(&folder, &deps),
             directory: serving(&deps),

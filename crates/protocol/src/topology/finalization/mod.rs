@@ -23,7 +23,6 @@ use crate::ids::{Epoch, NodeIndex};
 
 /// The formats and rules that a cluster has agreed to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClusterVersion(pub u32);
 
 /// Distinguishes a cluster from others with the same name.

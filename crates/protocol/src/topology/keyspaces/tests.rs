@@ -1,7 +1,7 @@
 use super::*;
 use crate::ids::NodeIndex;
 use crate::keyspace::{Keyspace, KeyspaceMap};
-use crate::topology::{Addresses, DirectoryVersion, TopologyFile};
+use crate::topology::{Addresses, DirectoryVersion, Edit, TopologyFile};
 
 const CARTS: KeyspaceId = KeyspaceId(7);
 

@@ -111,8 +111,10 @@ fn settings_survive_a_drop_and_are_erased_with_the_keyspace() {
 fn a_quota_keeps_its_stored_form() {
     let json = r#"{"99":{"quota_bytes":4096}}"#;
     let stored = StoredSettings::decode(json.as_bytes()).unwrap();
-    assert_eq!(stored.values().next().unwrap().quota_bytes, Some(4_096));
     assert_eq!(stored.encode(), json);
+    let topology =
+        Topology { settings: stored.into(), ..open(include_str!("../document/golden.hex")) };
+    assert_eq!(topology.quota(KeyspaceId(99)), Some(4_096));
 }
 
 #[test]

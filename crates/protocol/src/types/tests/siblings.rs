@@ -99,7 +99,7 @@ fn a_large_hash_with_many_origins_has_consecutive_indices_and_merges_as_usual() 
         let merged = Merged::new(record, now);
         let mut key = Key::new(&merged.cell, RULES, now);
         key.run(&[command(line)], RULES, &NoScripts);
-        let (update, context) = (merged.update(&key, LineageVersion::V1), record.context(0));
+        let (update, context) = (merged.update(&key), record.context(0));
         replicas.store(replica, update, &context);
     };
     let pairs: Vec<_> = (100..230).map(|number| format!("{number}a 0 {number}b 0")).collect();

@@ -20,10 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    ChangeReport, Effect, Features, KeyspaceRequest, Method, NodeMethod, NodeReply, Request, Rule,
-};
-use crate::change::Change;
+use super::{ChangeReport, Effect, Features, KeyspaceRequest, Method, NodeMethod, NodeReply, Rule};
 use crate::ids::{Epoch, KeyspaceId, Name};
 use crate::keyspace::Conflict;
 use crate::token::Grouping;

@@ -1,11 +1,11 @@
 //! Samples of the messages for operator commands, and of those that open and confirm a repair comparison.
 
-use super::super::{ChangeReport, Features, PeerReply, RepairReply, RepairRequest, Reply, Request};
+use super::super::{ChangeReport, PeerReply, RepairReply, RepairRequest, Reply, Request};
 use super::{SECOND, bytes, name, purge};
 use crate::change::{
     Action, Change, NewNode, Reason, Rejection, Removal, RestoreMarker, RestoreStep,
 };
-use crate::ids::{Epoch, Incarnation, KeyspaceId, NodeIndex};
+use crate::ids::{Epoch, Incarnation, KeyspaceId};
 use crate::merkle::PlacementGroup;
 use crate::time::WallTime;
 use crate::token::Partition;

@@ -13,8 +13,8 @@ use crate::topology::KeyspaceSettings;
 use crate::trace::{TraceContext, TraceId};
 use crate::wire::methods::{AlterKeyspace, Build, CreateKeyspace, GetBuild};
 use crate::wire::{
-    Call, ErrorCode, Extended, Extensions, Failure, Features, Invalid, Message, PeerNotice,
-    PeerReply, PeerRequest, Reply, Request, from_extended_frame, from_frame, from_json, to_json,
+    Call, ErrorCode, Extended, Extensions, Failure, Invalid, Message, PeerNotice, PeerReply,
+    PeerRequest, Reply, Request, from_extended_frame, from_frame, from_json, to_json,
 };
 
 pub(super) const UNKNOWN: &[u8] = &[0xff, 0x7f, 2, 0, 0, 0, 1, 2];

@@ -4,7 +4,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::Request;
 
-use super::steps::{FOUNDER, accepts, command, grow, newest, pause, require, switch_off};
+use super::steps::{FOUNDER, accepts, command, grow, newest, require, switch_off};
 use crate::exec::ProcessId;
 use crate::history::LossKind;
 use crate::record::REVERSIBLE;

@@ -48,31 +48,6 @@ async fn a_node_that_reaches_no_voter_acknowledges_no_change_of_a_keyspace() {
 }
 
 #[test]
-fn moves_are_scattered_only_if_all_can_read_the_vote() {
-    let text = include_str!("../../../../../../topology/single-dc.toml");
-    let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
-    let name = |text: &str| text.parse().unwrap();
-    let address = "eu-4:1".to_owned();
-    let add =
-        Edit::Add { node: name("eu-4"), dc: name("eu"), rack: name("a"), address, capacity: 0 };
-    let topology = founded.after(&[add]).unwrap();
-    let (voter, newcomer) = (NodeIndex(1), NodeIndex(3));
-    let weigh = [Edit::Weigh { node: name("eu-4"), capacity: 100 }];
-    for (node, knows, expected) in [
-        (voter, Support::Yes, true),
-        (voter, Support::No, false),
-        (voter, Support::Unknown, false),
-        (newcomer, Support::No, false),
-        (newcomer, Support::Unknown, true),
-    ] {
-        let of = |other| if other == node { knows } else { Support::Yes };
-        assert_eq!(may_scatter(&topology, &weigh, of), expected, "{node:?} {knows:?}");
-    }
-    let remove = [Edit::Remove { node: name("eu-4") }];
-    assert!(!may_scatter(&topology, &remove, |_| Support::Yes), "no data moves");
-}
-
-#[test]
 fn an_earlier_attempt_that_was_decided_is_recognized() {
     let text = include_str!("../../../../../../topology/single-dc.toml");
     let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();

@@ -143,7 +143,7 @@ fn describe_cluster(hello: &Hello) -> String {
 
 #[cfg(test)]
 mod tests {
-    use atoll_protocol::wire::{Features, to_json};
+    use atoll_protocol::wire::to_json;
 
     use super::*;
 

@@ -381,7 +381,6 @@ async fn what_is_kept_for_an_earlier_owner_goes_to_the_present_ones() {
 #[tokio::test]
 async fn the_barrier_waits_for_earlier_hints_only() {
     let lab = Lab::new();
-    lab.handoff.inner.cluster.features.set_common(atoll_protocol::wire::Features::OWN);
     lab.handoff.miss(TARGET, &key(1));
     let mut barrier = Box::pin(lab.handoff.barrier(NodeIndex(0), HOUR));
     assert_eq!(futures_util::FutureExt::now_or_never(&mut barrier), None, "a queued hint counts");

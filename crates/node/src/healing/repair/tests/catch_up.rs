@@ -29,16 +29,16 @@ struct Side {
 }
 
 impl Side {
-    fn new(features: Features) -> Self {
+    fn new() -> Self {
         let (folder, link) = (TempDir::new().unwrap(), FakeLink::create());
         let deps = first_of(&folder, TOPOLOGY);
-        deps.peers.learn_features(PEER, deps.peers.adopt(PEER, link.clone()), features);
+        deps.peers.adopt(PEER, link.clone());
         let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
         Self { deps, repair, link, _folder: folder }
     }
 
     fn pair() -> [Self; 2] {
-        [Features::OWN; 2].map(Self::new)
+        [Self::new(), Self::new()]
     }
 
     /// Stores write number `counter` under `name`.
@@ -120,23 +120,16 @@ fn frontier() -> PurgeFrontier {
 
 #[tokio::test]
 async fn only_a_catch_up_succeeds_beside_a_full_replica() {
-    // An older release does not say that it is full.
-    for features in [Features::OWN, Features::ADDED] {
-        let [own, full] = [features; 2].map(Side::new);
-        own.put("missed", 1).await;
-        full.put("theirs", 2).await;
-        full.deps.replica.set_refusing();
-        let round = own.repair.reconcile(PEER, own.tree().sets, vec![Partition(0)]);
-        assert_eq!(own.with(&full, round).await.0.len(), 1, "a purge needs both directions");
+    let [own, full] = Side::pair();
+    own.put("missed", 1).await;
+    full.put("theirs", 2).await;
+    full.deps.replica.set_refusing();
+    let round = own.repair.reconcile(PEER, own.tree().sets, vec![Partition(0)]);
+    assert_eq!(own.with(&full, round).await.0.len(), 1, "a purge needs both directions");
 
-        full.deps
-            .replica
-            .restore(key("later"), foreign_write(3, CellBody::Tombstone))
-            .await
-            .unwrap();
-        assert!(own.catch_up(&full).await.0);
-        assert!(own.has("theirs") && own.has("later") && !full.has("missed"));
-    }
+    full.deps.replica.restore(key("later"), foreign_write(3, CellBody::Tombstone)).await.unwrap();
+    assert!(own.catch_up(&full).await.0);
+    assert!(own.has("theirs") && own.has("later") && !full.has("missed"));
 }
 
 #[tokio::test]

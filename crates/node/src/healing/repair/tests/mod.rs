@@ -2,7 +2,7 @@ mod catch_up;
 
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::record::CellBody;
-use atoll_protocol::wire::{Features, PeerReply, PeerRequest};
+use atoll_protocol::wire::{PeerReply, PeerRequest};
 use tempfile::TempDir;
 
 use super::*;
@@ -37,14 +37,14 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
 }
 
 /// Repairs two replicas: replica 0 initiates, and the one with index `full` has a full disk. Returns the keys that still differ.
-async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static str> {
+async fn differing_after_repair(full: usize) -> Vec<&'static str> {
     let folders = [(); 2].map(|()| TempDir::new().unwrap());
     let nodes = folders.each_ref().map(first_of_three);
     let repairs =
         nodes.each_ref().map(|deps| Repair::new(deps, RepairPacing { cycle: Duration::MAX }));
     let (peer, link) = (NodeIndex(1), FakeLink::create());
     for Deps { peers, .. } in &nodes {
-        peers.learn_features(peer, peers.adopt(peer, link.clone()), features);
+        peers.adopt(peer, link.clone());
     }
     let key = |name: &str| StoredKey::new(DEFAULT_KEYSPACE_ID, name.as_bytes());
     let value = |counter| foreign_write(counter, CellBody::Value("v".into()));
@@ -82,14 +82,7 @@ async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static
 #[tokio::test]
 async fn a_full_replica_receives_only_deletions_and_supplies_everything() {
     for full in [0, 1] {
-        assert_eq!(differing_after_repair(full, Features::OWN).await, ["changed", "new"]);
-    }
-}
-
-#[tokio::test]
-async fn a_full_disk_is_not_announced_to_an_older_release() {
-    for full in [0, 1] {
-        assert_eq!(differing_after_repair(full, Features::ADDED).await, [""; 0]);
+        assert_eq!(differing_after_repair(full).await, ["changed", "new"]);
     }
 }
 
@@ -99,7 +92,7 @@ async fn a_recovery_retries_only_the_busy_partitions() {
     let deps = first_of_three(&folder);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
     let (peer, link) = (NodeIndex(1), FakeLink::create());
-    deps.peers.learn_features(peer, deps.peers.adopt(peer, link.clone()), Features::OWN);
+    deps.peers.adopt(peer, link.clone());
     let mut asked = Vec::new();
     let answer = async |request: PeerRequest, _| {
         let mut reply = RepairReply::Busy;
@@ -131,7 +124,7 @@ async fn a_transfer_to_a_slow_disk_does_not_pause_its_writes() {
             nodes.each_ref().map(|deps| Repair::new(deps, RepairPacing { cycle: Duration::MAX }));
         let (peer, link) = (NodeIndex(1), FakeLink::create());
         let Deps { peers, replica, counters, .. } = &nodes[0];
-        peers.learn_features(peer, peers.adopt(peer, link.clone()), Features::OWN);
+        peers.adopt(peer, link.clone());
         let records: Vec<_> = (1..=600_u64)
             .map(|number| {
                 let key = StoredKey::new(DEFAULT_KEYSPACE_ID, &number.to_be_bytes());

@@ -9,9 +9,7 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Record, Term};
 use atoll_protocol::version::{Context, Dot, Timestamp};
-use atoll_protocol::wire::{
-    self, Envelope, Extended, Features, PeerNotice, PeerReply, PeerRequest,
-};
+use atoll_protocol::wire::{self, Envelope, Extended, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -35,7 +33,6 @@ impl Fixture {
     async fn new(peers: u16) -> Self {
         let folder = TempDir::new().unwrap();
         let deps = first_of_three(&folder);
-        crate::deps::tests::announce_all(&deps, Features::OWN);
         let connect = |peer| {
             let link = FakeLink::create();
             deps.peers.adopt(NodeIndex(peer), link.clone());
@@ -213,16 +210,5 @@ async fn levels_do_not_share_a_batch() {
     node.answer(&request, &[same("a")]);
     assert_eq!(quorum.try_recv(), Ok(Some(record("a", 1))));
     assert_eq!(all.try_recv(), Ok(None));
-    node.deps.tasks.stop().await;
-}
-
-#[tokio::test]
-async fn older_nodes_get_single_reads() {
-    let node = Fixture::new(1).await;
-    crate::deps::tests::announce_all(&node.deps, Features(0x5ff_ffff));
-    let _gets = ["a", "b"].map(|key| node.get(key, Level::Quorum));
-    for read in node.sent::<2>().await {
-        assert!(matches!(atoll_protocol::codec::decode(&read.meta), Ok(PeerRequest::Read { .. })));
-    }
     node.deps.tasks.stop().await;
 }

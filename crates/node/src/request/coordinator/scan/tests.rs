@@ -9,7 +9,7 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{self, CellBody};
 use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::{Context, Dot, Timestamp};
-use atoll_protocol::wire::{self, Envelope, Features, PeerReply, PeerRequest};
+use atoll_protocol::wire::{self, Envelope, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 use tempfile::TempDir;
 
@@ -26,7 +26,6 @@ const HOUR: Duration = Duration::from_hours(1);
 enum Behaviour {
     Answers,
     Fails,
-    IgnoresSpans,
 }
 
 struct Node {
@@ -45,7 +44,7 @@ struct Five {
 impl Node {
     async fn answer(&self, frame: Frame) -> Frame {
         let (replica, deadline) = (&self.deps.replica, self.deps.env.mono().after(HOUR));
-        let has_spans = !frame.payload.is_empty() && self.behaviour != Behaviour::IgnoresSpans;
+        let has_spans = !frame.payload.is_empty();
         let (reply, payload) = match wire::from_frame::<PeerRequest>(&frame).unwrap() {
             _ if self.behaviour == Behaviour::Fails => {
                 (PeerReply::Failed(Failure::Storage { detail: "refused".to_owned() }), Bytes::new())
@@ -80,7 +79,6 @@ impl Five {
             Node { deps, link: FakeLink::create(), behaviour: Behaviour::Answers, folder }
         });
         let Node { deps, folder, .. } = &nodes[0];
-        crate::deps::tests::announce_all(deps, Features::OWN);
         for (index, node) in (1..).zip(&nodes[1..]) {
             deps.peers.adopt(NodeIndex(index), node.link.clone());
         }
@@ -196,15 +194,12 @@ async fn pages_have_every_key_once_and_in_order() {
     // Leave the first half of the token range empty, so that the scan then requests more partitions than fit in a page.
     let late = keys(DEFAULT_KEYSPACE_ID).filter(|key| key.token().0 > u64::MAX / 2);
     let expected = (five.store(late.take(40)).await, None);
-    for behaviour in [Behaviour::Answers, Behaviour::Fails, Behaviour::IgnoresSpans] {
+    for behaviour in [Behaviour::Answers, Behaviour::Fails] {
         five.nodes[1].behaviour = behaviour;
         for items_max in [1, 7, 1_000] {
             assert_eq!(five.scan(items_max).await, expected, "{behaviour:?}, {items_max}");
         }
     }
-    crate::deps::tests::announce_all(&five.nodes[0].deps, Features::NONE);
-    five.nodes.iter_mut().for_each(|node| node.behaviour = Behaviour::IgnoresSpans);
-    assert_eq!(five.scan(7).await, expected, "beside older nodes");
 }
 
 #[tokio::test]

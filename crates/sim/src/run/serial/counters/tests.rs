@@ -3,7 +3,6 @@
 use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{Cell, CellBody};
-use atoll_protocol::redis::{self};
 use atoll_protocol::types::{self, encode_replies};
 use atoll_protocol::version::{Dot, Timestamp};
 
