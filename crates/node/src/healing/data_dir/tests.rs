@@ -4,7 +4,6 @@ use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
 use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit};
 use atoll_protocol::wire::Features;
-use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::*;
