@@ -185,10 +185,7 @@ pub(crate) async fn limit_rate(
 }
 
 async fn fetch_topology(client: &Client) -> Result<Topology, FaultError> {
-    let view = client.cluster().await;
-    let view = view.map_err(|error| FaultError::NoAnswer { reason: error.to_string() })?;
-    // Only the whole topology has nodes without data. Nodes of the first release do not send it.
-    Ok(client.topology().await.unwrap_or(view.topology))
+    client.topology().await.map_err(|error| FaultError::NoAnswer { reason: error.to_string() })
 }
 
 fn to_reports(

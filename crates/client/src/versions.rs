@@ -312,8 +312,6 @@ impl Written {
 
     /// Returns the number of distinct values of the key on the coordinator, including this write.
     /// More than 1 means that the key has siblings.
-    ///
-    /// Nodes of the first release also count tombstones and duplicate values.
     pub fn siblings(&self) -> u16 {
         self.siblings
     }

@@ -168,11 +168,8 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
                 client.keyspace_reports().await.map_err(Error::read)?;
             reports.retain(|report| report.dropped_until.is_none());
             let policy: Option<ClientPolicy> = access::policy(&client).await;
-            let pending = match client.topology().await {
-                Ok(topology) => pending_factors(&client, &topology).await,
-                // Nodes of the first release have none.
-                Err(_) => Vec::new(),
-            };
+            let topology = client.topology().await.map_err(Error::read)?;
+            let pending = pending_factors(&client, &topology).await;
             let settings = client.keyspace_settings().await.map_err(Error::read)?;
             let sizes = fetch_sizes(&client, console).await;
             client.close().await;

@@ -66,8 +66,7 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
     let client = connect_for_reports(&args.connect).await?;
     if args.subject == Subject::Storage {
         let reports = client.storage().await.map_err(Error::read)?;
-        // The first release has no such report.
-        let activity = client.activity().await.unwrap_or_default();
+        let activity = client.activity().await.map_err(Error::read)?;
         client.close().await;
         return match args.output.output {
             ReportFormat::Table if args.all.summarizes(reports.len()) => {

@@ -73,7 +73,7 @@ pub(super) fn flushall(redis: &mut Redis, context: &mut Context, args: &[Bytes])
     })
 }
 
-/// Unless it is a transaction, it writes the new key before it deletes the old one. Where writes are merged, a replica does both, unless it has an older release.
+/// Unless it is a transaction, it writes the new key before it deletes the old one. Where writes are merged, a replica does both.
 pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let ([from, to], database) = (args, redis.database.open(context)?) else {
         return Err(Reply::wrong_arity("rename"));

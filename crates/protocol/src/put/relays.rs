@@ -6,7 +6,7 @@
 //! - it has stalled while a neighbour makes progress;
 //! - it has received the record, but replicas that the client waits for do not acknowledge.
 //!
-//! A copy in transit keeps the put open beyond its deadline. Older releases send no receipts, so for them a timeout is the evidence.
+//! A copy in transit keeps the put open beyond its deadline. For a copy without receipts, a timeout is the evidence.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub(super) struct Relay {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transit {
-    /// The peer runs an older release that sends no delivery receipts, so the copy's progress is unknown.
+    /// No connection has confirmed that it queued the copy, so the copy's progress is unknown.
     Untracked,
     Moving {
         queued: MonoTime,

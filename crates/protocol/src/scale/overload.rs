@@ -68,7 +68,7 @@ impl Overloads {
                 Some(Resource::Disk) if is_saturated => (of.processors, of.refused) = (SERVER, 0),
                 Some(_) => (of.refused, of.p99) = (0, Duration::ZERO),
                 // Refusals by a mostly idle node without a reported bottleneck do not count as demand. They come from a short
-                // overload, a full queue or an older release.
+                // overload or a full queue.
                 None if of.processors < LOAD_OF_IDLE => of.refused = 0,
                 None => {}
             }

@@ -1,4 +1,4 @@
-//! A transaction on the wire: a named call, which older nodes refuse, with the program as its payload.
+//! A transaction on the wire: a named call with the program as its payload.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

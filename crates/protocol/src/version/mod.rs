@@ -33,7 +33,7 @@ pub use actor::{ACTORS_MAX, actors, is_of_life};
 /// Version byte of the context encoding.
 const CONTEXT_VERSION: u8 = 1;
 
-/// Version byte of a [backfill](Context::backfill) context. Older nodes refuse it.
+/// Version byte of a [backfill](Context::backfill) context.
 const BACKFILL_VERSION: u8 = 0x81;
 
 /// Bytes before the entries: version, token, timestamp, entry count.

@@ -24,7 +24,7 @@ const LATE_CHANNEL: &str = "late";
 /// The time allowed for subscribing, and for delivering a burst of messages. It covers many round trips.
 const ROUND: Duration = Duration::from_secs(4);
 
-/// The time until lost message batches time out, which takes 10 s on a relay of an older release. Nodes are not idle before then.
+/// The time until lost message batches time out. Nodes are not idle before then.
 const LOST_BATCH: Duration = Duration::from_secs(11);
 
 /// The delay above which a message counts as stalled, for coverage. It is longer than it takes to replace a relay, and shorter

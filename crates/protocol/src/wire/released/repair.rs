@@ -104,7 +104,7 @@ pub enum RepairRequest {
         purged: Vec<Purged>,
     },
     /// Starts a comparison, and asks for a stamp with which the sender can later confirm that the receiver lost no records during
-    /// it. Older nodes reject this and the following requests as invalid.
+    /// it.  
     Open {
         /// The placement group.
         sets: PlacementGroup,

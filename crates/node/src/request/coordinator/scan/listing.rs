@@ -2,8 +2,7 @@
 //!
 //! 1. Partitions with the same replicas form a *part*, which chooses among them (`listers.rs`). After a third of the time to the
 //!    deadline, it asks all that help the level.
-//! 2. A node gets one request for all parts that have chosen it. While the cluster has an older node, each partition is a part with
-//!    requests of its own.
+//! 2. A node gets one request for all parts that have chosen it.  
 //! 3. The round ends before the first part that cannot be listed. If that is its first one and has moved, the round is replanned once
 //!    this node has the new topology.
 //!

@@ -122,7 +122,7 @@ impl RedisService {
     }
 
     /// Moves the value of a key to the key `to`, and replies `OK`. Concurrent writes stay under the old key. Nothing changes if
-    /// the reply is that of [`Step::Dump`]: the key is missing, its proposer has an older release, or the database is serial.
+    /// the reply is that of [`Step::Dump`]: the key is missing, or the database is serial.
     ///
     /// # Errors
     /// As [`execute`](Self::execute).
