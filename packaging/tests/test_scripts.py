@@ -29,7 +29,9 @@ def write_stateful_set(folder: Path, metadata: dict[str, object]) -> None:
 
 
 @pytest.mark.usefixtures("network")
-@pytest.mark.parametrize(("traffic", "ready", "code"), [(200, 503, 0), (503, 200, 1), (404, 200, 1)])
+@pytest.mark.parametrize(
+    ("traffic", "ready", "code"), [(200, 503, 0), (503, 200, 1), (404, 200, 1)]
+)
 def test_the_probe_asks_only_about_traffic(traffic: int, ready: int, code: int) -> None:
     class Admin(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

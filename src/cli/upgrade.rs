@@ -181,8 +181,8 @@ impl Survey {
             }
         }
         let newest = found.into_iter().max_by_key(|(_, status)| status.latest);
-        let nobody = atoll_client::Error::Unreachable { hint: None, tried: Vec::new() };
-        newest.ok_or(failure.unwrap_or(nobody))
+        let unreachable = atoll_client::Error::Unreachable { hint: None, tried: Vec::new() };
+        newest.ok_or(failure.unwrap_or(unreachable))
     }
 
     fn report(&self) -> Report<'_> {

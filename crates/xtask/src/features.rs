@@ -11,7 +11,9 @@ use crate::say;
 pub(crate) fn check(root: &Path) -> u8 {
     let tree = |selection: &[&str]| -> Option<BTreeSet<String>> {
         let mut tree = cargo(root);
-        tree.args(["tree", "--prefix", "none", "--format", "{p} {f}"]).args(selection);
+        // Without a target, cargo shows a dependency of both the program and a macro only once.
+        tree.args(["tree", "--target", "host-tuple", "--prefix", "none", "--format", "{p} {f}"])
+            .args(selection);
         let text = String::from_utf8(tree.output().ok()?.stdout).ok()?;
         Some(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
     };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DirectoryId, Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
-use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::record::{Cell, CellBody, Record, ValueType};
 use atoll_protocol::redis::Operation;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
@@ -19,7 +19,7 @@ use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     self, Acknowledged, CellMeta, ClusterClaim, ClusterView, Envelope, Failure, Features,
-    GetRequest, Invalid, Method, PutBody, PutRequest, Reply, Request, Revocations,
+    GetRequest, Invalid, Method, PutBody, PutRequest, Reply, Request, Revocations, TypedRead,
 };
 use atoll_quic::{CloseCode, Connection, Credentials, Endpoint, EndpointConfig};
 use bytes::Bytes;
@@ -188,7 +188,7 @@ impl FakeCluster {
     pub(super) fn release(&self) {
         for (connection, frame) in self.shared.held.lock().drain(..) {
             let Request::Get(get) = decode(&frame).message else { panic!("not a get") };
-            let (reply, payload) = self.shared.get(&get);
+            let (reply, payload) = self.shared.get(&get, Bytes::clone);
             connection.send(reply_to(&frame, self.shared.epoch(), &reply, payload)).unwrap();
         }
     }
@@ -281,7 +281,11 @@ impl Shared {
             Request::Keyspaces | Request::ChangeKeyspace { .. } | Request::DropKeyspace { .. } => {
                 return Ok((Reply::Keyspaces(Vec::new()), empty));
             }
-            Request::Get(_) | Request::Put(_) | Request::Touch(..) | Request::Redis(_) => {}
+            Request::Get(_)
+            | Request::Typed(TypedRead::Get(_))
+            | Request::Put(_)
+            | Request::Touch(..)
+            | Request::Redis(_) => {}
             _ => return Ok((refused, empty)),
         }
         self.follow_script(request, payload)
@@ -325,7 +329,12 @@ impl Shared {
                 Ok(self.put(put, payload))
             }
             (Act::Serve, Request::Put(put)) => Ok(self.put(put, payload)),
-            (Act::Serve, Request::Get(get) | Request::Touch(get, _)) => Ok(self.get(get)),
+            (Act::Serve, Request::Get(get) | Request::Touch(get, _)) => {
+                Ok(self.get(get, Bytes::clone))
+            }
+            (Act::Serve, Request::Typed(TypedRead::Get(get))) => {
+                Ok(self.get(get, |value| ValueType::PLAIN.tagged(value)))
+            }
             (act, _) => Err(act),
         }
     }
@@ -375,7 +384,7 @@ impl Shared {
         (Reply::Redis, encode_replies(vec![edited.to_reply()]))
     }
 
-    fn get(&self, get: &GetRequest) -> (Reply, Bytes) {
+    fn get(&self, get: &GetRequest, encode: fn(&Bytes) -> Bytes) -> (Reply, Bytes) {
         let keyspace = match self.definition(&get.keyspace) {
             Ok(keyspace) => keyspace,
             Err(unknown) => return *unknown,
@@ -387,6 +396,7 @@ impl Shared {
         let (mut cells, mut payload) = (Vec::new(), Vec::new());
         for (dot, cell) in record.values(WallTime::from_micros(1)) {
             let CellBody::Value(value) = &cell.body else { continue };
+            let value = &encode(value);
             let length = u32::try_from(value.len()).unwrap();
             cells.push(CellMeta { length, dot, timestamp: cell.timestamp, expires_at: None });
             payload.extend_from_slice(value);

@@ -12,9 +12,11 @@ use atoll_storage::Options;
 use bytes::Bytes;
 
 use super::*;
+use crate::cluster::net::PeerMethod;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::{disk_of, first_of_three};
 use crate::healing::data_dir::tests::{change, coordinator_edits};
+use crate::healing::handoff::GetUndelivered;
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::repair::RepairPacing;
 
@@ -49,7 +51,10 @@ impl Owner {
             PeerRequest::Purge(request) => {
                 PeerReply::Purge(self.purge.answer(request, frame.epoch).await)
             }
-            PeerRequest::Hints(command) => PeerReply::Hints(handoff.command(command).await),
+            PeerRequest::Call(call) if call.method == GetUndelivered::NAME => {
+                let GetUndelivered { until } = wire::from_json(&call.params).unwrap();
+                PeerReply::Call(wire::to_json(&handoff.undelivered(until)))
+            }
             PeerRequest::Tree(request) => PeerReply::Tree(
                 repair.answer(NodeIndex(1), request, frame.payload).await.unwrap().0,
             ),

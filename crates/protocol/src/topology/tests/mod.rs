@@ -142,7 +142,7 @@ fn problems_of_the_file() {
         ),
         (
             "parttions = 4",
-            "line 2: unknown field `parttions`, expected one of `cluster`, `partitions`, `dc`, `node`, `link`\n  fix: write it as in the examples under `topology/`",
+            "line 2: unknown field `parttions`, expected one of `cluster`, `partitions`, `default_access`, `dc`, `node`, `link`\n  fix: write it as in the examples under `topology/`",
         ),
     ];
     for (head, expected) in rows {

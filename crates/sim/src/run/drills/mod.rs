@@ -36,7 +36,7 @@ pub enum Drill {
     OldRelease,
     /// Two of three founders get empty disks, while the third has the data and a release that is too old.
     EmptyFoundersBesideOldRelease,
-    /// One of three nodes of a finalized cluster returns with the previous release.
+    /// One of three nodes of a finalized cluster is reinstalled with the previous release.
     UnreadableTopology,
     /// Two nodes grow to three datacenters, and the first datacenter is lost.  An upgrade is finalized in between.
     FirstDatacenterLost,
@@ -107,7 +107,7 @@ impl Drill {
             Self::ReinstalledFounder => founders::reinstall,
             Self::SecondCluster => founders::found_second_cluster,
             Self::OldRelease => releases::start_old_release,
-            Self::UnreadableTopology => releases::roll_back_after_finalization,
+            Self::UnreadableTopology => releases::reinstall_previous_release,
             Self::EmptyFoundersBesideOldRelease => releases::replace_machines_beside_old_release,
             Self::FirstDatacenterLost => voters::lose_first_datacenter,
             Self::DrainBesideDeadNode => voters::drain_beside_dead_node,

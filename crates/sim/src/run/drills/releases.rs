@@ -35,13 +35,14 @@ fn start_release(world: &mut World, release: Release) -> Option<()> {
     command(world, OLD, get())
 }
 
-pub(super) fn roll_back_after_finalization(world: &mut World) -> Option<()> {
+pub(super) fn reinstall_previous_release(world: &mut World) -> Option<()> {
     switch_off(world, OLD);
     world.install(OLD.0, Release::Previous);
-    world.bring_back(OLD.0)();
-    require(world, FAILS_CLOSED, "it answers a get", |world| !accepts(world, OLD, get()))?;
-    world.kill_all();
+    start_empty(world, OLD);
     pause(world);
+    require(world, FAILS_CLOSED, "it answers a get", |world| !accepts(world, OLD, get()))?;
+    world.upgrade_all();
+    settle(world)?;
     command(world, OLD, get())
 }
 

@@ -18,6 +18,7 @@ use atoll_protocol::serial::{Action, Precondition, write_level};
 use atoll_protocol::sharing::Step;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::transaction::RunTransaction;
 use atoll_protocol::types::Kind;
@@ -37,6 +38,8 @@ use crate::request::service::admin::{AdminRequest, Form, call_params, decode_cal
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::ValueForm;
 use crate::telemetry::request_latency::RequestKind;
+
+const RETIRED: &str = "this request is no longer supported; upgrade the client";
 
 /// A decoded request.
 pub(super) struct ClientRequest {
@@ -314,23 +317,12 @@ fn convert(
         Request::Scaling => report(Report::Scaling),
         Request::Revocations { lists } => report(Report::Revocations { lists }),
 
-        Request::EditTopologyWithScaling(edits) if edits.is_empty() => {
-            admin(AdminRequest::Topology)
-        }
-        Request::EditTopologyWithScaling(edits) => admin(AdminRequest::Change {
-            change: Change::Edits(edits),
-            expected: None,
-            form: Form::WithScaling,
-        }),
+        Request::EditTopologyWithScaling(edits) => admin(read_or_edit_topology(edits)),
         Request::RetiredTracedGet
         | Request::RetiredTracedPut
         | Request::RetiredTopology
         | Request::RetiredChangeTopology
-        | Request::RetiredEditTopology => {
-            return Err(Failure::unsupported(
-                "this request is no longer supported; upgrade the client",
-            ));
-        }
+        | Request::RetiredEditTopology => return Err(Failure::unsupported(RETIRED)),
         Request::Change(command) => change(command, Form::Report),
         Request::ChangeKeyspace { keyspace, edit } => {
             let edits = vec![edit];
@@ -355,6 +347,13 @@ fn convert(
         Request::ConsoleLink(token) => admin(AdminRequest::ConsoleLink(token)),
         Request::Call(call) => convert_call(&call)?,
     })
+}
+
+fn read_or_edit_topology(edits: Vec<Edit>) -> AdminRequest {
+    if edits.is_empty() {
+        return AdminRequest::Topology;
+    }
+    AdminRequest::Change { change: Change::Edits(edits), expected: None, form: Form::WithScaling }
 }
 
 fn convert_call(call: &wire::Call) -> Result<Operation, Failure> {
