@@ -65,6 +65,7 @@ impl Recorder {
 #[cfg(test)]
 mod tests {
     use atoll_protocol::ids::Epoch;
+    use atoll_protocol::wire::methods::GetBuild;
     use atoll_protocol::wire::{self, Call, Envelope, PeerRequest};
     use bytes::Bytes;
 
@@ -74,7 +75,7 @@ mod tests {
     #[test]
     fn a_new_method_at_the_previous_release_is_reported() {
         let world = started(&plan(1, 1));
-        let call = Call { method: "node.later".to_owned(), params: "{}".to_owned() };
+        let call = Call::named("node.later", &GetBuild::default());
         let envelope = Envelope { request: 1, epoch: Epoch(1), budget: None };
         let frame = wire::to_frame(&PeerRequest::Call(call), Bytes::new(), envelope).unwrap();
         world.recorder.receive_as(NodeIndex(0), Release::Current, &frame);
