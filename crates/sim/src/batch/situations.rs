@@ -54,7 +54,6 @@ pub const KNOWN: &[&str] = &[
     "keyspace changed under faults",
     "keyspace erased",
     "records outlived their keyspace's definition",
-    "upgrade completed for a check",
     "write for the expected keyspace accepted",
     "write for a replaced keyspace refused",
     "incremental backup",

@@ -82,6 +82,7 @@ pub(super) struct LinkWatch {
     opened: MonoTime,
     /// Its position among the links of the process.
     number: u64,
+    is_introduced: bool,
     /// The node's own requests whose replies are of interest, by request ID.
     sent: BTreeMap<u64, Sent>,
     /// The same for the requests of a client.
@@ -149,6 +150,7 @@ impl LinkWatch {
         Self {
             opened: recorder.exec.now(),
             number,
+            is_introduced: false,
             recorder,
             node,
             watch,
@@ -290,7 +292,10 @@ impl LinkWatch {
     }
 
     /// A node introduces itself as soon as the handshake of a link has finished.
-    fn on_introduction(&self) {
+    fn on_introduction(&mut self) {
+        if std::mem::replace(&mut self.is_introduced, true) {
+            return;
+        }
         let watch = &mut *self.watch.lock();
         let last = watch.introduced.entry(self.identity.role.name().clone()).or_default();
         if *last <= self.number {

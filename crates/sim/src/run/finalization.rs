@@ -8,7 +8,6 @@ use bytes::Bytes;
 use super::admin::Admin;
 use super::epochs::RETRY_DELAY;
 use super::recovery::{Operator, wait_for};
-use super::visitor::await_connected;
 use crate::plan::Plan;
 use crate::record::Recorder;
 use crate::world::World;
@@ -39,19 +38,6 @@ pub(super) fn finish_upgrade(world: &mut World) {
     *doing.lock() = Some("finalizing the upgrade".to_owned());
     wait_for(world, &doing);
     world.check_finalization();
-}
-
-/// Upgrades all nodes of a healed cluster and finalizes, unless the cluster has reached `version`.
-pub(super) fn reach_version(world: &mut World, version: ClusterVersion) {
-    if world.newest_topology().is_none_or(|topology| topology.cluster_version() >= version) {
-        return;
-    }
-    world.recorder.reach("upgrade completed for a check");
-    world.upgrade_all();
-    world.heal();
-    if await_connected(world) {
-        finish_upgrade(world);
-    }
 }
 
 /// Asks the first `nodes` nodes until the upgrade is finalized.

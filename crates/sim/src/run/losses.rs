@@ -197,9 +197,6 @@ impl Replacer {
             }
         }
         self.operator.recorder.reach("lost machine replaced");
-        if self.operator.recorder.state().has_wan_load {
-            self.operator.recorder.reach("lost node replaced over a loaded link");
-        }
     }
 
     /// Edits that clear obstacles left by other administrators: paused moves, weights of nodes that never started, and a revert

@@ -463,7 +463,7 @@ fn records_return_with_the_definition_of_their_keyspace() {
 #[ignore = "slow"]
 fn finalization_lets_a_key_from_the_future_accept_request_ids() {
     SavedPlan::load(include_str!("request_id_before_finalization.json"))
-        .reproduces(["new request ID behind a stored timestamp", "upgrade completed for a check"]);
+        .reproduces(["new request ID behind a stored timestamp", "upgrade finalized"]);
 }
 
 /// With a timeout of three round trips, a feed spent its time on optional steps, and failed at the same page forever (I13). Its

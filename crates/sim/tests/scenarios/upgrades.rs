@@ -24,15 +24,19 @@ fn a_rolling_upgrade_loses_no_write() {
 #[ignore = "slow"]
 fn each_old_version_moves_data_and_is_finalized_under_faults() {
     for version in 1..=6 {
-        Scenario::nodes(3)
-            .at_version(version)
+        let cluster = || {
+            Scenario::nodes(3)
+                .at_version(version)
+                .during(2_000..4_000, kill(1))
+                .lasting(16_000)
+                .seeds(1..=2)
+        };
+        cluster()
             .nodes_join()
-            .during(2_000..4_000, kill(1))
-            .lasting(16_000)
-            .seeds(1..=2)
             .run()
-            .all_had(&["key moved to other owners", "upgrade finalized under faults"])
+            .all_had(&["key moved to other owners", "upgrade finalized"])
             .nothing_was_lost();
+        cluster().run().all_had(&["upgrade finalized under faults"]).nothing_was_lost();
     }
 }
 
@@ -70,7 +74,7 @@ fn a_cluster_keeps_its_version_while_data_moves_and_a_node_is_rolled_back() {
 #[ignore = "slow"]
 fn a_cluster_is_not_finalized_while_its_old_founder_is_down() {
     Scenario::nodes(2)
-        .old_node(1, None)
+        .old_node(1, Some(7_000))
         .during(0..8_000, kill(1))
         .at(0, kill(0))
         .seeds(1..=1)

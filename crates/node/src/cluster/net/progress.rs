@@ -147,10 +147,17 @@ impl Peers {
     }
 
     /// Whether `peer` is in another datacenter and some node is about to deliver the writes that it missed during an outage.
-    /// Repair would send them a second time.
+    /// Repair would send them a second time. It also yields to the backlogs of other nodes that share the link to `peer`.
     pub(crate) fn awaits_backlog(&self, peer: NodeIndex) -> bool {
-        if self.wan.path_to(peer).is_none() {
-            return false;
+        let Some(path) = self.wan.path_to(peer) else { return false };
+        let is_near =
+            |holder| self.wan.path_to(holder).is_none() && self.liveness(holder) == Liveness::Alive;
+        let shares_link = |(holder, target): (Option<NodeIndex>, NodeIndex)| {
+            self.wan.path_to(target).is_some_and(|other| Arc::ptr_eq(&other, &path))
+                && holder.is_none_or(is_near)
+        };
+        if self.wan.announcements.deliveries().into_iter().any(shares_link) {
+            return true;
         }
         let mut backlogs = self.wan.announcements.backlogs_for(peer);
         backlogs.retain(|(holder, _)| {

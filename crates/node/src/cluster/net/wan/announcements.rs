@@ -123,6 +123,22 @@ impl Announcements {
         backlogs
     }
 
+    /// The holders and targets of all backlogs that are being delivered. A holder of `None` means this node.
+    pub(crate) fn deliveries(&self) -> Vec<(Option<NodeIndex>, NodeIndex)> {
+        let is_delivering = |state: &OutageBacklog| *state == OutageBacklog::Delivering;
+        let mut found: Vec<_> = self
+            .own
+            .lock()
+            .iter()
+            .filter(|(_, state)| is_delivering(state))
+            .map(|(target, _)| (None, *target))
+            .collect();
+        let received = self.received.lock();
+        let held = received.backlogs.iter().filter(|(_, state)| is_delivering(state));
+        found.extend(held.map(|((target, holder), _)| (Some(*holder), *target)));
+        found
+    }
+
     /// Whether `peer` is known to have heard `node` when it last reported.
     pub(crate) fn hears(&self, peer: NodeIndex, node: NodeIndex) -> bool {
         let received = self.received.lock();

@@ -1,17 +1,15 @@
 //! I74: once the clocks agree, an addition with a new request ID is accepted, whatever they showed before.
-//! After a clock correction, this needs cluster version 6, so an operator first completes the upgrade.
+//! After a clock correction, this needs cluster version 6, so it runs after the finalization.
 
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::RequestId;
 use atoll_protocol::wire::Reply;
 
 use super::Counters;
 use crate::run::admin::ATTEMPTS;
 use crate::run::epochs::RETRY_DELAY;
-use crate::run::finalization::reach_version;
 use crate::run::serial::run_to_end;
 use crate::world::World;
 
@@ -29,7 +27,6 @@ impl Counters {
         let Some(&(coordinator, _)) = self.founders.first() else { return };
         if self.newest.lock().0 > world.recorder.wall(coordinator).after(SKEW_MAX).as_micros() {
             world.recorder.reach("new request ID behind a stored timestamp");
-            reach_version(world, ClusterVersion::V6);
         }
         let now = world.recorder.wall(coordinator);
         for usage in self.all.iter().take(count).map(|counter| counter.lock().usage) {
