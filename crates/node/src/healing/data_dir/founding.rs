@@ -8,17 +8,18 @@
 //! 3. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
 //!    adopts that topology, and is refilled from the other replicas. This also applies after the wait has ended.
 //! 4. A peer whose release is too old is refused, and so cannot say whether the cluster exists. A founder that has met one waits for
-//!    that peer's upgrade, or for the cluster's topology.
+//!    the cluster's topology, also after a restart. If that peer is at epoch 1, its upgrade ends the wait too.
 //!
 //! Invariant: under [`Founding::Forbidden`] or beside a refused peer, neither time nor another waiting founder ends the wait.
 
 use std::time::Duration;
 
 use atoll_protocol::directory::{Opinion, ServingState, Verdict};
-use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::DirectoryVersion;
+use atoll_protocol::wire::Hello;
 
 use super::Directory;
 use crate::deps::Deps;
@@ -33,8 +34,8 @@ pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is set: this node serves nothing until a member of the \
                         cluster reaches it. Check DNS and the network. If no node has data, start all founders once with --new-cluster";
 
-const PEER_TOO_OLD: &str = "this node has only its topology file, and has refused a node whose release is too old. That node may \
-                            have the cluster's data, so this one serves nothing until it is upgraded and connected";
+const PEER_TOO_OLD: &str = "it has refused a node whose release is too old, and which may have the cluster's data (release-too-old). \
+                            Upgrade that node. If its data is gone for good, restart this one with --new-cluster";
 
 /// Whether a founder with a new data directory may create a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,14 +100,11 @@ impl Directory {
             && !seeded_bug(Mutant::ReinstalledFounderTimesOut);
         if !must_wait {
             deps.replica.set_standing(standing);
-            // The refused peer's name is not stored, so wait for all founders.
-            let has_refused = *self.inner.first_start.lock() == Some(FirstStart::WithOlderRelease);
-            if has_refused && stored == ServingState::Unconfirmed && deps.peers.epoch() == Epoch(1)
+            if deps.peers.epoch() == Epoch(1)
+                && standing != ServingState::Filling
+                && !self.inner.too_old.lock().is_empty()
             {
-                let view = deps.cluster.view();
-                self.await_upgrade(
-                    deps.cluster.others().filter_map(|node| view.node_name(node).cloned()),
-                );
+                self.await_upgrade();
             }
             return;
         }
@@ -201,20 +199,29 @@ impl Directory {
             && self.inner.own.lock().directory.is_original()
     }
 
-    /// Records that the peer `name` at `epoch` was refused as too old. Holds this node if it could found a second cluster.
-    pub(crate) async fn note_too_old(&self, name: &Name, epoch: Epoch) {
+    /// Records that the peer `name` was refused as too old. Holds this node if that peer may have the data of an existing cluster.
+    pub(crate) async fn note_too_old(&self, name: &Name, theirs: &Hello) {
         let Deps { peers, replica, .. } = &self.inner.deps;
-        let first_start = *self.inner.first_start.lock();
-        let is_new = first_start.is_some() && self.inner.own.lock().directory.is_original();
+        let (first_start, own) = (*self.inner.first_start.lock(), self.inner.own.lock().directory);
+        let is_new = first_start.is_some() && own.is_original();
+        // A late founder with an old release must not stop the new cluster that already serves without it.
+        let is_late = theirs.is_founding && own.standing != ServingState::Unconfirmed;
+        let epoch = theirs.ancestry.epoch;
         if peers.epoch() > Epoch(1)
             || replica.standing() == ServingState::Filling
-            || !(is_new || epoch > Epoch(1))
+            || epoch <= Epoch(1) && (!is_new || is_late)
             || seeded_bug(Mutant::FoundsBesideOldPeer)
         {
             return;
         }
-        self.await_upgrade([name.clone()]);
-        // The hold must outlast a restart, and the cluster no longer counts as new.
+        self.inner
+            .too_old
+            .lock()
+            .entry(name.clone())
+            .and_modify(|known| *known = epoch.max(*known))
+            .or_insert(epoch);
+        self.await_upgrade();
+        self.store_too_old().await;
         let start = FirstStart::WithOlderRelease;
         if is_new
             && first_start != Some(start)
@@ -224,10 +231,41 @@ impl Directory {
         }
     }
 
-    fn await_upgrade(&self, peers: impl IntoIterator<Item = Name>) {
+    /// Stops waiting for `peer`, which has a newer release now. If it was beyond epoch 1, only a topology ends the wait.
+    pub(super) async fn note_upgraded(&self, peer: NodeIndex) {
+        let Some(name) = self.inner.deps.cluster.view().node_name(peer).cloned() else { return };
+        if self.inner.too_old.lock().get(&name).is_some_and(|epoch| *epoch <= Epoch(1)) {
+            self.inner.too_old.lock().remove(&name);
+            self.inner.changed.notify_one();
+            self.store_too_old().await;
+        }
+    }
+
+    async fn store_too_old(&self) {
+        let this = self.clone();
+        self.has_stored(move |meta| {
+            let refused = this.inner.too_old.lock().clone();
+            if meta.refused_peers()? == refused {
+                Ok(())
+            } else {
+                meta.store_refused_peers(&refused)
+            }
+        })
+        .await;
+    }
+
+    /// Why a node that is [on hold](Self::is_on_hold) serves nothing.
+    pub(crate) fn hold_reason(&self) -> &'static str {
+        if self.inner.too_old.lock().is_empty() {
+            "its data directory is new, and it waits for calls from an existing cluster"
+        } else {
+            PEER_TOO_OLD
+        }
+    }
+
+    fn await_upgrade(&self) {
         let Deps { conditions, replica, .. } = &self.inner.deps;
         let mut hold = self.inner.hold.lock();
-        self.inner.too_old.lock().extend(peers);
         if matches!(*hold, Hold::None | Hold::Founding(_)) {
             *hold = Hold::PeerTooOld;
             replica.set_standing(ServingState::Undecided);

@@ -19,7 +19,10 @@ impl Directory {
             let asked = self.inner.deps.env.mono();
             let deadline = asked.after(REPLY_TIMEOUT);
             match self.inner.deps.peers.invoke(to.peer, &request, deadline).on(to).await {
-                Ok((reply, _)) => return self.take_reply(to.peer, asked, reply),
+                Ok((reply, _)) => {
+                    self.take_reply(to.peer, asked, reply);
+                    return self.note_upgraded(to.peer).await;
+                }
                 Err(CallError::Deadline) => {}
                 Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
             }
@@ -50,9 +53,6 @@ impl Directory {
         self.inner.clock.note_reply(from, &introduction, asked);
         let standing = introduction.directory.standing;
         self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
-        if let Some(name) = self.inner.deps.cluster.view().node_name(from) {
-            self.inner.too_old.lock().remove(name);
-        }
 
         if verdict == Verdict::Rival {
             let detail = "another process is connected to the other nodes as this one; this one is turned away. \

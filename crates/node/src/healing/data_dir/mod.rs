@@ -26,7 +26,7 @@ mod group_commit;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
+use crate::store::meta::{FirstStart, KnownNode, OwnDirectory, RefusedPeers};
 
 use founding::Hold;
 pub use founding::{FOUNDING_WAIT, Founding};
@@ -95,8 +95,8 @@ struct Inner {
     history: StartHistory,
     /// While this hold is active, the node serves no reads, even if its peers have confirmed its directory (`founding.rs`).
     hold: Mutex<Hold>,
-    /// The peers that were refused as too old, and have sent no verdict since.
-    too_old: Mutex<BTreeSet<Name>>,
+    /// The peers that were refused as too old, and for which this node waits.
+    too_old: Mutex<RefusedPeers>,
     first_start: Mutex<Option<FirstStart>>,
     first_use: Mutex<Option<WallTime>>,
     own: Mutex<Own>,
@@ -188,6 +188,8 @@ impl Directory {
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
         let history =
             deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
+        let too_old =
+            deps.meta.refused_peers().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
         let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start));
         let inner = Inner {
             deps,
@@ -198,7 +200,7 @@ impl Directory {
             hold,
             first_start: Mutex::new(first_start),
             first_use: Mutex::default(),
-            too_old: Mutex::default(),
+            too_old: Mutex::new(too_old),
             own,
             others,
 

@@ -1,9 +1,9 @@
 //! A data directory for tests of the parts that need one, and tests of founding and refills.
 
 use atoll_protocol::directory::Memory;
-use atoll_protocol::ids::DirectoryId;
+use atoll_protocol::ids::{DirectoryId, Epoch};
 use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit};
-use atoll_protocol::wire::Features;
+use atoll_protocol::wire::{Features, Hello};
 use tempfile::TempDir;
 
 use super::*;
@@ -194,4 +194,57 @@ async fn a_late_founder_joins_a_cluster_that_has_formed_without_it() {
     directory.apply_verdicts();
     assert!(directory.awaits_cluster());
     assert_eq!(hear(&directory, Verdict::Unknown, ServingState::Serving), ServingState::Serving);
+}
+
+/// The hello of a node of 0.1.3.
+fn too_old(epoch: u64, is_founding: bool) -> Hello {
+    let mut hello = Hello::unsent(Epoch(epoch));
+    (hello.features, hello.is_founding) = (ClusterVersion::V6.features(), is_founding);
+    hello
+}
+
+#[tokio::test]
+async fn a_refused_member_holds_a_founder_until_it_has_the_topology() {
+    for stored in [ServingState::Unconfirmed, ServingState::Serving] {
+        for refused in ["eu-3", "added"] {
+            let folder = TempDir::new().unwrap();
+            let deps = first_of_three(&folder);
+            deps.meta.store_first_start(FirstStart::FromFile).unwrap();
+            let start = || open(&deps, stored, ServingState::Undecided, Founding::Allowed);
+            start().note_too_old(&refused.parse().unwrap(), &too_old(2, false)).await;
+
+            let restarted = start();
+            for founder in [NodeIndex(1), NodeIndex(2)] {
+                restarted.note_upgraded(founder).await;
+            }
+            hear(&restarted, Verdict::Unknown, ServingState::Undecided);
+            assert!(restarted.awaits_cluster() && restarted.is_on_hold(), "{stored:?} {refused}");
+            assert!(restarted.hold_reason().contains("release-too-old"));
+
+            change(&deps, Edit::Pause);
+            restarted.apply_verdicts();
+            assert!(!restarted.awaits_cluster());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_refused_founder_at_epoch_1_holds_only_until_its_upgrade() {
+    for (stored, is_founding, is_held) in [
+        (ServingState::Unconfirmed, true, true),
+        (ServingState::Serving, false, true),
+        (ServingState::Serving, true, false),
+    ] {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        deps.meta.store_first_start(FirstStart::FromFile).unwrap();
+        let start = || open(&deps, stored, ServingState::Undecided, Founding::Allowed);
+        start().note_too_old(&"eu-3".parse().unwrap(), &too_old(1, is_founding)).await;
+
+        let restarted = start();
+        assert_eq!(restarted.awaits_cluster(), is_held, "{stored:?} {is_founding}");
+        restarted.note_upgraded(NodeIndex(2)).await;
+        restarted.apply_verdicts();
+        assert!(!restarted.awaits_cluster() && !start().awaits_cluster());
+    }
 }

@@ -21,7 +21,7 @@ use super::start::{credential_paths, load_credentials, make_private_directory, o
 use super::topology::{find_own, load_topology, stored};
 use crate::runtime::env::Env;
 use crate::server::config::Config;
-use crate::store::meta::{FirstStart, Meta};
+use crate::store::meta::{FirstStart, Meta, RefusedPeers};
 
 /// Pause before the cluster is asked again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -78,12 +78,20 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
 }
 
 /// Declares that the cluster does not exist yet, so that this founder does not wait to be contacted by it. Does nothing if the
-/// node joins, or has been started before.
+/// node joins. If it has been started before, it only stops waiting for peers that it has refused as too old.
 ///
 /// # Errors
 /// The data directory cannot be created.
 pub fn declare_new_cluster(config: &Config) -> Result<(), StartError> {
-    if config.join || [META, "storage"].iter().any(|name| config.data_dir.join(name).exists()) {
+    let has = |name| config.data_dir.join(name).exists();
+    if config.join || has(META) || has("storage") {
+        // The start reports metadata that cannot be opened.
+        if has(META)
+            && let Ok(meta) = Meta::open(&config.data_dir.join(META))
+            && meta.refused_peers().is_ok_and(|peers| !peers.is_empty())
+        {
+            meta.store_refused_peers(&RefusedPeers::new())?;
+        }
         return Ok(());
     }
     Ok(open_meta(config)?.store_first_start(FirstStart::NewCluster)?)

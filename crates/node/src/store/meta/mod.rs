@@ -66,6 +66,7 @@ pub(crate) use frontiers::PurgeWait;
 pub use frontiers::StoredFrontier;
 pub(crate) use frontiers::{ReducedFrontier, StoredPartial};
 pub use topology::FirstStart;
+pub(crate) use topology::RefusedPeers;
 
 /// All metadata entries, by name.
 const FACTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("facts");

@@ -4,11 +4,14 @@
 //! topology            the newest one, as a document
 //! epoch, topology/1   the topology of the founding file, as earlier releases store it
 //! first-start         how a founder's directory was created
+//! refused-peers       the peers that a founder awaits because their release was too old
 //! vote                what this node has promised and accepted as a voter
 //! ```
 
+use std::collections::BTreeMap;
+
 use atoll_protocol::ballot::Vote;
-use atoll_protocol::ids::Epoch;
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::topology::Topology;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,6 +26,12 @@ const VOTE: &str = "vote";
 
 /// Key of the [`FirstStart`]. Older releases ignore it.
 const FIRST_START: &str = "first-start";
+
+/// Key of the [`RefusedPeers`]. Older releases ignore it.
+const REFUSED_PEERS: &str = "refused-peers";
+
+/// The peers that were refused as too old and may have the cluster's data, with their epochs. They matter only at epoch 1.
+pub(crate) type RefusedPeers = BTreeMap<Name, Epoch>;
 
 /// How a founder's data directory was created. It matters only at epoch 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +60,14 @@ impl Meta {
     /// [`MetaError`].
     pub fn store_first_start(&self, start: FirstStart) -> Result<(), MetaError> {
         self.write(FIRST_START, &start)
+    }
+
+    pub(crate) fn refused_peers(&self) -> Result<RefusedPeers, MetaError> {
+        Ok(self.read(REFUSED_PEERS)?.unwrap_or_default())
+    }
+
+    pub(crate) fn store_refused_peers(&self, peers: &RefusedPeers) -> Result<(), MetaError> {
+        if peers.is_empty() { self.remove(REFUSED_PEERS) } else { self.write(REFUSED_PEERS, peers) }
     }
 
     /// The newest stored topology.

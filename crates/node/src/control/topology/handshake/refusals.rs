@@ -32,7 +32,7 @@ impl Epochs {
         if checked == Err(Incompatible::PeerTooOld) {
             // If the peer was removed, report that instead: it needs no upgrade, and has no other way to learn that it must stop.
             let admitted = self.admit(peer, theirs);
-            self.inner.directory.note_too_old(name, theirs.ancestry.epoch).await;
+            self.inner.directory.note_too_old(name, theirs).await;
             if admitted.is_err() && theirs.ancestry.epoch <= cluster.view().topology.epoch() {
                 admitted?;
             }

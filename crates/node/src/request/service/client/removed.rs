@@ -21,9 +21,7 @@ impl ClientService {
     pub(super) fn check_membership(&self, view: &View, class: Class) -> Result<(), Failure> {
         let deps = &self.parts.deps;
         if self.is_on_hold(class) {
-            return Err(self.parts.not_serving(
-                "its data directory is new, and it waits for calls from an existing cluster",
-            ));
+            return Err(self.parts.not_serving(self.parts.directory.hold_reason()));
         }
         if deps.cluster.is_release_too_old() && class != Class::Discovery {
             return Err(self
