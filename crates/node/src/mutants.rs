@@ -962,11 +962,6 @@ atoll_seeded_bug::mutants! {
     NearCopyNotRefreshed = "near-copy-not-refreshed", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::a_lost_node_is_replaced_over"),
         "recent writes cross the link twice, and the removal takes minutes";
 
-    /// Cleanup compares only the placements that it sees at its polls (`control/rebalance/release`).
-    /// Circumstance: a replication factor is raised and reverted within a second, beside writes.
-    BriefOwnerKeepsRecords = "brief-owner-keeps-records", "Atoll 2026-12", "P7", Tests("scenarios", "regressions::a_node_that_was_briefly"),
-        "a node keeps records that it does not own";
-
     /// A voter completes an interrupted change in any later epoch (`control/topology/follow`).
     /// Circumstance: the change is made and reverted while that voter's ballot is under way.
     RevertedChangeRepeated = "reverted-change-repeated", "Atoll 2026-12", "P11", Tests("scenarios", "regressions::an_interrupted_change_is_not"),

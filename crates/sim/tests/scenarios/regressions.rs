@@ -181,6 +181,25 @@ fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
 #[ignore = "slow"]
 fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
     SavedPlan::load(include_str!("overtaking_handshake.json"))
+        // Jitter delays the hello of a process that is killed soon after it has connected.
+        .adjusted(|plan| {
+            let kind = FaultKind::Degrade {
+                from: vec![0],
+                to: vec![1],
+                loss_per_mille: 0,
+                duplicate_per_mille: 0,
+                jitter_ms: 1_500,
+                bytes_per_second: 0,
+            };
+            plan.faults = vec![Fault { at_ms: 500, for_ms: 5_000, kind }];
+            plan.faults.extend((1_000..5_000).step_by(400).map(|at_ms| Fault {
+                at_ms,
+                for_ms: 20,
+                kind: kill(0),
+            }));
+            (plan.seed, plan.safety_ms) = (2, 6_000);
+            (plan.workload.operations, plan.workload.think_ms) = (60, 600);
+        })
         .reproduces(["older link finished its handshake last"]);
 }
 
@@ -198,6 +217,7 @@ fn overtaken_gossip_brings_back_no_suspicion() {
 #[ignore = "slow"]
 fn messages_reach_a_node_that_only_their_publisher_hears() {
     SavedPlan::load(include_str!("../../plans/mutants/pubsub-skips-heard-node.json"))
+        .reseeded(1)
         .reproduces(["message published for a connected node that is marked down"]);
 }
 
@@ -230,6 +250,7 @@ fn a_damaged_table_is_repaired_under_load() {
 #[ignore = "slow"]
 fn a_clone_is_refused_behind_a_saturated_link() {
     SavedPlan::load(include_str!("clone_acknowledges_writes.json"))
+        .reseeded(1)
         .reproduces(["original answered late beside its clone"]);
 }
 
@@ -472,6 +493,7 @@ fn finalization_lets_a_key_from_the_future_accept_request_ids() {
 #[ignore = "slow"]
 fn a_feed_advances_with_a_timeout_of_few_round_trips() {
     SavedPlan::load(include_str!("feed_with_a_short_timeout.json"))
+        .reseeded(3)
         .reproduces(["feed cursor expired during the last scan"]);
 }
 

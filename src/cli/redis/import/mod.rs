@@ -106,7 +106,7 @@ pub(super) async fn import(
     let timeout = args.reach.connect.deadline.unwrap_or(TIMEOUT);
     let writer = Writer {
         keyspace: client.keyspace(keyspace.name.as_str()).bulk(),
-        is_serial: keyspace.id.is_serial(),
+        id: keyspace.id,
         timeout,
         window: Default::default(),
         replaces: args.replace,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use atoll_client::window::{Slot, Window, feedback_of};
 use atoll_client::{Error as ClientError, ErrorCode, Invalid, Keyspace, Level, Put};
+use atoll_protocol::ids::KeyspaceId;
 use futures_util::StreamExt;
 
 use super::read::Entry;
@@ -12,7 +13,7 @@ use crate::cli::retry;
 
 pub(super) struct Writer {
     pub(super) keyspace: Keyspace,
-    pub(super) is_serial: bool,
+    pub(super) id: KeyspaceId,
     pub(super) timeout: Duration,
     pub(super) replaces: bool,
     pub(super) window: Window,
@@ -69,7 +70,7 @@ impl Writer {
 
     async fn attempt(&self, entry: &Entry) -> Result<(), ClientError> {
         let put = self.put(entry);
-        if self.is_serial {
+        if self.id.is_serial() {
             return if self.replaces { put } else { put.if_absent() }.await.map(drop);
         }
         let found = self

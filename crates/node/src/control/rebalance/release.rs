@@ -79,9 +79,7 @@ impl Releaser {
             frontiers.forget(foreign).await?;
         } else {
             for earlier in replaced {
-                if Some(earlier.placement_version()) != self.seen
-                    && !seeded_bug(Mutant::BriefOwnerKeepsRecords)
-                {
+                if Some(earlier.placement_version()) != self.seen {
                     let owned = self.moves.owned(earlier).await;
                     self.note(earlier, owned, &BTreeSet::new());
                 }

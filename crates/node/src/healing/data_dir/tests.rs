@@ -197,9 +197,9 @@ async fn a_late_founder_joins_a_cluster_that_has_formed_without_it() {
 }
 
 /// The hello of a node of 0.1.3.
-fn too_old(epoch: u64, is_founding: bool) -> Hello {
+fn too_old(epoch: u64) -> Hello {
     let mut hello = Hello::unsent(Epoch(epoch));
-    (hello.features, hello.is_founding) = (ClusterVersion::V6.features(), is_founding);
+    hello.features = ClusterVersion::V6.features();
     hello
 }
 
@@ -211,7 +211,7 @@ async fn a_refused_member_holds_a_founder_until_it_has_the_topology() {
             let deps = first_of_three(&folder);
             deps.meta.store_first_start(FirstStart::FromFile).unwrap();
             let start = || open(&deps, stored, ServingState::Undecided, Founding::Allowed);
-            start().note_too_old(&refused.parse().unwrap(), &too_old(2, false)).await;
+            start().note_too_old(&refused.parse().unwrap(), &too_old(2)).await;
 
             let restarted = start();
             for founder in [NodeIndex(1), NodeIndex(2)] {
@@ -239,7 +239,9 @@ async fn a_refused_founder_at_epoch_1_holds_only_until_its_upgrade() {
         let deps = first_of_three(&folder);
         deps.meta.store_first_start(FirstStart::FromFile).unwrap();
         let start = || open(&deps, stored, ServingState::Undecided, Founding::Allowed);
-        start().note_too_old(&"eu-3".parse().unwrap(), &too_old(1, is_founding)).await;
+        let mut hello = too_old(1);
+        hello.is_founding = is_founding;
+        start().note_too_old(&"eu-3".parse().unwrap(), &hello).await;
 
         let restarted = start();
         assert_eq!(restarted.awaits_cluster(), is_held, "{stored:?} {is_founding}");
