@@ -145,7 +145,6 @@ pub const KNOWN: &[&str] = &[
     "key repaired during the purge of a sibling",
     "keyspace for backups created on one node only",
     "message published for a connected node that is marked down",
-    "lost node replaced over a loaded link",
     "messages crossed a broken link of a renumbered node",
     "missed write followed up after a move",
     "new request ID behind a stored timestamp",

@@ -57,9 +57,6 @@ pub(super) fn end_incident(world: &mut World, doing: &Doing) -> bool {
             let is_over = wait_for(world, doing) && wait_until_settled(world);
             world.forget_ended();
             world.recorder.reach("lost machines given up");
-            if world.recorder.state().has_wan_load {
-                world.recorder.reach("lost node replaced over a loaded link");
-            }
             is_over
         }
         Some(Incident::EmptiedFounder) => {

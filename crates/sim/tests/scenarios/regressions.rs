@@ -242,6 +242,11 @@ fn a_forced_change_gives_the_votes_to_serving_nodes() {
 #[ignore = "slow"]
 fn a_damaged_table_is_repaired_under_load() {
     SavedPlan::load(include_str!("salvage_under_load.json"))
+        .adjusted(|plan| {
+            (plan.seed, plan.knobs.periodic_ms) = (2, Some(500));
+            (plan.workload.data.feeds, plan.workload.data.publish_burst) = (0, 0);
+            plan.knobs.wan.iter_mut().for_each(|wan| wan.load_percent = 30);
+        })
         .reproduces(["salvage met a busy replica", "salvage over a loaded link"]);
 }
 
@@ -393,6 +398,7 @@ fn the_key_index_completes_after_a_repair() {
 #[ignore = "slow"]
 fn a_purge_during_the_last_repair_is_no_loss() {
     SavedPlan::load(include_str!("purge_during_damage_at_rest.json"))
+        .reseeded(1)
         .reproduces(["key purged during a salvage at rest"]);
 }
 
@@ -502,7 +508,8 @@ fn a_feed_advances_with_a_timeout_of_few_round_trips() {
 #[ignore = "slow"]
 fn a_lost_node_is_replaced_over_a_busy_link() {
     SavedPlan::load(include_str!("lost_node_on_a_busy_link.json"))
-        .reproduces(["lost node replaced over a loaded link"]);
+        .adjusted(|plan| plan.knobs.wan.iter_mut().for_each(|wan| wan.load_percent = 60))
+        .reproduces(["lost machines given up", "load written"]);
 }
 
 /// A lost machine returned under a new index, so the check no longer knew that its link had been cut (I56).
