@@ -519,3 +519,11 @@ fn a_cut_counts_after_its_node_is_renumbered() {
     SavedPlan::load(include_str!("subscriber_beside_a_renumbered_node.json"))
         .reproduces(["messages crossed a broken link of a renumbered node"]);
 }
+
+/// A burst of puts took their stamps ahead of the clock, so the reported lag was too low by that much (I38).
+#[test]
+#[ignore = "slow"]
+fn the_lag_covers_a_write_from_a_burst() {
+    SavedPlan::load(include_str!("lag_after_a_burst.json"))
+        .reproduces(["lag compared with a missing write"]);
+}

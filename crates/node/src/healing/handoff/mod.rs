@@ -201,7 +201,8 @@ impl Handoff {
 
     /// An upper bound for the time since `stamp` was taken, also across restarts and clock steps.
     pub(crate) fn age_bound(&self, stamp: WallTime) -> Duration {
-        self.age(stamp) + self.inner.stamps.lost_time().since(stamp)
+        let stamps = &self.inner.stamps;
+        self.age(stamp) + stamps.lead_max() + stamps.lost_time().since(stamp)
     }
 
     /// The time since `stamp` was taken.

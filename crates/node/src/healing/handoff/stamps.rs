@@ -18,6 +18,8 @@ pub(super) struct Stamps {
     env: Env,
     start: (MonoTime, WallTime),
     last: AtomicU64,
+    /// The most microseconds by which a burst of writes has taken the stamps ahead of the clock.
+    lead_max: AtomicU64,
     lost: Mutex<LostTime>,
 }
 
@@ -27,12 +29,28 @@ impl Stamps {
         let (wall, now) = (env.wall(), env.mono());
         let first = wall.max(stored);
         let lost = Mutex::new(LostTime::new(stored, wall, base(wall, now)));
-        Self { start: (now, first), last: AtomicU64::new(first.as_micros()), lost, env }
+        Self {
+            start: (now, first),
+            last: AtomicU64::new(first.as_micros()),
+            lead_max: AtomicU64::new(0),
+            lost,
+            env,
+        }
     }
 
     pub(super) fn next(&self) -> WallTime {
-        self.last.fetch_max(self.now(), Ordering::AcqRel);
-        WallTime::from_micros(self.last.fetch_add(1, Ordering::AcqRel) + 1)
+        let now = self.now();
+        self.last.fetch_max(now, Ordering::AcqRel);
+        let last = self.last.fetch_add(1, Ordering::AcqRel);
+        if last > now {
+            self.lead_max.fetch_max(last - now, Ordering::Relaxed);
+        }
+        WallTime::from_micros(last + 1)
+    }
+
+    /// By how much an [`age`](Self::age) can be too low, because its stamp was ahead of the clock.
+    pub(super) fn lead_max(&self) -> Duration {
+        Duration::from_micros(self.lead_max.load(Ordering::Relaxed))
     }
 
     pub(super) fn age(&self, stamp: WallTime) -> Duration {
