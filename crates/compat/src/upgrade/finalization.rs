@@ -108,7 +108,8 @@ async fn check_too_old(cluster: &Cluster, node: usize) -> Result<()> {
     let programs = cluster.programs(Build::New);
     let output = programs.run(&cluster.home, "atoll status --check -o json").await?;
     let status: Value = serde_json::from_str(&output.body)?;
-    let mut problems = status.get("problems").and_then(Value::as_array).into_iter().flatten();
+    let mut problems =
+        status.get("problem_details").and_then(Value::as_array).into_iter().flatten();
     let is_named = problems.any(|problem| {
         problem.get("code") == Some(&json!("release-too-old"))
             && problem.get("subject") == Some(&json!(format!("n{node}")))
