@@ -1,6 +1,6 @@
 //! Every name in `names.txt` still exists, and a removal is found (`docs/internals/compatibility.md`).
 
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's helpers may panic")]
+#![expect(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
 mod sources;
 
