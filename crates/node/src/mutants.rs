@@ -963,7 +963,7 @@ atoll_seeded_bug::mutants! {
         "recent writes cross the link twice, and the removal takes minutes";
 
     /// A voter completes an interrupted change in any later epoch (`control/topology/follow`).
-    /// Circumstance: the change is made and reverted while that voter's ballot is under way.
+    /// Circumstance: the change is made and reverted while that voter's ballot is in progress.
     RevertedChangeRepeated = "reverted-change-repeated", "Atoll 2026-12", "P11", Tests("scenarios", "regressions::an_interrupted_change_is_not"),
         "a removed node is added again";
 

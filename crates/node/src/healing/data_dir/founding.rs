@@ -35,7 +35,7 @@ const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is s
                         cluster reaches it. Check DNS and the network. If no node has data, start all founders once with --new-cluster";
 
 const PEER_TOO_OLD: &str = "it has refused a node whose release is too old, and which may have the cluster's data (release-too-old). \
-                            Upgrade that node. If its data is gone for good, restart this one with --new-cluster";
+                            Upgrade that node. If its data is permanently lost, restart this one with --new-cluster";
 
 /// Whether a founder with a new data directory may create a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
