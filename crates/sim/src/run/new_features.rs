@@ -37,30 +37,37 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
     let create = Request::CreateSerialKeyspace(definition(name, Conflict::Lww), Grouping::WholeKey);
     let may_finalize = may_finalize_under_faults(world.plan());
     let env = admin.env.clone();
-    let attempts = async move {
-        for _ in 0..ATTEMPTS {
-            admin.env.sleep(admin.env.jitter(span / (2 * ATTEMPTS))).await;
-            let node = admin.prng.index(nodes);
-            if let Some((Reply::KeyspaceCreated { .. }, _)) =
-                admin.ask(node, &create, Bytes::new()).await
-            {
-                recorder.reach("serial keyspace accepted");
+    let work = async move {
+        let began = env.mono();
+        let attempts = async {
+            for _ in 0..ATTEMPTS {
+                admin.env.sleep(admin.env.jitter(span / (2 * ATTEMPTS))).await;
+                let node = admin.prng.index(nodes);
+                if let Some((Reply::KeyspaceCreated { .. }, _)) =
+                    admin.ask(node, &create, Bytes::new()).await
+                {
+                    recorder.reach("serial keyspace accepted");
+                }
+                if let Some((Reply::Call(_), _)) =
+                    admin.ask(node, &set_comment(), Bytes::new()).await
+                {
+                    recorder.reach("extended setting accepted");
+                }
+                admin
+                    .ask(node, &Request::Call(Call::new(&GetBuild::default())), Bytes::new())
+                    .await;
+                if let Some(passwords) = &mut passwords {
+                    passwords.step(&mut admin, nodes).await;
+                }
             }
-            if let Some((Reply::Call(_), _)) = admin.ask(node, &set_comment(), Bytes::new()).await {
-                recorder.reach("extended setting accepted");
-            }
-            admin.ask(node, &Request::Call(Call::new(&GetBuild::default())), Bytes::new()).await;
-            if let Some(passwords) = &mut passwords {
-                passwords.step(&mut admin, nodes).await;
-            }
-        }
-        if may_finalize {
-            finalize(&mut admin, nodes, &recorder).await;
+        };
+        // The attempts can take all of the span, if one of them waits for a dead node.
+        env.until(began.after(if may_finalize { span * 3 / 4 } else { span }), attempts).await;
+        if may_finalize
+            && env.until(began.after(span), finalize(&mut admin, nodes, &recorder)).await.is_some()
+        {
             recorder.reach("upgrade finalized under faults");
         }
-    };
-    let work = async move {
-        env.until(env.mono().after(span), attempts).await;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
 }
