@@ -132,3 +132,41 @@ async fn an_emptied_founder_with_an_edited_topology_file_does_not_mistake_its_pe
     succeeds(&cli, &["status", "--check"]).await;
     replicas_equal(&cluster.client().await, "k", 3).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_serial_counter_waits_for_consent_after_two_disks_of_voters_are_replaced() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let (cli, add) = (cluster.cli(), ["add", "invoice", "1", "-k", "ids"]);
+    decided(&cli).await;
+    cli.ok(&["keyspace", "create", "ids", "--kind", "serial"]).await;
+    succeeds(&cli, &["add", "invoice", "1", "-k", "ids", "--level", "ALL"]).await;
+    cluster.kill(2);
+    succeeds(&cli, &add).await;
+    for index in 0..2 {
+        cluster.kill(index);
+        fs::remove_dir_all(cluster.path(&format!("eu-{index}"))).unwrap();
+    }
+    cluster.restart_all().await;
+    until("the doubts of both nodes are recorded", async || {
+        let refused = cli.run(&add).await;
+        assert_ne!(refused.code, Some(0), "{refused}");
+        let status = cli.run(&["status", "--check"]).await.to_string();
+        let is_recorded = status.contains("acknowledge-loss")
+            && !status.contains("must record")
+            && !status.contains("filling");
+        if is_recorded { Ok(()) } else { Err(status) }
+    })
+    .await;
+    cli.run(&add).await.expect_code(4).expect_words(&["`ids`", "atoll topology acknowledge-loss"]);
+    cli.run(&["scan", "-k", "ids"]).await.expect_code(4).expect_words(&["acknowledge-loss"]);
+    cli.ok(&["get", "invoice", "-k", "ids", "--level", "ONE"]).await;
+    cli.ok(&["set", "key", "value"]).await;
+
+    let acknowledged = cli.ok(&["topology", "acknowledge-loss"]).await.to_string();
+    assert!(
+        ["`ids`", "eu-0", "eu-1"].iter().all(|word| acknowledged.contains(word)),
+        "{acknowledged}"
+    );
+    succeeds(&cli, &add).await;
+}

@@ -551,6 +551,31 @@ atoll_seeded_bug::mutants! {
     EmptySource = "empty-source", "moves ambry#3223", "P1", Tests("atoll_node", "control::rebalance::"),
         "a new owner counts towards quorums after copying from a wiped node";
 
+    /// A refill from too few intact replicas serves serial keys (`healing/data_dir/fill`).
+    /// Circumstance: two of three disks are replaced, and the third replica is behind.
+    RefillRaisesNoDoubt = "refill-raises-no-doubt", "Atoll 0.1.4", "P1", Tests("scenarios", "doubts::two_emptied_disks"),
+        "a counter goes back without an operator's consent";
+
+    /// The repair of a damaged file from too few intact replicas serves serial keys (`healing/scrub/repair`).
+    /// Circumstance: one replica has a damaged table, and another is lost.
+    SalvageRaisesNoDoubt = "salvage-raises-no-doubt", "Atoll 0.1.4", "P1", Tests("scenarios", "recovery::a_table_is_repaired_beside"),
+        "a counter goes back without an operator's consent";
+
+    /// A refill is stored as ended although its doubt is not recorded (`healing/data_dir/doubts`).
+    /// Circumstance: the refilled nodes restart before the voters decide.
+    RestartClearsDoubt = "restart-clears-doubt", "Atoll 0.1.4", "P1", Tests("scenarios", "doubts::a_restart"),
+        "a counter goes back without an operator's consent";
+
+    /// A replica in doubt is announced as intact (`deps`).
+    /// Circumstance: the voters cannot record the doubt yet.
+    DoubtNotAnnounced = "doubt-not-announced", "Atoll 2027-01", "P1", Tests("scenarios", "doubts::a_replica_in_doubt"),
+        "the second emptied node refills from the first, and serves";
+
+    /// A replica answers a coordinator that does not know of a recorded doubt (`cluster/state`).
+    /// Circumstance: the coordinator has missed that epoch.
+    PlanBeforeDoubtAccepted = "plan-before-doubt-accepted", "Atoll 2027-01", "P1", Tests("atoll_node", "cluster::state::"),
+        "a counter goes back without an operator's consent";
+
     /// An old owner drops a partition as soon as it starts rejecting outdated requests, before the move completes
     /// (`control/rebalance/seal`).
     /// Circumstance: a write that the new owner has not copied yet.

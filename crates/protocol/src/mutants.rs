@@ -412,6 +412,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     FillingReplicaVotes = "filling-replica-votes", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "a prepare misses a decided value";
 
+    /// A majority of the replicas of a serial keyspace is declared lost without `--accept-data-loss` (`protocol/change/depart`).
+    /// Circumstance: two of three machines are gone.
+    SerialMajorityDropped = "serial-majority-dropped", "Atoll 0.1.4", "P1", Tests("atoll_protocol", "change::"),
+        "a counter goes back without an operator's consent";
+
     /// A replica votes although it cannot read its record (`protocol::serial`).
     /// Circumstance: a damaged block.
     DamagedReplicaVotes = "damaged-replica-votes", "serial Atoll design", "P8", Tests("atoll_protocol", "serial::"),
@@ -914,6 +919,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: a late copy of a lock.
     LockResent = "lock-resent", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a transaction applies twice";
+
+    /// An attempt sends its locks before its own replica has promised its term (`protocol/transaction/driver`).
+    /// Circumstance: a retry at the same driver, while the purge frontier is in the future.
+    LocksBeforePromise = "locks-before-promise", "Atoll 0.1.4", "P12", Tests("scenarios", "transactions::retries_after_a_fast_clock"),
+        "a retry removes the locks of the attempt that has committed";
 
     /// The key of a check is unlocked before the commit (`protocol/transaction/driver`).
     /// Circumstance: a write of the checked key during the transaction.

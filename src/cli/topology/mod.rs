@@ -71,7 +71,7 @@ enum What {
     Pause(ReachArgs),
     /// Resume data transfers to new owners; needs the profile's admin certificate
     Resume(ReachArgs),
-    /// Clear `data-lost` and `majority-lost`; needs the profile's admin certificate
+    /// Clear `data-lost` and `majority-lost`, and serve serial keys in doubt again; needs the profile's admin certificate
     AcknowledgeLoss(ReachArgs),
     /// Revert nodes to their earlier weights; needs the profile's admin certificate
     Revert(RevertArgs),
@@ -158,7 +158,7 @@ struct DrainArgs {
 struct LostArgs {
     /// Node name
     node: Name,
-    /// Proceed even if the node has the last replicas of some keys. Those keys are lost permanently
+    /// Proceed even if keys lose their last replica, or serial keys a majority. Their data may be lost permanently
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Removal::Lost, Removal::LostWithData))]
     accept_data_loss: Removal,
     #[command(flatten)]
@@ -184,7 +184,7 @@ struct RemovalArgs {
     /// Treat the old machines and their data as permanently lost, and rebuild from the other replicas
     #[arg(long)]
     lost: bool,
-    /// Proceed even if the lost machines have the last replicas of some keys. Those keys are lost permanently
+    /// Proceed even if keys lose their last replica, or serial keys a majority. Their data may be lost permanently
     #[arg(long, requires = "lost", action = ArgAction::SetTrue, value_parser = flag(Removal::Lost, Removal::LostWithData))]
     accept_data_loss: Removal,
 }

@@ -6,12 +6,14 @@ pub(crate) mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
 
 use crate::cluster::net::Peers;
 use crate::cluster::state::Cluster;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::workers::{Worker, Workers};
@@ -52,6 +54,22 @@ pub struct Deps {
 }
 
 impl Deps {
+    /// The serving state that other replicas may rely on: a node with an unrecorded doubt still counts as refilling.
+    pub(crate) fn standing_for_peers(&self) -> ServingState {
+        // In this order, because a refill raises its doubts before it serves.
+        let standing = self.replica.standing();
+        let is_held =
+            self.cluster.unrecorded_doubts().is_some() && !seeded_bug(Mutant::DoubtNotAnnounced);
+        if is_held { ServingState::Filling } else { standing }
+    }
+
+    /// Whether a peer that counts as intact may have recorded its doubts in an epoch that this node lacks.
+    pub(crate) fn may_lack_doubts(&self) -> bool {
+        let view = self.cluster.view();
+        self.peers.is_outdated(view.topology.epoch())
+            && view.keyspaces.iter().any(|keyspace| keyspace.id.is_serial())
+    }
+
     /// Starts a worker for each other node of the cluster, also for those that join later.
     pub fn start_for_each_peer<W: Worker>(
         &self,

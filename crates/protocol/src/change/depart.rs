@@ -288,7 +288,7 @@ fn depart(
 /// Adds `nodes` to the lost ones of `plan`, and records the keys that lose their last replica or their majority.
 ///
 /// # Errors
-/// Keys lose their last replica, and `removal` does not accept that.
+/// Keys lose their last replica, or serial keys their majority, and `removal` does not accept that.
 fn declare_lost(
     nodes: &[NodeIndex],
     removal: Removal,
@@ -365,10 +365,18 @@ fn record_loss(
     }
     let mut loss = Loss { nodes, keyspaces: serial };
     if !loss.keyspaces.is_empty() {
-        warnings.push(format!(
-            "{}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again. {reminder}",
+        let risk = format!(
+            "{}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again",
             describe_loss(&loss, topology, keyspaces)
-        ));
+        );
+        if removal != Removal::LostWithData && !seeded_bug(Mutant::SerialMajorityDropped) {
+            let detail = format!(
+                "{risk}. If that data can be recovered, start a node with it. Otherwise stop the lease holders, and run `atoll \
+                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
+            );
+            return Err(Rejection::new(Reason::LastReplicas, detail));
+        }
+        warnings.push(format!("{risk}. {reminder}"));
     }
     if !warnings.is_empty() {
         let detail = format!("warning: {}", warnings.join(". Also, "));

@@ -297,7 +297,12 @@ fn revert(to: Option<Epoch>, topology: &Topology) -> Result<Plan, Rejection> {
 }
 
 fn acknowledge_loss(topology: &Topology, keyspaces: &KeyspaceMap) -> Plan {
-    let losses = topology.losses().iter().map(|loss| describe_loss(loss, topology, keyspaces));
+    let doubts = topology.doubts().to_loss();
+    let losses = topology
+        .losses()
+        .iter()
+        .chain(&doubts)
+        .map(|loss| describe_loss(loss, topology, keyspaces));
     let majorities = topology.lost_majorities().iter();
     let actions: Vec<Action> = losses
         .chain(majorities.map(|loss| describe_lost_majority(loss, topology, keyspaces)))

@@ -4,9 +4,10 @@ use super::*;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, DirectoryId};
 use crate::keyspace::Keyspace;
 use crate::time::WallTime;
+use crate::token::Partition;
 use crate::topology::{
-    Addresses, ClusterVersion, Database, DatabaseModes, DirectoryVersion, IfAbsent, SectionEdit,
-    TopologyFile,
+    Addresses, ClusterVersion, Database, DatabaseModes, DirectoryVersion, Doubts, IfAbsent,
+    SectionEdit, TopologyFile,
 };
 
 /// A topology and its keyspaces, changed as a node does it.
@@ -202,6 +203,55 @@ fn after_finalization_a_lost_majority_stays_on_record() {
     assert_eq!(hex, include_str!("lost-majority.hex").trim());
     assert_eq!(cluster.make(&Change::AcknowledgeLoss).unwrap(), ["loss-acknowledged"]);
     assert_eq!(cluster.topology.lost_majorities(), []);
+}
+
+/// Three nodes, with the serial keyspace `ids`.
+fn with_serial_keyspace() -> (Cluster, KeyspaceId) {
+    let mut cluster = Cluster::of(&[("eu", 3, 3)]);
+    let id = KeyspaceId(2).to_serial();
+    let ids = Keyspace { id, name: name("ids"), ..Keyspace::default_for(&cluster.topology) };
+    cluster.keyspaces.insert_new(ids).unwrap();
+    (cluster, id)
+}
+
+#[test]
+fn losing_the_majority_of_a_serial_keyspace_needs_consent() {
+    let (mut cluster, _) = with_serial_keyspace();
+    cluster.make(&remove("eu-1", Removal::Lost)).unwrap();
+    let Rejection { reason, detail, .. } =
+        cluster.make(&remove("eu-2", Removal::Lost)).unwrap_err();
+    assert_eq!(reason, Reason::LastReplicas);
+    assert!(detail.contains("`ids`") && detail.contains("--accept-data-loss"), "{detail}");
+    cluster.make(&remove("eu-2", Removal::LostWithData)).unwrap();
+    assert_eq!(cluster.topology.losses().len(), 1);
+}
+
+#[test]
+fn doubts_stay_on_record_until_they_are_listed_and_acknowledged() {
+    let (mut cluster, id) = with_serial_keyspace();
+    let doubt = |node, partitions: [_; 2]| {
+        let mut doubts = Doubts::default();
+        doubts.add(&name(node), &[DEFAULT_KEYSPACE_ID, id], &partitions.map(Partition));
+        [SectionEdit::Doubts(doubts).to_edit()]
+    };
+    cluster.decide(&[SectionEdit::Finalize { version: ClusterVersion::V7 }.to_edit()]);
+    assert!(cluster.topology.after(&doubt("eu-1", [0, 5])).is_err(), "0.1.4 could not read it");
+    cluster.decide(&[SectionEdit::Finalize { version: ClusterVersion::V8 }.to_edit()]);
+    cluster.decide(&doubt("eu-1", [0, 5]));
+    cluster.decide(&doubt("eu-2", [5, 7]));
+    let stored = include_str!("doubts.hex").trim();
+    assert_eq!(hex::encode(cluster.topology.to_document().unwrap()), stored);
+    cluster.topology = Topology::from_document(&hex::decode(stored).unwrap()).unwrap();
+    let doubts = cluster.topology.doubts();
+    let covered: Vec<_> =
+        (0..8).filter(|partition| doubts.covers(id, Some(Partition(*partition)))).collect();
+    assert!(covered == [0, 5, 7] && !doubts.covers(DEFAULT_KEYSPACE_ID, None));
+
+    let plan = plan(&Change::AcknowledgeLoss, &cluster.topology, &cluster.keyspaces).unwrap();
+    let [Action { detail, .. }] = &plan.actions[..] else { panic!("{:?}", plan.actions) };
+    assert!(detail.ends_with("`ids` (3 of 8 partitions) were on eu-1, eu-2"), "{detail}");
+    cluster.decide(&plan.edits);
+    assert!(cluster.topology.doubts().is_empty());
 }
 
 #[test]

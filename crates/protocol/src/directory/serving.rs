@@ -70,16 +70,8 @@ pub enum CaughtUp {
 impl CaughtUp {
     /// The progress of a node in datacenter `own`, given the partition's other owners.
     pub fn of(own: DcIndex, others: &[Source]) -> Self {
-        let majority = |count: usize| count / 2 + 1;
-        let is_enough = |qualifies: &dyn Fn(&Source) -> bool| {
-            let count = others.iter().filter(|source| qualifies(source)).count();
-            let complete = others.iter().filter(|source| qualifies(source) && source.is_complete());
-            let needed = if seeded_bug(Mutant::OneSourceIsEnough) { 1 } else { majority(count) };
-            complete.count() >= needed
-        };
-        let is_local = |source: &Source| source.dc == own;
-        let has_neighbours = others.iter().any(is_local);
-        if is_enough(&|_| true) && (!has_neighbours || is_enough(&is_local)) {
+        let local = || others.iter().filter(|source| source.dc == own);
+        if Source::are_enough(others) && (local().next().is_none() || Source::are_enough(local())) {
             Self::Fully
         } else if others.iter().all(|source| source.is_repaired) {
             Self::AsFarAsPossible
@@ -93,6 +85,16 @@ impl Source {
     /// A permanently lost owner in `dc`. It is not waited for, but the writes that it acknowledged must come from other owners.
     pub fn lost(dc: DcIndex) -> Self {
         Self { dc, standing: ServingState::Filling, is_repaired: true }
+    }
+
+    /// Whether the complete ones among all `others` intersect every majority of the owners, so that they have every write that one
+    /// has acknowledged.
+    pub fn are_enough<'a>(others: impl IntoIterator<Item = &'a Self>) -> bool {
+        let count = |(all, complete), source: &Self| {
+            (all + 1, complete + usize::from(source.is_complete()))
+        };
+        let (all, complete): (usize, usize) = others.into_iter().fold((0, 0), count);
+        complete >= if seeded_bug(Mutant::OneSourceIsEnough) { 1 } else { all / 2 + 1 }
     }
 
     fn is_complete(&self) -> bool {

@@ -87,6 +87,7 @@ impl TopologyFile {
                 keyspaces: Arc::default(),
                 intents: Arc::default(),
                 lost_majorities: Arc::default(),
+                doubts: Arc::default(),
                 residency: Arc::default(),
                 passwords: Arc::default(),
                 databases: Arc::default(),

@@ -165,6 +165,7 @@ impl Topology {
             InternalEdit::AcknowledgeLosses => {
                 intents.losses.clear();
                 self.lost_majorities = Arc::default();
+                self.doubts = Arc::default();
             }
             InternalEdit::MarkRevert => {
                 assert!(self.epoch.0 > 0, "edits are made in the next epoch");

@@ -38,6 +38,7 @@ mod weight_history;
 mod agreed;
 mod check;
 mod document;
+mod doubts;
 mod edit;
 mod electorate;
 pub(crate) mod digest;
@@ -72,6 +73,7 @@ mod voters;
 
 use agreed::AgreedTables;
 use databases::Databases;
+use doubts::RecordedDoubts;
 use factors::FactorChanges;
 use finalization::Finalization;
 use intents::Intents;
@@ -89,6 +91,7 @@ pub use agreed::{TableEdit, TableId};
 pub use check::Addresses;
 pub use databases::{AcrossKeys, Database, DatabaseEdit, DatabaseModes, IfAbsent};
 pub use document::{DocumentError, difference};
+pub use doubts::Doubts;
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};
 pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
@@ -135,6 +138,7 @@ pub struct Topology {
     keyspaces: Arc<KeyspaceChanges>,
     intents: Arc<Intents>,
     lost_majorities: Arc<Vec<Loss>>,
+    doubts: Arc<RecordedDoubts>,
     passwords: Arc<Passwords>,
     databases: Arc<Databases>,
     settings: Arc<StoredSettings>,
@@ -348,6 +352,7 @@ impl Topology {
             agreed.describe(&mut canonical);
         }
         self.describe_lost_majorities(&mut canonical);
+        self.describe_doubts(&mut canonical);
         self.residency.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters, .. } = &*self.membership;

@@ -143,6 +143,7 @@ impl RawTopology {
             keyspaces,
             intents: Arc::default(),
             lost_majorities: Arc::default(),
+            doubts: Arc::default(),
             residency: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),

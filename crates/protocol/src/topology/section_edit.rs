@@ -9,8 +9,8 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ClusterVersion, DefaultAccess, Edit, InternalEdit, LinkChange, Loss, Refusal, ResidencyEdit,
-    TableEdit, Topology,
+    ClusterVersion, DefaultAccess, Doubts, Edit, InternalEdit, LinkChange, Loss, Refusal,
+    ResidencyEdit, TableEdit, Topology,
 };
 use crate::ids::{KeyspaceId, Name};
 
@@ -51,6 +51,8 @@ pub enum SectionEdit {
     Tables(TableEdit),
     /// Records that a majority of the replicas of some keys was declared lost.
     LostMajority(Loss),
+    /// Records that serial keys may have lost acknowledged writes.
+    Doubts(Doubts),
     /// Changes a residency rule, or the progress of its adoption.
     Residency(ResidencyEdit),
 }
@@ -76,6 +78,7 @@ impl Topology {
             SectionEdit::Finalize { version } => self.finalize(version),
             SectionEdit::Tables(edit) => self.change_tables(edit),
             SectionEdit::LostMajority(loss) => self.record_lost_majority(loss),
+            SectionEdit::Doubts(doubts) => self.record_doubts(doubts),
             SectionEdit::Residency(edit) => self.change_residency(edit),
             SectionEdit::Link(change) => self.change_link(&change),
             SectionEdit::DefaultAccess { access, existing } => {

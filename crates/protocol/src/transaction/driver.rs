@@ -3,11 +3,14 @@
 //! The same machine resolves the attempt of another driver, and takes the locks of an atomic read.
 //!
 //! Invariants
+//! - No two attempts have the same lock. The locks of a write wait until the driver's own replica has promised the attempt's term,
+//!   which it does only once. A read has a term that belongs to no proposer.
 //! - Each lock is sent once, and its finish only after its reply.
 //! - Once cells have been offered, only a decision or a resolution unlocks. Without one, the answer is [`Answer::Unknown`].
 //! - The cells of a decision are forgotten only after all their keys have acknowledged a finish.
 
 use std::collections::VecDeque;
+use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -29,8 +32,8 @@ const SENDS_MAX: u32 = 4;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Effect {
-    /// Run the prepare phase of the attempt's [proposal](Proposal::for_attempt), and call [`Driver::on_prepared`] or
-    /// [`Driver::on_overtaken`].
+    /// Run the prepare phase of the attempt's [proposal](Proposal::for_attempt). Call [`Driver::on_promised`] as soon as the local
+    /// replica has the promise, and [`Driver::on_prepared`] or [`Driver::on_overtaken`] at the end.
     Prepare,
     /// Have a proposer of the key decide the step, and call [`Driver::on_reply`]. The number counts the earlier sendings.
     Send(Ticket, Bytes, Step, u32),
@@ -78,6 +81,8 @@ pub struct Driver {
     lock: Lock,
     digest: u128,
     stage: Stage,
+    /// The locks that wait for the promise.
+    unsent: Vec<(Bytes, Precondition, Needs)>,
     keys: Vec<(Bytes, Hold)>,
     /// Whether the attempt can no longer commit any cells that `finishes` lacks.
     may_unlock: bool,
@@ -122,16 +127,15 @@ struct Finish {
 }
 
 impl Driver {
-    /// Begins an attempt of `transaction` under a term that no other attempt of it has.
+    /// Begins an attempt of `transaction`. For a read, `attempt` must have a random incarnation.
     pub fn new(transaction: &Transaction, attempt: Term) -> Self {
         let lock = Lock::new(transaction.id, attempt);
         let is_read = transaction.program.right() == Right::Read;
         let mut driver = Self::at(if is_read { Stage::Reading } else { Stage::Preparing }, lock);
-        driver.digest = transaction.digest;
+        (driver.digest, driver.unsent) = (transaction.digest, transaction.program.keys());
         driver.effects.extend((!is_read).then_some(Effect::Prepare));
-        for (index, (key, condition, needs)) in transaction.program.keys().into_iter().enumerate() {
-            driver.send(Sent::Lock(index), key.clone(), Step::Lock(lock, condition, needs), 0);
-            driver.keys.push((key, Hold::Asked));
+        if is_read || seeded_bug(Mutant::LocksBeforePromise) {
+            driver.on_promised();
         }
         driver
     }
@@ -162,8 +166,18 @@ impl Driver {
         self.may_unlock && self.finishes.iter().all(|finish| matches!(finish.reply, Some(Some(_))))
     }
 
+    /// The local replica has promised the attempt's term, so no other attempt gets it. Sends the locks, unless that was done.
+    pub fn on_promised(&mut self) {
+        for (index, (key, condition, needs)) in mem::take(&mut self.unsent).into_iter().enumerate()
+        {
+            self.send(Sent::Lock(index), key.clone(), Step::Lock(self.lock, condition, needs), 0);
+            self.keys.push((key, Hold::Asked));
+        }
+    }
+
     /// A majority has promised the attempt's term, in `proposal`.
     pub fn on_prepared(&mut self, proposal: &Proposal) {
+        self.on_promised();
         self.stage = Stage::Locking;
         if proposal.has_found_verdict() {
             self.decide(None);
@@ -173,6 +187,7 @@ impl Driver {
 
     /// The attempt's proposal has not reached a majority, because of `failure`.
     pub fn on_overtaken(&mut self, failure: Failure) {
+        self.unsent.clear();
         match self.stage {
             Stage::Preparing => self.abort(Answer::Lost(Some(failure))),
             _ if seeded_bug(Mutant::UnknownDecideIsAbort) => self.abort(Answer::Unknown),
@@ -239,11 +254,12 @@ impl Driver {
     }
 
     fn at(stage: Stage, lock: Lock) -> Self {
-        let (keys, finishes, effects) = Default::default();
+        let (unsent, keys, finishes, effects) = Default::default();
         Self {
             lock,
             digest: 0,
             stage,
+            unsent,
             keys,
             may_unlock: false,
             finishes,

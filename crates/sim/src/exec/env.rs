@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use atoll_node::runtime::env::{BoxFuture, EnvBackend, Thresholds};
+use atoll_protocol::record::Lock;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::Features;
 
@@ -92,6 +93,15 @@ impl EnvBackend for SimEnv {
 
     fn thresholds(&self) -> Thresholds {
         self.exec.shared.state.lock().thresholds
+    }
+
+    fn note_lock(&self, lock: Lock, key: &[u8]) {
+        let soon = self.wall().after(Duration::from_secs(30));
+        let mut state = self.exec.shared.state.lock();
+        state.has_future_lock |= lock.attempt.time.0 > soon.as_micros();
+        let is_new = state.locks.insert((lock, key.to_vec()));
+        drop(state);
+        assert!(is_new, "two attempts have the lock {lock:?}");
     }
 
     fn features(&self) -> Features {

@@ -23,7 +23,7 @@ mod clock;
 mod trace;
 mod unwind;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use atoll_node::runtime::env::{BoxFuture, Thresholds};
 use atoll_prng::Prng;
+use atoll_protocol::record::Lock;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
@@ -67,6 +68,9 @@ struct State {
     commit_time: Option<Duration>,
     /// The thresholds of all nodes.
     thresholds: Thresholds,
+    /// The locks that transactions have sent, with their keys.
+    locks: BTreeSet<(Lock, Vec<u8>)>,
+    has_future_lock: bool,
     /// The name of the task that was polled last.
     polling: &'static str,
     /// The process whose CPU time is measured.
@@ -90,6 +94,11 @@ enum Work {
 }
 
 impl Exec {
+    /// Whether a transaction has sent a lock whose term was far ahead of its driver's clock.
+    pub(crate) fn has_future_lock(&self) -> bool {
+        self.shared.state.lock().has_future_lock
+    }
+
     /// An executor without processes at time zero.
     pub fn new(seed: u64, trace: Trace) -> Self {
         unwind::install_hook();
@@ -99,6 +108,8 @@ impl Exec {
             pick: Prng::stream(seed, "sched"),
             poll_nanos: POLL_COST_NANOS,
             commit_time: None,
+            locks: BTreeSet::new(),
+            has_future_lock: false,
             thresholds: Thresholds::DEFAULT,
             polling: "",
             profile: None,

@@ -111,6 +111,9 @@ impl Operator {
                 self.force_if_needed(lost).await;
             } else if problems.iter().any(|line| line.contains("acknowledge-loss")) {
                 self.recorder.reach(LOSS_REPORTED);
+                if problems.iter().any(|line| line.contains("serial keys are refused")) {
+                    self.recorder.reach("serial keys in doubt");
+                }
                 _ = self.command(&Change::AcknowledgeLoss).await;
             }
             self.note(problems.join("; "));

@@ -45,7 +45,7 @@ use super::rest::{
 use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
-use super::serial::{Counters, Serial, check_serial, start_serial};
+use super::serial::{Counters, Serial, check_serial, settle_doubts, start_serial};
 use super::status::check_status_of_reads;
 use super::steady::{end_steady, start_steady};
 use super::steering::{resume_moves, steer_moves};
@@ -349,6 +349,7 @@ fn liveness(
         return;
     }
     check_salvages(world);
+    settle_doubts(world, serial);
     let repaired = world.exec.now();
     check_scans(world, keys);
     resume_moves(world);

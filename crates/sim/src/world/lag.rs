@@ -13,7 +13,7 @@ const INVARIANT: &str = "I38 the reported lag is never too low";
 
 impl World {
     /// The running members. A removed machine that still runs is refused by all nodes, so its hints and its lag stay forever.
-    fn running_members(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn running_members(&self) -> impl Iterator<Item = &Node> {
         let newest = self.newest_topology();
         self.nodes
             .iter()

@@ -21,6 +21,7 @@ mod crash_images;
 mod data_types;
 mod dead_node;
 mod detection;
+mod doubts;
 mod feeds;
 mod incidents;
 mod large;

@@ -1,6 +1,6 @@
 //! Overlapping failures, from which an operator recovers as the manual says.
 
-use atoll_sim::run::FailureKind::{self, DeadNode, FullDisk, NewDisk, RestoredDisk};
+use atoll_sim::run::FailureKind::{self, DamagedTable, DeadNode, FullDisk, NewDisk, RestoredDisk};
 use atoll_sim::run::{CompoundFailure, Layout, Report, Trace, run_recovery};
 
 use crate::builder::{Runs, SavedPlan};
@@ -52,6 +52,12 @@ fn a_voter_with_a_full_disk_reports_that_it_cannot_vote() {
     three_nodes(&[DeadNode, FullDisk])
         .all_had(&["full disk cannot vote"])
         .none_had("loss reported to the operator");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_table_is_repaired_beside_a_lost_node() {
+    three_nodes(&[DeadNode, DamagedTable]).all_had(&["serial keys in doubt"]);
 }
 
 /// Both refills wait until the dead node is declared lost, which needs the vote of a node that has refilled.

@@ -1,5 +1,6 @@
 //! Transactions (I78 to I81).
 
+use atoll_sim::plan::FaultKind;
 use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
@@ -18,6 +19,22 @@ fn transactions_survive_their_drivers() {
         .during(1_000..2_500, kill(0))
         .during(3_500..4_500, kill(1));
     scenario.run().all_had(&["transaction committed", "transaction repeated", "atomic read"]);
+}
+
+/// Every sending of a request ID asks for the term just above the purge frontier. The simulator asserts that their locks differ.
+#[test]
+#[ignore = "slow"]
+fn retries_after_a_fast_clock_have_their_own_locks() {
+    let scenario =
+        transacting(Scenario::nodes(3)).deletes_and_purges().lasting(30_000).seeds(1..=4);
+    (0..3)
+        .fold(scenario, |scenario, node| {
+            scenario.at(12_000, FaultKind::ClockJump { node, by_ms: -300_000 })
+        })
+        .during(16_000..18_000, kill(1))
+        .during(16_000..18_000, kill(2))
+        .run()
+        .all_had(&["transaction repeated", "lock with a term in the future"]);
 }
 
 #[test]

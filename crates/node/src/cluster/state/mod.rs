@@ -15,7 +15,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{Doubts, Topology};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -24,6 +24,7 @@ use crate::store::meta::{Meta, MetaError};
 
 mod admit;
 mod documents;
+mod doubts;
 mod quorums;
 mod replicas;
 mod removal;
@@ -64,6 +65,8 @@ pub struct Cluster {
     /// Whether the stored keyspaces may differ from the published ones. Written under `change`.
     in_doubt: AtomicBool,
     seals: Seals,
+    /// The serial keys in doubt that the topology does not list yet.
+    doubts: ArcSwapOption<Doubts>,
     /// The epoch in which this node was removed, according to a peer; 0 if none has reported a removal.
     removed_in: AtomicU64,
     /// The latest epoch whose topology this release cannot read; 0 if there is none.
@@ -102,6 +105,7 @@ impl Cluster {
             change,
             in_doubt,
             seals,
+            doubts: ArcSwapOption::empty(),
             removed_in: AtomicU64::default(),
             unreadable: AtomicU64::default(),
             is_duplicate: AtomicBool::default(),
@@ -207,7 +211,15 @@ impl Cluster {
 
     /// Whether this node may carry out a request for a partition of a keyspace that was planned in the epoch `planned`.
     pub fn admits(&self, keyspace: KeyspaceId, partition: Partition, planned: Epoch) -> bool {
+        if keyspace.is_serial() && self.has_unrecorded_doubt(keyspace, Some(partition)) {
+            return false;
+        }
         let view = self.view.load();
+        if view.topology.is_doubted_since(keyspace, partition, planned)
+            && !seeded_bug(Mutant::PlanBeforeDoubtAccepted)
+        {
+            return false;
+        }
         if view.topology.is_dropped_since(keyspace, planned) {
             return false;
         }

@@ -1,10 +1,13 @@
-//! The published keyspaces match the stored ones after any disk error.
+//! The published keyspaces match the stored ones after any disk error, and keys in doubt are refused.
 
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
-use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
+use atoll_protocol::token::Partition;
+use atoll_protocol::topology::{
+    Addresses, ClusterVersion, Doubts, SectionEdit, Topology, TopologyFile,
+};
 use rustix::io::Errno;
 
 use super::{ChangeError, Cluster};
@@ -71,4 +74,39 @@ fn what_is_published_is_what_is_stored() {
             "{how:?}"
         );
     }
+}
+
+#[test]
+fn a_replica_rejects_requests_whose_coordinator_may_not_know_a_doubt() {
+    let file = TopologyFile::parse(include_str!("../../../../../topology/three-dcs.toml")).unwrap();
+    let finalize = SectionEdit::Finalize { version: ClusterVersion::V8 }.to_edit();
+    let before = file.check(Addresses::Optional).unwrap().after(&[finalize]).unwrap();
+    let (serial, mut doubts) = (KeyspaceId(7).to_serial(), Doubts::default());
+    doubts.add(&"eu-1".parse().unwrap(), &[serial], &[Partition(1)]);
+    let after = before.after(&[SectionEdit::Doubts(doubts.clone()).to_edit()]).unwrap();
+    let node = |topology: &Topology| {
+        let meta = Arc::new(File::default().open().unwrap());
+        Cluster::new(
+            (NodeIndex(0), DcIndex(0)),
+            Arc::new(topology.clone()),
+            KeyspaceMap::new(topology),
+            meta,
+        )
+    };
+    let admitted = |node: &Cluster| {
+        [(1, &before), (1, &after), (2, &before)]
+            .map(|(partition, planned)| node.admits(serial, Partition(partition), planned.epoch()))
+    };
+    assert_eq!(admitted(&node(&after)), [false, true, true]);
+    assert!(node(&after).is_in_doubt(serial, Some(Partition(1))));
+
+    let refilled = node(&before);
+    refilled.add_doubts(&doubts);
+    assert_eq!(admitted(&refilled), [false, false, true]);
+    let proposed = refilled.unrecorded_doubts().unwrap();
+    refilled.add_doubts(&doubts);
+    refilled.forget_doubts(proposed);
+    assert!(refilled.is_in_doubt(serial, None), "a later doubt stays");
+    refilled.forget_doubts(refilled.unrecorded_doubts().unwrap());
+    assert_eq!(admitted(&refilled), [true; 3]);
 }

@@ -1,18 +1,20 @@
-//! The steps of a removal that wait for data to move, and the conditions that report lost data.
+//! The steps of a removal that wait for data to move, and the records and conditions that report lost data.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::{describe_loss, describe_lost_majority, due_steps};
+use atoll_protocol::change::{Plan, describe_loss, describe_lost_majority, due_steps};
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::report::{ConditionKind, due_before_leaving};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Loss, Topology};
+use atoll_protocol::topology::{Doubts, Loss, SectionEdit, Topology};
 
 use super::Changes;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
+use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
@@ -25,12 +27,18 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for querying the hints of a departing node. A node that does not answer cannot deliver its hints either.
 const HINTS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The subject of `majority-lost` for serial keys in doubt.
+const SERIAL: &str = "serial keys";
+
 /// The worker that proposes due steps if this node is the first live voter.
 pub(super) struct Finisher(pub(super) Changes);
 
 impl Worker for Finisher {
     async fn step(&mut self, report: &Report) -> Next {
         let deps = &self.0.deps;
+        if let Err(error) = self.0.record_doubts().await {
+            report.error(format!("the voters have not recorded a possible loss: {error}"));
+        }
         self.0.report_losses();
         let topology = deps.cluster.view().topology.clone();
         let retiring: Vec<NodeIndex> = topology.retiring().collect();
@@ -76,6 +84,40 @@ impl Changes {
         let verb = if keyspaces.all(|(id, _)| id.is_serial()) { "may be" } else { "is" };
         report(ConditionKind::DataLost, verb, losses, describe_loss);
         report(ConditionKind::MajorityLost, "may be", majorities, describe_lost_majority);
+        let unrecorded = self.deps.cluster.unrecorded_doubts();
+        let (doubts, fix) = match &unrecorded {
+            Some(doubts) => {
+                (&**doubts, "the voters must record this; make a majority of them available")
+            }
+            None => (
+                view.topology.doubts(),
+                "check them with reads at ONE, and run `atoll topology acknowledge-loss`",
+            ),
+        };
+        match doubts.to_loss() {
+            Some(loss) => {
+                let lost = describe_loss(&loss, &view.topology, &view.keyspaces);
+                let detail =
+                    format!("serial keys are refused, because writes may be lost; {fix}: {lost}");
+                conditions.raise(ConditionKind::MajorityLost, SERIAL, detail);
+            }
+            None => conditions.clear(ConditionKind::MajorityLost, SERIAL),
+        }
+    }
+
+    /// Has the voters record this node's doubts (`healing/data_dir/doubts.rs`).
+    async fn record_doubts(&self) -> Result<(), ChangeError> {
+        let Deps { env, cluster, replica, .. } = &self.deps;
+        let is_filled = replica.standing() == ServingState::Serving;
+        let Some(doubts) = cluster.unrecorded_doubts().filter(|_| is_filled) else { return Ok(()) };
+        let edits = vec![SectionEdit::Doubts(Doubts::clone(&doubts)).to_edit()];
+        let plan = |_: &View| Ok(Plan { edits: edits.clone(), ..Plan::default() });
+        let (_, topology) = self.decide(plan, env.mono().after(DECISION_TIMEOUT)).await?;
+        if cluster.view().topology.epoch() >= topology.epoch() {
+            cluster.forget_doubts(doubts);
+            self.directory.note_doubts_recorded();
+        }
+        Ok(())
     }
 
     /// Proposes the steps that are due: completes shrinking, and removes `departing` nodes that have neither data nor hints left.

@@ -28,13 +28,14 @@ use crate::healing::handoff::Handoff;
 pub struct Changes {
     pub(crate) deps: Deps,
     epochs: Epochs,
+    directory: Directory,
     handoff: Handoff,
 }
 
 impl Changes {
     /// Starts the worker that finishes removals.
-    pub fn start(deps: &Deps, epochs: Epochs, _directory: Directory, handoff: Handoff) -> Self {
-        let changes = Self { deps: deps.clone(), epochs, handoff };
+    pub fn start(deps: &Deps, epochs: Epochs, directory: Directory, handoff: Handoff) -> Self {
+        let changes = Self { deps: deps.clone(), epochs, directory, handoff };
         deps.workers.start(&deps.tasks, "node-remove", finish::Finisher(changes.clone()));
         changes
     }

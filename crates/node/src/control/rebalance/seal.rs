@@ -43,7 +43,7 @@ pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Ve
 
 async fn seal_batch(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
     let Deps { cluster, replica, .. } = deps;
-    if replica.standing() != ServingState::Serving && !seeded_bug(Mutant::EmptySource) {
+    if deps.standing_for_peers() != ServingState::Serving && !seeded_bug(Mutant::EmptySource) {
         return Vec::new();
     }
     let view = cluster.view();

@@ -7,16 +7,17 @@
 //! 3. It compares every partition twice with every other reachable owner. The first pass fetches their records and adopts their
 //!    purge frontiers. The second is needed because records that arrived in between may have been purged elsewhere.
 //! 4. Once every partition has been compared with enough owners (`protocol::directory::CaughtUp`), the node serves reads under
-//!    the next generation of the directory, and notifies all nodes.
+//!    the next generation of the directory, and notifies all nodes. Serial keys with too few intact owners stay in doubt (`doubts.rs`).
 //!
 //! Hinted handoff continues meanwhile. Regular anti-entropy (`healing/repair`) starts no comparison during the bulk copy or a pass.
 
 use std::time::Duration;
 
-use atoll_protocol::collections::VecMap;
+use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::directory::{CaughtUp, Opinion, ServingState, Source, Verdict};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::report::ConditionKind;
+use atoll_protocol::topology::Doubts;
 
 use super::Directory;
 use crate::cluster::state::View;
@@ -24,6 +25,7 @@ use crate::deps::Deps;
 use crate::healing::repair::{
     CatchUp, CopyProgress, MerkleTreeId, OwnedTree, REPORT_INTERVAL, Transfer, Urgency,
 };
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
 use crate::store::meta::{Meta, MetaError};
 
@@ -51,20 +53,21 @@ impl Directory {
         let (env, progress) = (&self.inner.deps.env, CopyProgress::default());
         self.begin_filling().await;
         let mut filling = Box::pin(self.catch_up(&progress));
-        let reached = loop {
+        let (reached, doubts) = loop {
             match env.until(env.mono().after(REPORT_INTERVAL), &mut filling).await {
                 Some(reached) => break reached,
                 None => self.report_progress(&progress),
             }
         };
+        self.raise_doubts(&doubts).await;
         self.end_filling(reached).await;
     }
 
     /// Copies and compares until the node has caught up with enough owners.
-    async fn catch_up(&self, progress: &CopyProgress) -> CaughtUp {
+    async fn catch_up(&self, progress: &CopyProgress) -> (CaughtUp, Doubts) {
         self.copy_in_bulk(progress).await;
         let env = &self.inner.deps.env;
-        let mut introduced_at = env.mono();
+        let (mut introduced_at, mut incomplete) = (env.mono(), VecSet::new());
         loop {
             self.forget_claims();
             // If another process was running as this node, repeat the handshake. Only the peers' replies show whether it has
@@ -74,13 +77,31 @@ impl Directory {
                 introduced_at = env.mono();
             }
             if self.is_known_everywhere() {
+                self.track_refilling_peers(&mut incomplete, progress);
                 self.inner.repair.during_refill_pass(self.compare(progress)).await;
-                let reached = self.caught_up(progress);
-                if reached != CaughtUp::No && !self.has_rival() {
-                    return reached;
+                self.track_refilling_peers(&mut incomplete, progress);
+                let (reached, doubts) = self.caught_up(progress);
+                if reached != CaughtUp::No
+                    && !self.has_rival()
+                    && !self.inner.deps.may_lack_doubts()
+                {
+                    return (reached, doubts);
                 }
             }
             self.await_change(env.jitter(RETRY_DELAY)).await;
+        }
+    }
+
+    /// Discards the comparisons with each `incomplete` peer that has ended its own refill: it may have fetched more since.
+    fn track_refilling_peers(&self, incomplete: &mut VecSet<NodeIndex>, progress: &CopyProgress) {
+        for peer in self.inner.deps.cluster.others() {
+            match self.inner.others.standing(peer) {
+                ServingState::Filling => _ = incomplete.insert(peer),
+                ServingState::Serving if incomplete.remove(&peer) => {
+                    progress.forget_comparisons(peer)
+                }
+                _ => {}
+            }
         }
     }
 
@@ -179,11 +200,12 @@ impl Directory {
         view.topology.is_lost(node) || self.inner.own.lock().abandoned.contains(&node)
     }
 
-    /// How far the partition that is furthest behind has caught up.
-    fn caught_up(&self, progress: &CopyProgress) -> CaughtUp {
-        let deps = &self.inner.deps;
-        let (own_dc, view) = (deps.cluster.own_dc(), deps.cluster.view());
-        let reached = |OwnedTree { tree, others }: OwnedTree| {
+    /// How far the partition that is furthest behind has caught up, and the serial keys that would be in doubt.
+    fn caught_up(&self, progress: &CopyProgress) -> (CaughtUp, Doubts) {
+        let cluster = &self.inner.deps.cluster;
+        let (own_dc, view) = (cluster.own_dc(), cluster.view());
+        let (mut least, mut short) = (CaughtUp::Fully, VecMap::<_, Vec<_>>::new());
+        for OwnedTree { tree, others } in self.inner.repair.owned_trees() {
             let source = |(node, dc)| {
                 if self.is_lost(&view, node) {
                     Source::lost(dc)
@@ -200,11 +222,30 @@ impl Directory {
             let is_undecided =
                 sources.iter().any(|source| source.standing == ServingState::Undecided);
             match CaughtUp::of(own_dc, &sources) {
-                CaughtUp::AsFarAsPossible if is_undecided => CaughtUp::No,
-                reached => reached,
+                CaughtUp::AsFarAsPossible if !is_undecided => {
+                    least = CaughtUp::AsFarAsPossible;
+                    short.entry(tree.sets).or_default().push(tree.partition);
+                }
+                CaughtUp::Fully => {}
+                _ => return (CaughtUp::No, Doubts::default()),
             }
-        };
-        self.inner.repair.owned_trees().into_iter().map(reached).min().unwrap_or(CaughtUp::Fully)
+        }
+        let mut doubts = Doubts::default();
+        for (group, partitions) in
+            short.into_iter().filter(|_| !seeded_bug(Mutant::RefillRaisesNoDoubt))
+        {
+            let is_intact = |node| {
+                !self.is_lost(&view, node)
+                    && self.inner.others.standing(node) == ServingState::Serving
+            };
+            doubts.join(view.doubts(
+                cluster.own(),
+                &view.keyspaces_of(group),
+                partitions,
+                is_intact,
+            ));
+        }
+        (least, doubts)
     }
 
     async fn end_filling(&self, reached: CaughtUp) {
@@ -215,7 +256,7 @@ impl Directory {
                 _ => None,
             });
         let own = self.inner.own.lock().directory.generation;
-        self.store(ServingState::Serving, generations.fold(own + 1, u64::max)).await;
+        self.store_filled(generations.fold(own + 1, u64::max)).await;
         self.inner.others.expect_opinions();
         deps.replica.set_standing(ServingState::Serving);
         self.inner.own.lock().abandoned.clear();
@@ -278,7 +319,7 @@ impl Directory {
         }
     }
 
-    async fn store(&self, standing: ServingState, generation: u64) {
+    pub(super) async fn store(&self, standing: ServingState, generation: u64) {
         let mut directory = self.inner.own.lock().directory;
         (directory.standing, directory.generation) = (standing, generation);
         self.until_stored(move |meta| meta.store_directory(&directory)).await;

@@ -40,7 +40,7 @@ impl Directory {
             sequence: deps.replica.sequence(),
         };
         let generation = directory.generation;
-        let standing = deps.replica.standing().told();
+        let standing = deps.standing_for_peers().told();
         let presented = Presented { generation, progress, standing, origin };
         let wall = deps.env.machine_wall();
         Introduction { features: deps.env.features(), directory: presented, wall }

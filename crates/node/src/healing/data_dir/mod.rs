@@ -19,6 +19,7 @@
 //! - The state of a peer's directory is persisted before the verdict is sent, unless the disk is full.
 
 mod fill;
+mod doubts;
 mod founding;
 mod introduce;
 mod memory;
@@ -100,6 +101,8 @@ struct Inner {
     first_start: Mutex<Option<FirstStart>>,
     first_use: Mutex<Option<WallTime>>,
     own: Mutex<Own>,
+    /// Held while the stored serving state is brought in line with the unrecorded doubts.
+    storing: tokio::sync::Mutex<()>,
     others: Others,
     clock: ClockComparison,
     /// Notified when a peer's verdict on this node's data directory arrives, or a peer's state changes.
@@ -138,7 +141,8 @@ impl Worker for Watcher {
         if deps.replica.standing() == ServingState::Filling {
             directory.fill().await;
         }
-        let now = (deps.replica.standing(), directory.inner.own.lock().directory.generation);
+        directory.store_released().await;
+        let now = (deps.standing_for_peers(), directory.inner.own.lock().directory.generation);
         if self.announced != Some(now) {
             // Announce the new serving state, because peers that are refilling need to know which nodes have complete data.
             directory.introduce_again().await;
@@ -202,8 +206,8 @@ impl Directory {
             first_use: Mutex::default(),
             too_old: Mutex::new(too_old),
             own,
+            storing: tokio::sync::Mutex::default(),
             others,
-
             clock,
             changed,
         };

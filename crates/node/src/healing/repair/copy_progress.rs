@@ -75,6 +75,11 @@ impl CopyProgress {
         (!named.is_empty()).then(|| named.join("; "))
     }
 
+    /// Requires new comparisons with `peer`.
+    pub(crate) fn forget_comparisons(&self, peer: NodeIndex) {
+        self.0.lock().comparisons.retain(|(compared, _), _| *compared != peer);
+    }
+
     /// Starts over, for the next job.
     pub(crate) fn reset(&self) {
         *self.0.lock() = State::default();

@@ -70,6 +70,8 @@ pub(crate) struct Recovery {
     pub(super) frontiers: Recovered,
     /// The distinct sets of other owners of the ranges.
     owners: VecSet<Owners>,
+    /// The partitions of serial keyspaces that were fetched from other replicas.
+    pub(crate) serial: VecMap<KeyspaceId, Vec<Partition>>,
 }
 
 /// The complete replicas of a partition other than this node, including lost ones.
@@ -92,6 +94,7 @@ struct Plan {
     keys: VecMap<NodeIndex, Vec<Bytes>>,
     leaves: Leaves,
     owners: VecSet<Owners>,
+    serial: VecMap<KeyspaceId, Vec<Partition>>,
     alone: BTreeSet<KeyspaceId>,
 }
 
@@ -162,7 +165,7 @@ impl Initiator {
         recovery.ranges.retain(|range| !unfetched.contains(&range.first));
         recovery.frontiers = self.confirm_frontiers(earlier).await?;
         recovery.records = repaired.fetched;
-        recovery.owners = plan.owners;
+        (recovery.owners, recovery.serial) = (plan.owners, plan.serial);
         Ok(())
     }
 
@@ -273,7 +276,9 @@ impl Plan {
         let keyspace = id.and_then(|id| view.keyspaces.by_id(id));
         let (Some(keyspace), Some(token)) = (keyspace, StoredKey::head(key)) else { return };
         let partition = view.topology.partitions().partition_of(token);
-        for peer in self.others(view, own, &view.replicas(keyspace, partition), &[keyspace.id]) {
+        for peer in
+            self.others(view, own, partition, &view.replicas(keyspace, partition), &[keyspace.id])
+        {
             self.keys.entry(peer).or_default().push(key.clone());
         }
     }
@@ -287,7 +292,13 @@ impl Plan {
             }
             for partition in partitions_of(partitions, range) {
                 let tree = MerkleTreeId { sets: group, partition };
-                for peer in self.others(view, own, &view.replicas(keyspace, partition), &selected) {
+                for peer in self.others(
+                    view,
+                    own,
+                    partition,
+                    &view.replicas(keyspace, partition),
+                    &selected,
+                ) {
                     let leaves = leaves_of(partitions, partition, range);
                     self.leaves.entry((peer, tree)).or_default().extend(leaves);
                 }
@@ -295,11 +306,12 @@ impl Plan {
         }
     }
 
-    /// The peers to ask for the keys that `keyspaces` have on `replicas`.
+    /// The peers to ask for the keys that `keyspaces` have on the `replicas` of `partition`.
     fn others(
         &mut self,
         view: &View,
         own: NodeIndex,
+        partition: Partition,
         replicas: &Replicas,
         keyspaces: &[KeyspaceId],
     ) -> Vec<NodeIndex> {
@@ -313,6 +325,9 @@ impl Plan {
                 self.alone.extend(keyspaces);
             } else {
                 self.owners.insert(owners);
+                for id in keyspaces.iter().filter(|id| id.is_serial()) {
+                    self.serial.entry(*id).or_default().push(partition);
+                }
             }
         }
         peers
@@ -444,7 +459,8 @@ mod tests {
         let (mut pair, mut plan) = (replicas.clone(), Plan::default());
         pair.nodes.truncate(2);
         assert!(
-            plan.others(&after, own, &pair, &[KeyspaceId(1)]).is_empty() && !plan.alone.is_empty()
+            plan.others(&after, own, Partition(0), &pair, &[KeyspaceId(1)]).is_empty()
+                && !plan.alone.is_empty()
         );
     }
 

@@ -17,11 +17,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
-use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::report::ConditionKind;
+use atoll_protocol::topology::Doubts;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{DamagedFile, Evidence, Inner, Scrub};
+use crate::cluster::state::View;
 use crate::healing::repair::{Gathered, Recovery, Selection, Witnesses};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
@@ -279,6 +281,7 @@ impl Scrub {
             .filling
             .retain(|node| directory.as_ref().is_some_and(|own| own.is_peer_filling(*node)));
         let overwrite = async {
+            self.raise_doubts(recoveries).await?;
             repair
                 .reduce_frontiers(ranges, recoveries, &mut state)
                 .await
@@ -313,13 +316,41 @@ impl Scrub {
         }
     }
 
-    /// Counts the replicas of `recovery` that are neither lost nor being refilled.
+    /// Counts the intact replicas of `recovery`.
     fn witnesses(&self, recovery: &Recovery) -> Witnesses {
-        let (cluster, directory) = (&self.inner.deps.cluster, self.inner.directory.as_ref());
+        let cluster = &self.inner.deps.cluster;
         let view = cluster.view();
-        recovery.witnesses(cluster.own_dc(), |node| {
-            !view.topology.is_lost(node) && !directory.is_some_and(|own| own.is_peer_filling(node))
-        })
+        recovery.witnesses(cluster.own_dc(), |node| self.is_intact(&view, node))
+    }
+
+    /// Whether `node` is neither lost nor being refilled.
+    fn is_intact(&self, view: &View, node: NodeIndex) -> bool {
+        let directory = self.inner.directory.as_ref();
+        !view.topology.is_lost(node) && !directory.is_some_and(|own| own.is_peer_filling(node))
+    }
+
+    /// Puts the serial keys in doubt that were recovered from too few intact replicas.
+    async fn raise_doubts(&self, recoveries: &[Recovery]) -> Result<(), Outcome> {
+        let Inner { deps, directory, .. } = &*self.inner;
+        let (view, mut doubts) = (deps.cluster.view(), Doubts::default());
+        for (keyspace, partitions) in recoveries.iter().flat_map(|recovery| &recovery.serial) {
+            let is_intact = |node| self.is_intact(&view, node);
+            doubts.join(view.doubts(
+                deps.cluster.own(),
+                &[*keyspace],
+                partitions.clone(),
+                is_intact,
+            ));
+            if deps.may_lack_doubts() {
+                return Err(Outcome::Again);
+            }
+        }
+        if let Some(directory) =
+            directory.as_ref().filter(|_| !seeded_bug(Mutant::SalvageRaisesNoDoubt))
+        {
+            directory.raise_doubts(&doubts).await;
+        }
+        Ok(())
     }
 
     fn report_possible_loss(&self, witnesses: Witnesses) {

@@ -1,9 +1,11 @@
 //! Converts operation errors to the failures that clients receive.
 
 use atoll_protocol::get::GetError;
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::PutError;
 use atoll_protocol::quorum::{Level, Shortfall, Tally};
+use atoll_protocol::token::Partition;
 use atoll_protocol::wire::Failure;
 
 use super::{Coordinator, Get, Target, quorum_spec};
@@ -95,5 +97,21 @@ impl Coordinator {
             Some(node) => Failure::NotServing { node: node.clone(), reason: reason.to_owned() },
             None => Failure::Internal { detail: "this node is not in its own topology".to_owned() },
         }
+    }
+
+    /// Refuses the serial keys of `partition`, or of all partitions, if acknowledged writes may be lost.
+    pub(crate) fn check_doubts(
+        &self,
+        keyspace: &Keyspace,
+        partition: Option<Partition>,
+    ) -> Result<(), Failure> {
+        if !self.inner.cluster.is_in_doubt(keyspace.id, partition) {
+            return Ok(());
+        }
+        Err(self.not_serving(&format!(
+            "serial keyspace `{}` may have lost acknowledged writes, because too many replicas lost their data. Check it with reads at \
+             ONE, stop its lease holders, and run `atoll topology acknowledge-loss`",
+            keyspace.name
+        )))
     }
 }

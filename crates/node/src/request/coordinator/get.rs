@@ -26,6 +26,12 @@ impl Coordinator {
         answer: impl FnOnce(Result<GetAnswer, Failure>) + Send + 'static,
     ) {
         let is_linearizable = get.is_linearizable();
+        if is_linearizable
+            && let Err(failure) =
+                self.check_doubts(&get.target.keyspace, Some(get.target.partition))
+        {
+            return answer(Err(failure));
+        }
         if let Some(record) = self.read_alone(&get)
             && (!is_linearizable || is_settled(&record, self.inner.env.wall()))
         {
@@ -108,6 +114,10 @@ impl Coordinator {
                     && replicas.next.is_none()
                     && get.local == own.1
                     && self.admits_own(&get.target)
+                    && !self
+                        .inner
+                        .cluster
+                        .is_in_doubt(get.target.keyspace.id, Some(get.target.partition))
             }
             _ => false,
         };
@@ -123,6 +133,9 @@ impl Coordinator {
     }
 
     fn admit_get(&self, get: &Get) -> Result<GetMachine, Failure> {
+        if get.is_linearizable() {
+            self.check_doubts(&get.target.keyspace, Some(get.target.partition))?;
+        }
         if get.ttl.is_some() {
             self.check_clock(&get.target)?;
         }

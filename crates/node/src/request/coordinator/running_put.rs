@@ -29,6 +29,7 @@ use atoll_protocol::wan::Class;
 use atoll_protocol::wire::{Acknowledged, Extended, Failure, Invalid, PeerNotice};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use super::Target;
 use super::driver::{Machine, Operation, Run, Running};
@@ -67,6 +68,8 @@ pub(super) struct PutOperation {
 pub(super) struct PutState {
     /// The outcome of the local write, once known.
     pub(super) own: Option<WriteOutcome>,
+    /// Told when the local replica has taken a Paxos prepare.
+    on_offer: Option<oneshot::Sender<()>>,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
     /// The put's write time, assigned when it is minted. It is strictly increasing, and so also orders this node's writes.
@@ -236,7 +239,14 @@ impl RunningPut {
     }
 
     /// Starts the next Paxos prepare or accept of `proposal` at the local replica.
-    pub(super) fn begin_offer(self: &Arc<Self>, proposal: Arc<Mutex<Proposal>>) {
+    pub(super) fn begin_offer(
+        self: &Arc<Self>,
+        proposal: Arc<Mutex<Proposal>>,
+        on_offer: Option<oneshot::Sender<()>>,
+    ) {
+        if on_offer.is_some() {
+            self.lock().state.on_offer = on_offer;
+        }
         self.submit(|replica, key| {
             replica.offer(key, proposal, self.operation.params.deadline, self.clone())
         });
@@ -448,6 +458,9 @@ impl Minter for RunningPut {
                 .accepted()
                 .map_or(Counter::SerialPrepares, |_| Counter::SerialAccepts);
             self.coordinator.inner.counters.increment(phase);
+            if let Some(on_offer) = run.state.on_offer.take() {
+                _ = on_offer.send(());
+            }
         }
         self.operation.minted.get_or_init(|| minted);
         run.state.stamp = self.coordinator.inner.handoff.stamp();
@@ -466,6 +479,14 @@ impl Minter for RunningPut {
         let from = self.coordinator.inner.cluster.own();
         if let Some(span) = run.timeline.open_own(from) {
             self.coordinator.inner.tracer.record_sync(&span);
+        }
+        if outcome == WriteOutcome::Refused
+            && let Some(term) =
+                self.operation.minted.get().and_then(|minted| minted.record.promise())
+        {
+            // The stored record lacks this promise, so it would not keep the term from being used again.
+            let frontiers = self.coordinator.inner.replica.frontiers();
+            frontiers.end_terms(self.operation.target.partition, term.time);
         }
         let is_admitted = self.coordinator.admits_own(&self.operation.target);
         let input = match outcome {

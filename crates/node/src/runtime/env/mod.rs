@@ -21,6 +21,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use atoll_protocol::record::Lock;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::Features;
 
@@ -85,6 +86,8 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn thresholds(&self) -> Thresholds {
         Thresholds::DEFAULT
     }
+    /// A transaction sends `lock` to `key`. The simulator asserts that this happens only once.
+    fn note_lock(&self, _lock: Lock, _key: &[u8]) {}
 }
 
 /// The environment of one node. Cheap to clone.
@@ -129,6 +132,11 @@ impl Env {
     /// The sizes at which the node switches code paths.
     pub(crate) fn thresholds(&self) -> Thresholds {
         self.backend.thresholds()
+    }
+
+    /// A transaction sends `lock` to `key`.
+    pub(crate) fn note_lock(&self, lock: Lock, key: &[u8]) {
+        self.backend.note_lock(lock, key);
     }
 
     /// A random number.

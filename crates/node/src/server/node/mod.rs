@@ -156,6 +156,11 @@ impl Node {
         self.deps.cluster.is_removed()
     }
 
+    /// Whether serial keys are in doubt here, and the voters have not recorded that yet.
+    pub fn has_unrecorded_doubts(&self) -> bool {
+        self.deps.cluster.unrecorded_doubts().is_some()
+    }
+
     /// How many times the data directory was refilled after losing data.
     pub fn refills(&self) -> u64 {
         self.directory.own().generation

@@ -109,6 +109,7 @@ impl Topology {
             keyspaces: Arc::default(),
             intents: Arc::default(),
             lost_majorities: Arc::default(),
+            doubts: Arc::default(),
             residency: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),

@@ -237,6 +237,7 @@ impl Topology {
             && self.keyspaces == other.keyspaces
             && self.intents == other.intents
             && self.lost_majorities == other.lost_majorities
+            && self.doubts == other.doubts
             && self.passwords == other.passwords
             && self.databases == other.databases
             && self.settings == other.settings
@@ -266,7 +267,8 @@ impl Topology {
                 self.nodes != before.nodes
                     || self.dcs != before.dcs
                     || self.intents != before.intents
-                    || self.lost_majorities != before.lost_majorities,
+                    || self.lost_majorities != before.lost_majorities
+                    || self.doubts != before.doubts,
             ),
             (
                 "members",

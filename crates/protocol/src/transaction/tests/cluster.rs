@@ -13,7 +13,7 @@ use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::purge::PurgeFrontier;
 use crate::quorum::Level;
-use crate::record::{self, Record};
+use crate::record::{self, Lock, Record};
 use crate::serial::{
     Acceptor, Action, Change, Decision, Ending, Next, Proposal, Proposer, Step, StepReply, Vote,
     Work, is_settled,
@@ -38,6 +38,8 @@ pub(super) struct Cluster {
     busy: RefCell<BTreeSet<(Incarnation, Bytes)>>,
     /// The writes of transactions that are known to have taken effect.
     written: RefCell<BTreeSet<(u128, Bytes)>>,
+    /// The locks that were sent, with their keys.
+    locks: RefCell<BTreeSet<(Lock, Bytes)>>,
     clocks: [u64; 3],
     counter: Cell<u64>,
 }
@@ -51,7 +53,7 @@ impl Cluster {
         let mut prng = Prng::stream(seed, "transactions");
         let clocks = [(); 3].map(|()| EPOCH - SKEW_MAX + SKEW_MAX * [1, 1, 0, 2][prng.index(4)]);
         let faults = Cell::new([0, 20, 60, 150][prng.index(4)]);
-        let (tasks, floor, stored, busy, written, counter) = Default::default();
+        let (tasks, floor, stored, busy, written, locks, counter) = Default::default();
         Rc::new(Self {
             tasks,
             prng: RefCell::new(prng),
@@ -60,6 +62,7 @@ impl Cluster {
             stored,
             busy,
             written,
+            locks,
             clocks,
             counter,
         })
@@ -101,7 +104,7 @@ impl Cluster {
     pub(super) fn purge(&self) {
         let cut =
             WallTime::from_micros((EPOCH + self.tasks.now.get() - LATE_MAX - 2 * SKEW_MAX) * 1_000);
-        self.floor.set(Timestamp(cut.as_micros()));
+        self.floor.set(self.floor.get().max(Timestamp(cut.as_micros())));
         let keys: BTreeSet<_> =
             self.stored.iter().flat_map(|stored| stored.borrow().clone().into_keys()).collect();
         for key in keys {
@@ -150,6 +153,7 @@ impl Cluster {
         node: usize,
         key: &Bytes,
         proposal: &RefCell<Proposal>,
+        on_offer: impl Fn(),
     ) -> Option<Vec<Decision>> {
         for _ in 0..8 {
             let (floor, dot) = (
@@ -166,6 +170,7 @@ impl Cluster {
             let offer = proposal.borrow_mut().offer(own);
             if let Some(offer) = offer {
                 self.join(node, key, &offer);
+                on_offer();
                 self.collect_votes(node, key, offer, proposal).await;
             }
             let next = proposal.borrow_mut().advance();
@@ -233,7 +238,7 @@ impl Cluster {
                 continue;
             }
             let proposal = RefCell::new(Proposal::of(vec![work.clone()]));
-            let decisions = self.propose(node, &key, &proposal).await;
+            let decisions = self.propose(node, &key, &proposal, || {}).await;
             self.busy.borrow_mut().remove(&turn);
             let mut proposal = proposal.into_inner();
             let ending = proposal.take_ending();
@@ -256,6 +261,10 @@ impl Cluster {
         key: Bytes,
         step: Step,
     ) -> Result<StepReply, Failure> {
+        if let Some(lock) = step.taken_lock() {
+            let is_new = self.locks.borrow_mut().insert((lock, key.clone()));
+            assert!(is_new, "a lock is sent twice, or two attempts have the same");
+        }
         let (this, node) = (self.clone(), self.any_node());
         let work = async move {
             let (decision, ending) =

@@ -46,8 +46,9 @@ fn value(version: u64, text: &'static str) -> Cell {
     }
 }
 
-fn run_seeds(seeds: std::ops::Range<u64>) {
-    let (count, committed) = (seeds.clone().count(), seeds.map(model::run).sum::<usize>());
+fn run_seeds(seeds: std::ops::Range<u64>, frontier: Timestamp) {
+    let count = seeds.clone().count();
+    let committed: usize = seeds.map(|seed| model::run(seed, frontier)).sum();
     assert!(
         committed > 2 * count,
         "only {committed} transactions have committed in {count} histories"
@@ -56,7 +57,13 @@ fn run_seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn histories_are_strictly_serializable() {
-    run_seeds(0..20);
+    run_seeds(0..20, Timestamp(0));
+}
+
+/// Every sending of a request ID then asks for the same term.
+#[test]
+fn retries_have_their_own_locks_below_a_frontier_in_the_future() {
+    run_seeds(0..20, model::FUTURE);
 }
 
 #[test]
@@ -66,5 +73,5 @@ fn many_histories_are_strictly_serializable() {
     let count = std::env::var("ATOLL_MODEL_SEEDS").ok();
     let seeds = count.as_deref().unwrap_or("4000");
     let (first, end) = seeds.split_once("..").unwrap_or(("0", seeds));
-    run_seeds(first.parse().unwrap()..end.parse().unwrap());
+    run_seeds(first.parse().unwrap()..end.parse().unwrap(), Timestamp(0));
 }

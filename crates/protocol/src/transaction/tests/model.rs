@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::cluster::{Cluster, LATE_MAX, unknown};
 use super::history::{KEYS, Operation, is_serializable};
 use super::{limits, missing};
+use crate::ids::Incarnation;
 use crate::record::{Lock, Record, Term};
 use crate::redis::NoScripts;
 use crate::serial::{Action, Addition, Change, Outcome, Precondition, Proposal, Work};
@@ -20,8 +21,14 @@ use crate::version::Timestamp;
 type History = Rc<RefCell<Vec<Operation>>>;
 type Event = Box<dyn FnOnce(&mut Driver)>;
 
+/// The result of an effect; `None` for the promise of the driver's replica, after which the prepare phase goes on.
+type Message = Option<Event>;
+
 /// Longer than a request ID lasts.
 const LONG: u64 = 900_000;
+
+/// The purge frontier that a clock has left behind which was a year ahead.
+pub(super) const FUTURE: Timestamp = Timestamp(365 * 86_400_000_000);
 
 impl Cluster {
     pub(super) fn resolve(self: &Rc<Self>, node: usize, lock: Lock, key: Option<Bytes>) {
@@ -39,7 +46,7 @@ impl Cluster {
         own: Option<(&Transaction, Term)>,
         mut answer: impl FnMut(Answer),
     ) {
-        let (inbox, mut running) = (self.tasks.inbox::<Event>(), 0);
+        let (inbox, mut running) = (self.tasks.inbox::<Message>(), 0);
         let proposal = own.map(|(transaction, term)| {
             (decision_key(transaction.id), Rc::new(RefCell::new(Proposal::for_attempt(term))))
         });
@@ -55,8 +62,9 @@ impl Cluster {
                             (self.clone(), inbox.clone(), proposal.clone());
                         running += 1;
                         self.tasks.spawn(Some(node), async move {
-                            let event = this.execute(node, effect, proposal).await;
-                            this.tasks.deliver(&inbox, event);
+                            let on_offer = || this.tasks.deliver(&inbox, None);
+                            let event = this.execute(node, effect, proposal, on_offer).await;
+                            this.tasks.deliver(&inbox, Some(event));
                         });
                     }
                 }
@@ -64,8 +72,13 @@ impl Cluster {
             if running == 0 {
                 return;
             }
-            running -= 1;
-            self.tasks.receive(&inbox, 100 * LONG).await.unwrap()(&mut driver);
+            match self.tasks.receive(&inbox, 100 * LONG).await.unwrap() {
+                Some(event) => {
+                    running -= 1;
+                    event(&mut driver);
+                }
+                None => driver.on_promised(),
+            }
         }
     }
 
@@ -74,6 +87,7 @@ impl Cluster {
         node: usize,
         effect: Effect,
         proposal: Option<(Bytes, Rc<RefCell<Proposal>>)>,
+        on_offer: impl Fn(),
     ) -> Event {
         if let Effect::Send(ticket, key, step, _) = effect {
             let result = self.send(key, step).await;
@@ -83,7 +97,7 @@ impl Cluster {
         if let Effect::Decide(verdict) = &effect {
             proposal.borrow_mut().decide(verdict.clone());
         }
-        let is_decided = self.propose(node, &key, &proposal).await.is_some();
+        let is_decided = self.propose(node, &key, &proposal, on_offer).await.is_some();
         Box::new(move |driver| match effect {
             _ if !is_decided => driver.on_overtaken(unknown()),
             Effect::Prepare => driver.on_prepared(&proposal.borrow()),
@@ -97,16 +111,16 @@ impl Cluster {
         let (this, reply, now) = (self.clone(), inbox.clone(), self.clock(node));
         // The third node has lost its purge frontier.
         let frontier = if node == 2 { Timestamp(0) } else { self.floor.get() };
+        let is_read = transaction.program.right() == Right::Read;
         let term = Term {
-            time: Timestamp(now.as_micros() + self.unique()),
-            incarnation: self.incarnation(node),
+            time: Timestamp((now.as_micros() + self.unique()).max(frontier.0 + 1)),
+            incarnation: if is_read { Incarnation(!self.unique()) } else { self.incarnation(node) },
         };
-        let is_admitted = transaction.program.right() == Right::Read
-            || RequestHorizon::new(frontier, Duration::ZERO).admits_attempt(
-                transaction.id,
-                term.time,
-                now,
-            );
+        // A frontier in the future is older than all request IDs.
+        let age =
+            Duration::from_millis(if frontier == FUTURE { self.tasks.now.get() + LONG } else { 0 });
+        let is_admitted = is_read
+            || RequestHorizon::new(frontier, age).admits_attempt(transaction.id, term.time, now);
         let driver = if is_admitted {
             Driver::new(&transaction, term)
         } else {
@@ -235,9 +249,10 @@ impl Cluster {
     }
 }
 
-/// Runs one history, and returns the number of transactions of several keys that it has committed.
-pub(super) fn run(seed: u64) -> usize {
+/// Runs one history from the purge `frontier`, and returns the number of transactions of several keys that it has committed.
+pub(super) fn run(seed: u64, frontier: Timestamp) -> usize {
     let (cluster, history, clients) = (Cluster::new(seed), History::default(), Rc::new(()));
+    cluster.floor.set(frontier);
     for _ in 0..2 + cluster.below(3) {
         let (this, history, client) = (cluster.clone(), history.clone(), clients.clone());
         cluster.tasks.spawn(None, async move {

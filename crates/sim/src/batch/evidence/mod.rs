@@ -34,6 +34,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("empty-page-is-the-end", "I21/P3 scans find what is there"),
     ("pass-without-quorum", "I22/P3 items are answers"),
     ("term-outlives-incarnation", "I23/I25 a serial key has one order, with each write once"),
+    ("refill-raises-no-doubt", "I85/P1 a serial write is lost only with consent"),
     ("lease-renewal-unnoticed", "I24 a lease has one holder"),
     ("expired-state-omitted", "I26/P3 a feed keeps its copy current"),
     ("restore-takes-default-ttl", "I27 a backup restores"),

@@ -50,7 +50,7 @@ const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
         Conflict("if the original is down or slow, peers meet the clone first, and either may be the legitimate node")),
     (&[SERIAL], &[&[RESTORE, CLONE]],
         Conflict("a copy of a data directory can vote until it is detected (decision 0018)")),
-    (&[MAJORITY_LOSS], &[LOST_NODES, &[SERIAL, REDIS, PUBSUB, QUOTAS, BACKUPS, MOVES, ELASTIC, ALTERATIONS, RESIDENCY]],
+    (&[MAJORITY_LOSS], &[LOST_NODES, &[REDIS, PUBSUB, QUOTAS, BACKUPS, MOVES, ELASTIC, ALTERATIONS, RESIDENCY]],
         Conflict("nothing is promised for them once a majority has lost its data")),
     (&[PERIODIC], &[&[POWER_CUTS, DISK_ERRORS]],
         Conflict("periodic durability may lose any recent write then")),

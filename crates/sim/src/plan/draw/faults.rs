@@ -8,8 +8,8 @@ use crate::plan::{Fault, FaultKind, Plan};
 
 use super::features::{
     BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL, DISK_STALL, EMPTY_DISKS,
-    LOSSY_READS, MAJORITY_LOSS, NEW_KEYSPACES, PARTITIONS, PERIODIC, POWER_CUTS, RESTARTS, RESTORE,
-    RETIRED_NODES, STALLS, TABLE_DAMAGE,
+    LOSSY_READS, MAJORITY_LOSS, NEW_KEYSPACES, PARTITIONS, PERIODIC, POWER_CUTS, PURGES, RESTARTS,
+    RESTORE, RETIRED_NODES, SERIAL, STALLS, TABLE_DAMAGE,
 };
 use super::scene::Scene;
 use super::selection::Selection;
@@ -94,6 +94,12 @@ impl Plan {
             kinds.flat_map(|trouble| strikes(trouble, &scene, chosen)).collect();
         if chosen.has(NEW_KEYSPACES) && chosen.has(PARTITIONS) {
             faults.extend(network::apart(&scene, &mut Prng::stream(self.seed, "plan/apart")));
+        }
+        if chosen.has(SERIAL) && chosen.has(PURGES) && chosen.has(CLOCK_STEPS) {
+            faults.extend(processes::future_frontier(
+                &scene,
+                &mut Prng::stream(self.seed, "plan/frontier"),
+            ));
         }
         self.faults.extend(faults);
         for fault in &mut self.faults {

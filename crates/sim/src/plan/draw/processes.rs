@@ -145,6 +145,18 @@ pub(super) fn corrected_clocks(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault>
     let most = if prng.per_mille(500) { JUMP_MS_MAX } else { CORRECTION_MS_MAX };
     let by_ms = either_sign(prng, most);
     let at_ms = scene.begin(prng);
+    step_all_clocks(scene, prng, at_ms, by_ms)
+}
+
+/// All wall clocks go back once a purge has had time to run, which leaves its frontier in the future. Nodes still accept
+/// the request IDs of clients, whose clocks stay.
+pub(super) fn future_frontier(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let by_ms = -prng.between(JUMP_MS_MAX / 10, JUMP_MS_MAX * 9 / 10).cast_signed();
+    let at_ms = prng.between(scene.plan.safety_ms / 3, scene.plan.safety_ms * 2 / 3);
+    step_all_clocks(scene, prng, at_ms, by_ms)
+}
+
+fn step_all_clocks(scene: &Scene<'_>, prng: &mut Prng, at_ms: u64, by_ms: i64) -> Vec<Fault> {
     let within_ms = prng.between(0, 6_000).min(scene.plan.safety_ms - at_ms);
     let step = |node| {
         scene.fault(at_ms + prng.between(0, within_ms), 0, FaultKind::ClockJump { node, by_ms })

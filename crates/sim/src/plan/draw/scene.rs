@@ -2,7 +2,7 @@
 
 use atoll_prng::Prng;
 
-use super::features::MAJORITY_LOSS;
+use super::features::{MAJORITY_LOSS, SERIAL};
 use super::selection::Selection;
 use crate::plan::{Fault, FaultKind, Plan, Tier};
 
@@ -15,8 +15,8 @@ pub(super) struct Scene<'a> {
     pub(super) plan: &'a Plan,
     /// The base probability that the run includes a fault kind.
     pub(super) kinds_per_mille: u32,
-    /// The only node whose disk may fail or lose data; `None` if all may.
-    ailing: Option<u16>,
+    /// The only node whose disk may fail or lose data, except in a majority loss; `None` if all may.
+    pub(super) ailing: Option<u16>,
     /// The node whose tables may be damaged. It may be the one from which the other is refilled.
     pub(super) damaged: u16,
 }
@@ -31,7 +31,7 @@ impl<'a> Scene<'a> {
         Self {
             plan,
             kinds_per_mille,
-            ailing: Some(one).filter(|_| !chosen.has(MAJORITY_LOSS)),
+            ailing: Some(one).filter(|_| !chosen.has(MAJORITY_LOSS) || chosen.has(SERIAL)),
             damaged,
         }
     }

@@ -9,10 +9,11 @@ use atoll_prng::Prng;
 
 use super::exclusions::{self, Conflict};
 use super::features::{
-    BACKUPS, BAD_LINKS, CLONE, CORRUPTION, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FEATURES,
+    BACKUPS, BAD_LINKS, CLONE, CORRUPTION, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FEATURES, FEEDS,
     Feature, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE,
-    MAJORITY_LOSS, MANY_PARTITIONS, MOVES, OVERLOAD, PARTITIONS, PUBSUB, PURGES, QUOTAS, REDIS,
-    RESIDENCY, RESTORE, RETIRED_NODES, SERIAL, SICK, SICK_DISK, TABLE_DAMAGE, THREE_REGIONS, WAN,
+    MAJORITY_LOSS, MANY_PARTITIONS, MIXED, MOVES, OVERLOAD, PARTITIONS, PUBSUB, PURGES, QUOTAS,
+    REDIS, RESIDENCY, RESTORE, RETIRED_NODES, SERIAL, SICK, SICK_DISK, TABLE_DAMAGE, THREE_REGIONS,
+    WAN,
 };
 use super::{faults, shape};
 use crate::plan::{Shape, Tier};
@@ -156,6 +157,8 @@ impl Selection {
             (self.has_any(&[PARTITIONS, BAD_LINKS, CLONE, LOST_NODE]), shape.nodes() >= 2),
             (self.has_any(&[MOVES, ELASTIC, LOSSY_READS, LARGE_CLUSTER]), shape.nodes() >= 3),
             (self.has_any(&[WAN, LOST_DC, RESIDENCY, "dc_split"]), shape.dcs.len() >= 2),
+            // Doubts need cluster version 8, and a feed does not report that a key has gone back.
+            (self.has(SERIAL) && self.has(MAJORITY_LOSS), !self.has_any(&[MIXED, FEEDS])),
             // A sole replica purges without a message, so the recorder would miss it.
             (self.has(PURGES), replicas - self.given_up(shape) >= 2),
             (loses_disks || self.has(TABLE_DAMAGE), replicas >= 3),

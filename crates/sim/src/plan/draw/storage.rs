@@ -14,8 +14,12 @@ pub(super) fn wipe(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 
 /// Empties the disks of two nodes, or of the only one.
 pub(super) fn wipe_two(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let nodes = scene.shuffled(prng).into_iter().take(2);
-    nodes
+    let others = scene.shuffled(prng).into_iter().filter(|node| Some(*node) != scene.ailing);
+    scene
+        .ailing
+        .into_iter()
+        .chain(others)
+        .take(2)
         .filter_map(|node| {
             scene.fault(scene.begin(prng), skewed(prng, 50, 5_000), FaultKind::Wipe { node })
         })

@@ -8,6 +8,7 @@ mod counters;
 mod damage;
 mod dead_node;
 mod deltas;
+mod doubts;
 mod founders;
 mod newcomers;
 mod purge_leaders;
@@ -97,6 +98,12 @@ pub enum Drill {
     UnfinishedCommit,
     /// Three datacenters of one node run transactions on overlapping keys.
     ContendedTransactions,
+    /// Two of three disks are emptied, while the third replica of a serial counter is behind. The nodes then restart, and get a fourth.
+    TwoEmptiedDisks,
+    /// Like `TwoEmptiedDisks`, but the nodes restart as soon as their refills have ended.
+    RestartInDoubt,
+    /// Like `TwoEmptiedDisks`, but one disk is emptied again as soon as the refills have ended.
+    RefillFromReplicaInDoubt,
     /// The only datacenter of a resident keyspace is removed as lost.
     LostHome,
 }
@@ -132,6 +139,9 @@ impl Drill {
             Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
             Self::UnfinishedCommit => transactions::leave_commit_unfinished,
             Self::ContendedTransactions => transactions::contend,
+            Self::TwoEmptiedDisks => doubts::empty_two_disks,
+            Self::RestartInDoubt => doubts::restart_in_doubt,
+            Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,
             Self::LostHome => super::residency::lose_home,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,

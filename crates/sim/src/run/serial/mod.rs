@@ -12,6 +12,7 @@ mod leases;
 mod deletes;
 mod siblings;
 mod workload;
+mod consent;
 mod redis;
 mod client;
 
@@ -36,6 +37,7 @@ use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
 use crate::plan::DataFeatures;
 use crate::world::World;
 use client::{SerialClient, keyspace};
+pub(super) use consent::{CONSENT, await_doubts};
 pub(super) use counters::Counters;
 use deletes::Deletes;
 use siblings::Collections;
@@ -104,6 +106,26 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     leases::contend(world, span);
     change_factors(world, id, span);
     Serial::Keys(workload, Transactions::start(world, span))
+}
+
+/// If keys are in doubt, checks what they have answered so far, and acknowledges the loss. Their later history is not judged.
+pub(super) fn settle_doubts(world: &mut World, serial: &Serial) {
+    let Serial::Keys(workload, transactions) = serial else { return };
+    if !consent::needs_consent(world) {
+        return;
+    }
+    let (keys, groups) = (workload.clone(), transactions.clone());
+    run_to_end(world, "a get of a serial key does not end", |mut client| async move {
+        keys.read_once(&mut client).await;
+        groups.read_once(&mut client).await;
+    });
+    for (key, history) in workload.histories() {
+        if let Some(detail) = judge(&history) {
+            world.recorder.find(CONSENT, format!("key {key}: {detail}"));
+        }
+    }
+    transactions.judge_histories(&world.recorder);
+    consent::consent(world);
 }
 
 /// Accesses every key once more, and checks the histories.
@@ -186,6 +208,9 @@ fn check_keys(world: &mut World, workload: &Arc<Workload>) {
     run_to_end(world, "a serial key cannot be read and written", |client| async move {
         last.finish(client).await
     });
+    if consent::has_consented(world) {
+        return;
+    }
     for (key, history) in workload.histories() {
         if let Some(detail) = judge(&history) {
             world.recorder.find(INVARIANT, format!("key {key}: {detail}"));

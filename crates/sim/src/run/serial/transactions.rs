@@ -15,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::client::{SerialClient, keyspace, number};
+use super::consent::has_consented;
 use super::run_to_end;
 use crate::check::serial::Told;
 use crate::check::snapshots::Snapshot;
@@ -57,20 +58,35 @@ impl Transactions {
 
     /// Reads every key once more, and judges the histories.
     pub(super) fn check(self: &Arc<Self>, world: &mut World) {
+        if world.exec.has_future_lock() {
+            world.recorder.reach("lock with a term in the future");
+        }
         let all = self.clone();
         run_to_end(world, "a key of a transaction cannot be read", |mut client| async move {
-            let groups = all.0.lock().len();
-            for (group, key) in (0..groups).flat_map(|group| (0..KEYS).map(move |key| (group, key)))
-            {
+            for (group, key) in all.keys() {
                 while all.get(&mut client, group, key).await.is_none() {
                     client.admin.env.sleep(RETRY_DELAY).await;
                 }
             }
         });
-        self.judge_histories(&world.recorder);
+        if !has_consented(world) {
+            self.judge_histories(&world.recorder);
+        }
     }
 
-    fn judge_histories(&self, recorder: &Recorder) {
+    /// Tries to read every key.
+    pub(super) async fn read_once(&self, client: &mut SerialClient) {
+        for (group, key) in self.keys() {
+            self.get(client, group, key).await;
+        }
+    }
+
+    /// The keys that were used, each with its group.
+    fn keys(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
+        (0..self.0.lock().len()).flat_map(|group| (0..KEYS).map(move |key| (group, key)))
+    }
+
+    pub(super) fn judge_histories(&self, recorder: &Recorder) {
         recorder.check_snapshots(&keyspace(), "*", |snapshot| {
             let hidden = snapshot.values.keys().find(|key| transaction_of(key).is_some())?;
             Some(format!("{} shows the decision key {hidden:?}", snapshot.source))

@@ -126,6 +126,13 @@ impl Workload {
         }
     }
 
+    /// Tries to read every key.
+    pub(super) async fn read_once(&self, client: &mut SerialClient) {
+        for key in self.histories().into_keys() {
+            self.run(client, key, Change::always(Action::Read), Protocol::Native).await;
+        }
+    }
+
     /// Reads and writes every key until that succeeds.
     pub(super) async fn finish(&self, mut client: SerialClient) {
         for key in self.histories().into_keys() {

@@ -274,10 +274,10 @@ impl Moves {
     /// Starts rejecting requests planned before `keyspace` entered its joint phase in epoch `since`. Returns whether they are now
     /// rejected.
     pub(super) fn seal_keyspace(&self, keyspace: KeyspaceId, since: Epoch) -> bool {
-        let Deps { cluster, replica, .. } = &self.inner.deps;
+        let deps @ Deps { cluster, .. } = &self.inner.deps;
         let view = cluster.view();
         let joint = view.topology.next_factors(keyspace).and_then(|next| next.joint);
-        let is_current = replica.standing() == ServingState::Serving && joint == Some(since);
+        let is_current = deps.standing_for_peers() == ServingState::Serving && joint == Some(since);
         if is_current {
             cluster.seal_keyspace(keyspace, since);
         }

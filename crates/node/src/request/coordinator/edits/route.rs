@@ -37,6 +37,11 @@ impl Edits<'_> {
             Ok(step) => step,
             Err(invalid) => return answer(Err(invalid.into())),
         };
+        if let Err(failure) =
+            self.node.check_doubts(&request.target.keyspace, Some(request.target.partition))
+        {
+            return answer(Err(failure));
+        }
         if request.target.keyspace.id.is_serial() {
             request.level = write_level(request.level);
             preparation = preparation.filter(|_| step.is_some());
@@ -161,6 +166,7 @@ impl Edits<'_> {
         if !target.replicas.is_complete(self.cluster.own()) {
             return Err(self.node.not_serving("the key has moved to other nodes"));
         }
+        self.node.check_doubts(&target.keyspace, Some(target.partition))?;
         Ok(target)
     }
 

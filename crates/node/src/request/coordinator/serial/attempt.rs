@@ -20,9 +20,10 @@ use atoll_protocol::transaction::{
 use atoll_protocol::types::Reply;
 use atoll_protocol::wire::{Failure, Invalid, QuorumKind};
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use super::transaction::Measurement;
 use crate::request::coordinator::request::PutParams;
@@ -73,6 +74,9 @@ pub(super) struct OwnAttempt<'a> {
 
 /// The result of an effect.
 enum Event {
+    Promised,
+    /// The prepare phase has ended without a promise of the local replica.
+    Unpromised,
     Prepared,
     Decided,
     Overtaken(Failure),
@@ -113,12 +117,22 @@ impl Attempt<'_> {
             while let Some(effect) = driver.next_effect() {
                 match effect {
                     Effect::Answer(result) => answer(result),
+                    Effect::Prepare => {
+                        let (on_promise, promised) = oneshot::channel();
+                        let event = |sent: Result<_, _>| {
+                            sent.map_or(Event::Unpromised, |()| Event::Promised)
+                        };
+                        running.push(Box::pin(self.prepare(on_promise)));
+                        running.push(Box::pin(promised.map(event)));
+                    }
                     effect => running.push(Box::pin(self.execute(effect))),
                 }
             }
             let Some(event) = running.next().await else { return };
             joined().into_iter().for_each(|key| driver.also_unlock(key));
             match event {
+                Event::Promised => driver.on_promised(),
+                Event::Unpromised => {}
                 Event::Prepared => driver.on_prepared(&self.own().proposal.lock()),
                 Event::Decided => {
                     let verdict = self.own().proposal.lock().take_ending().verdict();
@@ -153,20 +167,10 @@ impl Attempt<'_> {
                 }
                 Event::Replied(ticket, result)
             }
-            Effect::Prepare => {
-                let event = self.propose(self.own().deadline, Event::Prepared).await;
-                if let Some(measure) = self.own().measurement.lock().take() {
-                    measure(
-                        if let Event::Overtaken(failure) = &event { Some(failure) } else { None },
-                        self.node.inner.env.mono(),
-                    );
-                }
-                event
-            }
             Effect::Decide(verdict) => {
                 self.timeout.allow_for(verdict.as_ref());
                 self.own().proposal.lock().decide(verdict);
-                self.propose(self.step_deadline(), Event::Decided).await
+                self.propose(self.step_deadline(), Event::Decided, None).await
             }
             Effect::Compute(cells, now) => {
                 let OwnAttempt { transaction, limits, deadline, reply, .. } = self.own();
@@ -177,12 +181,28 @@ impl Attempt<'_> {
                 }
                 Event::Computed(computed)
             }
-            _ => unreachable!("an answer is passed on at once"),
+            _ => unreachable!("`run` takes the other effects"),
         }
     }
 
+    async fn prepare(&self, on_promise: oneshot::Sender<()>) -> Event {
+        let event = self.propose(self.own().deadline, Event::Prepared, Some(on_promise)).await;
+        if let Some(measure) = self.own().measurement.lock().take() {
+            measure(
+                if let Event::Overtaken(failure) = &event { Some(failure) } else { None },
+                self.node.inner.env.mono(),
+            );
+        }
+        event
+    }
+
     /// Runs the next phase of the attempt's proposal. It bypasses the key's queue, so that resolvers never wait for it.
-    async fn propose(&self, deadline: MonoTime, success: Event) -> Event {
+    async fn propose(
+        &self,
+        deadline: MonoTime,
+        success: Event,
+        on_offer: Option<oneshot::Sender<()>>,
+    ) -> Event {
         let OwnAttempt { proposal, decision_key, .. } = self.own();
         let (local, arrival) = (self.node.inner.cluster.own_dc(), self.arrival());
         let params = PutParams {
@@ -192,7 +212,8 @@ impl Attempt<'_> {
             deadline,
             arrival,
         };
-        let proposed = Box::pin(self.node.run_proposal(proposal, decision_key, params)).await;
+        let proposed =
+            Box::pin(self.node.run_proposal(proposal, decision_key, params, on_offer)).await;
         proposed.map_or_else(Event::Overtaken, |_| success)
     }
 
@@ -205,6 +226,9 @@ impl Attempt<'_> {
         let env = &self.node.inner.env;
         if let Some(repeats) = earlier_sends.checked_sub(1) {
             env.sleep(env.jitter(RESEND.delay(repeats))).await;
+        }
+        if let Some(lock) = step.taken_lock() {
+            env.note_lock(lock, &key);
         }
         let target = self
             .node

@@ -19,6 +19,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::edits::{Blocked, Decided, Pending};
@@ -60,7 +61,7 @@ impl Coordinator {
             sort::by_key(&mut batch, |pending| (!pending.ends_transaction(), lock_of(pending)));
         }
         let (proposal, target, params) = self.plan(&batch, now)?;
-        let decided = match self.run_proposal(&proposal, target, params).await {
+        let decided = match self.run_proposal(&proposal, target, params, None).await {
             Err(failure) => {
                 Box::pin(self.resolve_if_moved(&proposal, target, params, failure)).await
             }
@@ -151,15 +152,17 @@ impl Coordinator {
     }
 
     /// Sends Paxos prepares and accepts until the changes are decided. Returns the decisions and the number of votes.
+    /// `on_offer` is told when the local replica has taken the first request.
     pub(super) async fn run_proposal(
         &self,
         proposal: &Arc<Mutex<Proposal>>,
         target: &Target,
         mut params: PutParams,
+        mut on_offer: Option<oneshot::Sender<()>>,
     ) -> Result<(Vec<Decision>, u16), Failure> {
         let (env, mut pauses) = (&self.inner.env, 0);
         loop {
-            let offer = self.begin_offer(proposal, target, params)?;
+            let offer = self.begin_offer(proposal, target, params, on_offer.take())?;
             let Some(counted) = self.await_votes(offer, target, &params).await else {
                 return Err(self.unknown_outcome(target, params.level));
             };
@@ -273,6 +276,7 @@ impl Coordinator {
         proposal: &Arc<Mutex<Proposal>>,
         first: &Target,
         params: PutParams,
+        on_offer: Option<oneshot::Sender<()>>,
     ) -> Result<Answered<Acknowledged>, Failure> {
         let target = self.edits().retarget(first)?;
         let deadline = proposal.lock().offer_deadline(params.arrival.at, params.deadline);
@@ -286,7 +290,7 @@ impl Coordinator {
         let operation = PutOperation::offering(id, target, params, proposal.clone());
         Ok(answer_of(|answer| {
             RunningPut::new(self.clone(), slot, operation, machine, answer)
-                .begin_offer(proposal.clone());
+                .begin_offer(proposal.clone(), on_offer);
         }))
     }
 }

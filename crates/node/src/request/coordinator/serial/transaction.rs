@@ -5,13 +5,12 @@
 //! - A second sending of a running transaction waits for the first, which it would otherwise outvote.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec::{decode_payload, encode_payload};
-use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Lock, Term};
@@ -69,8 +68,6 @@ pub(crate) struct DriveTransaction {
 pub(in crate::request::coordinator) struct Transactions {
     /// A sender is dropped when its transaction has ended.
     running: Mutex<BTreeMap<(KeyspaceId, RequestId), watch::Sender<()>>>,
-    /// The time of the last attempt's term. Each attempt gets a later one.
-    last_attempt: AtomicU64,
     /// `purge_after`: a purge forgets which rounds took effect, so no change may run longer.
     change_time_max: OnceLock<Duration>,
 }
@@ -303,10 +300,11 @@ impl Coordinator {
                 .await
                 .results));
         }
-        (lost, proposal.lock().refused_until())
+        (lost, proposal.lock().refused_until().max(term.time))
     }
 
-    /// The term of the next attempt, and whether an earlier decision for the ID may have been purged by then.
+    /// The term of the next attempt, and whether an earlier decision for the ID may have been purged by then. If an earlier sending
+    /// has used that term, the attempt ends before it sends a lock.
     fn next_attempt(
         &self,
         transaction: &Transaction,
@@ -316,23 +314,14 @@ impl Coordinator {
         let (env, replica) = (&self.inner.env, &self.inner.replica);
         let (frontier, age) =
             replica.frontiers().timestamp_and_age(&target.stored, replica.partitions(), env.mono());
-        let (now, last) = (env.wall(), &self.inner.transactions.last_attempt);
-        // The counter makes terms unique. It is ignored after the clock has gone back, or all IDs would seem to have expired.
-        let next = |last: u64| {
-            if last.abs_diff(now.as_micros()) < 1_000_000 {
-                now.as_micros().max(last + 1)
-            } else {
-                now.as_micros()
-            }
-        };
-        let time = next(last.update(Ordering::Relaxed, Ordering::Relaxed, next));
-        let time = Timestamp(time.max(above.max(frontier).0.saturating_add(1)));
+        let now = env.wall();
+        let time = Timestamp(now.as_micros().max(above.max(frontier).0.saturating_add(1)));
+        if transaction.program.right() == Right::Read {
+            return (Term { time, incarnation: Incarnation(env.random_u64()) }, false);
+        }
         let is_admitted =
             RequestHorizon::new(frontier, age).admits_attempt(transaction.id, time, now);
-        (
-            Term { time, incarnation: replica.incarnation() },
-            !is_admitted && transaction.program.right() != Right::Read,
-        )
+        (Term { time, incarnation: replica.incarnation() }, !is_admitted)
     }
 
     fn count_results(&self, results: &Results) {

@@ -167,6 +167,9 @@ impl ClientService {
         let items_max = if items_max == 0 { ITEMS_DEFAULT } else { items_max.min(ITEMS_MAX) };
         let level =
             if keyspace.id.is_serial() { atoll_protocol::serial::read_level(level) } else { level };
+        if !matches!(level, Level::One | Level::LocalOne) {
+            self.parts.coordinator.check_doubts(&keyspace, None)?;
+        }
         let scan = Scan {
             keyspace,
             range,
