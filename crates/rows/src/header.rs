@@ -172,7 +172,7 @@ fn is_probable_header(texts: &[String], following: &[Record], layout: &TableLayo
     KEY_NAMES.contains(&key.as_str())
         || VALUE_NAMES.contains(&value.as_str())
         || layout.names.contains(&key)
-        || (following.len() > 1 && following.iter().all(has_numeric_key))
+        || (!following.is_empty() && following.iter().all(has_numeric_key))
 }
 
 fn show(record: &Record) -> String {

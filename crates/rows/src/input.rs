@@ -171,6 +171,13 @@ impl Input {
     }
 }
 
+/// Whether the name of `path` ends in one of `extensions`, in any case.
+pub fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    path.extension().is_some_and(|found| {
+        extensions.iter().any(|extension| found.eq_ignore_ascii_case(extension))
+    })
+}
+
 /// Concatenates `parts` in a temporary file.
 fn copy(parts: Vec<File>) -> Result<File, Error> {
     let folder = std::env::temp_dir();

@@ -7,6 +7,7 @@ use std::path::Path;
 use encoding_rs::Encoding;
 
 use crate::error::Stop;
+use crate::input::has_extension;
 use crate::json::{self, Shape};
 use crate::ledger::Survey;
 use crate::options::{Format, LoadOptions};
@@ -74,7 +75,9 @@ pub(crate) fn candidates(
         | Format::Map
         | Format::DynamoDb
         | Format::MongoDb
-        | Format::Consul => json::shapes(head, options).into_iter().map(Layout::Json).collect(),
+        | Format::Consul => {
+            json::shapes(head, options, path).into_iter().map(Layout::Json).collect()
+        }
     })
 }
 
@@ -82,8 +85,7 @@ fn format_of(head: &[u8], options: &LoadOptions, path: &Path) -> Format {
     if let Some(format) = options.format {
         return format;
     }
-    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let is_named = |extensions: &[&str]| extensions.iter().any(|known| extension == *known);
+    let is_named = |extensions: &[&str]| has_extension(path, extensions);
     let has_bracket = matches!(head.trim_ascii_start().first(), Some(b'{' | b'['));
     if options.columns.is_some() {
         Format::Csv

@@ -37,7 +37,7 @@ mod tests;
 
 pub use error::Error;
 pub use export::{AtomicFile, ExportFormat, Exporter, readable};
-pub use input::{Input, Lasting};
+pub use input::{Input, Lasting, has_extension};
 pub use ledger::{Counts, Skip};
 pub use options::{
     Charset, Extra, FieldEncoding, Format, Header, Limits, LoadOptions, Options, ValueField,

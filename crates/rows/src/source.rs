@@ -29,6 +29,8 @@ use crate::{json, redis, rejects, table};
 /// Bytes from which the layout is detected: enough for titles, a header and some rows.
 const HEAD_BYTES: u64 = 64 * 1_024;
 
+const MAP_FIX: &str = "if the objects map keys to values, pass --format map";
+
 /// An input that can be loaded.
 #[derive(Debug)]
 pub struct Source {
@@ -215,6 +217,9 @@ impl Reader {
             survey.suggestion = nested.as_ref().map(|path| {
                 format!("if the rows are the elements of `{path}`, pass --rows-at {path:?}")
             });
+            if survey.suggestion.is_none() && may_be_map(&layout, &survey) {
+                survey.suggestion = Some(MAP_FIX.to_owned());
+            }
             match result {
                 Err(Stop::Mismatch) => continue,
                 Ok(()) if survey.counts.rejected == 0 => return Ok((layout, survey)),
@@ -268,6 +273,13 @@ fn overlooked_rows(head: &[u8], layout: &Layout, survey: &Survey) -> Option<Stri
         }
         _ => None,
     }
+}
+
+/// Whether JSON has yielded nothing but rejected rows.
+fn may_be_map(layout: &Layout, survey: &Survey) -> bool {
+    matches!(layout, Layout::Json(Shape::Lines | Shape::Stream))
+        && survey.counts.valid == 0
+        && survey.counts.rejected > 0
 }
 
 /// Fails with a list of the rejected rows, if there are any.

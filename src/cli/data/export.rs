@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use atoll_client::{Cursor, Item, Scan, Value};
 use atoll_protocol::ids::KeyspaceId;
-use atoll_rows::{AtomicFile, ExpiringValue, ExportFormat, Exporter};
+use atoll_rows::{AtomicFile, ExpiringValue, ExportFormat, Exporter, has_extension};
 use clap::{Args, ValueEnum};
 
 use super::scan::WhichArgs;
@@ -183,10 +183,4 @@ fn values(item: &Item) -> Result<Vec<ExpiringValue>, Error> {
         expires_at: sibling.expires_at(),
     };
     Ok(values.iter().map(convert).collect())
-}
-
-fn has_extension(path: &Path, extensions: &[&str]) -> bool {
-    path.extension().is_some_and(|found| {
-        extensions.iter().any(|extension| found.eq_ignore_ascii_case(extension))
-    })
 }

@@ -1,9 +1,11 @@
 //! Detects the structure of a JSON document from its start.
 
 use std::fmt;
+use std::path::Path;
 
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
 
+use crate::input::has_extension;
 use crate::options::{Format, LoadOptions};
 
 /// The field of a DynamoDB scan that holds the rows.
@@ -32,12 +34,12 @@ pub(crate) enum Shape {
     Nested,
     /// Each field of each object is a row.
     Map,
-    /// A map, provided that the document is a single object that does not look like a row.
+    /// A map, provided that the document is a single object, outside any array, that does not look like a row.
     DetectedMap,
 }
 
 /// The possible shapes of a document that starts with `head`, in order of preference.
-pub(crate) fn shapes(head: &[u8], options: &LoadOptions) -> Vec<Shape> {
+pub(crate) fn shapes(head: &[u8], options: &LoadOptions, path: &Path) -> Vec<Shape> {
     if options.format == Some(Format::Map) {
         return vec![Shape::Map];
     }
@@ -52,7 +54,10 @@ pub(crate) fn shapes(head: &[u8], options: &LoadOptions) -> Vec<Shape> {
         return vec![Shape::Scan];
     }
     let selects_fields = options.key_field.is_some() || options.value_field.is_some();
-    if matches!(options.format, None | Some(Format::Json)) && !selects_fields {
+    if matches!(options.format, None | Some(Format::Json))
+        && !selects_fields
+        && !has_extension(path, &["jsonl", "ndjson"])
+    {
         shapes.push(Shape::DetectedMap);
     }
     let first_element =

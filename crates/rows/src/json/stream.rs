@@ -66,6 +66,7 @@ pub(super) fn read(source: impl BufRead, shape: Shape, rows: Rows<'_, '_>) -> Re
         let parser = &mut serde_json::Deserializer::from_reader(&mut source);
         walk.rows.in_array = first == b'[';
         let result = match (first, shape) {
+            (b'[', Shape::DetectedMap) => return Err(Stop::Mismatch),
             (b'[', Shape::Stream) => Array(&mut walk).deserialize(parser),
             (b'{', Shape::Stream) => {
                 Box::<RawValue>::deserialize(parser).and_then(|row| walk.element(&row))
@@ -210,7 +211,7 @@ impl Walk<'_, '_> {
         }
         let mut wrapper = None;
         while let Some(name) = fields.next_key::<String>()? {
-            if is_detected && is_row_field(&name) {
+            if is_detected && (is_row_field(&name) || name.trim().eq_ignore_ascii_case("id")) {
                 return Err(self.abort(Stop::Mismatch));
             }
             let value: Box<RawValue> = fields.next_value()?;

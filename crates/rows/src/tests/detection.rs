@@ -76,3 +76,14 @@ fn a_whole_row_is_stored_as_an_object() {
     fails("id,n,n\n1,2,3\n", &whole, "two columns named `n`");
     rejects("id,\n1,2\n", &whole, "column 2 has no name");
 }
+
+#[test]
+fn one_row_is_read_like_several() {
+    for text in [r#"[{"id":7,"name":"Ada"}]"#, r#"[{"name":"Ada"}]"#, r#"{"id":7,"name":"Ada"}"#] {
+        rejects(text, &[], "no field `key`");
+        rejects(text, &[], "--format map");
+    }
+    let named = Input::from_bytes(Path::new("users.jsonl"), r#"{"name":"Ada"}"#.into());
+    assert!(prepare(named, &[]).unwrap_err().contains("no field `key`"));
+    fails("sku,price\n1,5\n", &["--columns", "key,value"], "--header yes");
+}

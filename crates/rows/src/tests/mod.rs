@@ -244,7 +244,7 @@ const JSON: &[Case] = &[
 ];
 
 const OTHER_STORES: &[Case] = &[
-    ("[{\n\"a\":\"1\",\n\"b\":{\"f\":\"v\"}}]", &[], "a=1;b={\"f\":\"v\"}", "one object"),
+    ("[{\n\"a\":\"1\",\n\"b\":{\"f\":\"v\"}}]", &["--format", "map"], "a=1;b={\"f\":\"v\"}", ""),
     (
         "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\n1\r\n2\r\n",
         &[],
