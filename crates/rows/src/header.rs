@@ -2,13 +2,19 @@
 //!
 //! Invariants
 //! - Only a record with a single non-empty field is taken for a title.
+//! - A header has the limits of any row.
 //! - A first row that may be a header is never loaded without a message.
+
+use std::io::{self, BufRead};
 
 use crate::error::Stop;
 use crate::export::REST;
 use crate::options::{Format, Header, LoadOptions, position};
 use crate::records::{Dialect, Quoting, Record, Records};
 use crate::table::{Spacing, Start, TableLayout};
+
+/// Bytes from which the layout is detected: enough for titles, a header and some rows.
+pub(crate) const HEAD_BYTES: usize = 64 * 1_024;
 
 /// Records that are searched for the header: a table has few titles.
 const HEADER_WITHIN: usize = 12;
@@ -20,13 +26,29 @@ const SHOWN_CHARS: usize = 60;
 const KEY_NAMES: [&str; 5] = ["key", "id", "_id", "pk", "uuid"];
 const VALUE_NAMES: [&str; 3] = ["value", "name", "data"];
 
+/// The start of a text.
+#[derive(Clone, Copy)]
+pub(crate) struct Head<'a> {
+    /// The first [`HEAD_BYTES`].
+    pub(crate) bytes: &'a [u8],
+    /// Opens the whole text, in which a record may continue.
+    pub(crate) open: &'a dyn Fn() -> io::Result<Box<dyn BufRead + 'a>>,
+    pub(crate) row_bytes_max: usize,
+}
+
 /// The layout of CSV or TSV. The delimiter is the one that yields the wanted columns.
-pub(crate) fn of_csv(head: &[u8], options: &LoadOptions) -> Result<TableLayout, Stop> {
+pub(crate) fn of_csv(head: Head<'_>, options: &LoadOptions) -> Result<TableLayout, Stop> {
     let delimiters = if options.format == Some(Format::Tsv) { b"\t,;|" } else { b",;\t|" };
-    let mut widest = Record::default();
+    let (mut widest, mut unreadable) = (Record::default(), None);
     for &delimiter in delimiters {
         let dialect = Dialect { delimiter, quoting: Quoting::Doubled };
-        let records = records(head, dialect);
+        let records = match records(head, dialect) {
+            Ok(records) => records,
+            Err(stop) => {
+                unreadable.get_or_insert(stop);
+                continue;
+            }
+        };
         let found = if options.columns.is_some() || options.header == Some(Header::Absent) {
             by_position(&records, dialect, options)?
         } else {
@@ -40,16 +62,16 @@ pub(crate) fn of_csv(head: &[u8], options: &LoadOptions) -> Result<TableLayout, 
             widest = first;
         }
     }
-    Err(no_header(&widest, options))
+    Err(unreadable.unwrap_or_else(|| no_header(&widest, options)))
 }
 
 /// The layout of `COPY` output, which has no titles and an optional header.
 pub(crate) fn of_copy(
-    head: &[u8],
+    head: Head<'_>,
     options: &LoadOptions,
     dialect: Dialect,
 ) -> Result<TableLayout, Stop> {
-    let records = records(head, dialect);
+    let records = records(head, dialect)?;
     // The export of an empty table can still contain messages.
     if records.is_empty()
         && dialect.is_cassandra()
@@ -68,17 +90,22 @@ pub(crate) fn of_copy(
         .ok_or_else(|| no_header(&records.into_iter().next().unwrap_or_default(), options))
 }
 
-/// The first records of `head`. The last one may be cut off.
-fn records(head: &[u8], dialect: Dialect) -> Vec<Record> {
-    let mut records = Records::new(head, dialect, head.len());
-    let mut found = Vec::new();
-    let mut record = Record::default();
-    while found.len() < HEADER_WITHIN && records.next(&mut record).unwrap_or(false) {
+/// The first records that start within `head`. Only a damaged first one is an error: the reader reports the others.
+fn records(head: Head<'_>, dialect: Dialect) -> Result<Vec<Record>, Stop> {
+    let mut records = Records::new((head.open)()?, dialect, head.row_bytes_max);
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    while found.len() < HEADER_WITHIN && bytes < HEAD_BYTES {
+        let mut record = Record::default();
+        match records.next(&mut record) {
+            Ok(true) => bytes += record.raw.len(),
+            Err(stop) if found.is_empty() => return Err(stop),
+            Ok(false) | Err(_) => break,
+        }
         if !record.is_message {
-            found.push(record.clone());
+            found.push(record);
         }
     }
-    found
+    Ok(found)
 }
 
 fn layout(

@@ -7,6 +7,7 @@ use std::path::Path;
 use encoding_rs::Encoding;
 
 use crate::error::Stop;
+use crate::header::{HEAD_BYTES, Head};
 use crate::input::has_extension;
 use crate::json::{self, Shape};
 use crate::ledger::Survey;
@@ -40,16 +41,17 @@ impl Layout {
 
 /// True if an input that starts with the undecoded bytes `head` must not be converted to UTF-8.
 pub(crate) fn is_binary(head: &[u8], options: &LoadOptions, path: &Path) -> bool {
-    format_of(head, options, path) == Format::Redis && Encoding::for_bom(head).is_none()
+    let start = Head { bytes: head, open: &|| Ok(Box::new(head)), row_bytes_max: HEAD_BYTES };
+    format_of(start, options, path) == Format::Redis && Encoding::for_bom(head).is_none()
 }
 
 /// The possible layouts of a text that starts with `head`, in order of preference.
 pub(crate) fn candidates(
-    head: &[u8],
+    head: Head<'_>,
     options: &LoadOptions,
     path: &Path,
 ) -> Result<Vec<Layout>, Stop> {
-    if head.trim_ascii().is_empty() && !head.contains(&b'\t') {
+    if head.bytes.trim_ascii().is_empty() && !head.bytes.contains(&b'\t') {
         // The export of an empty keyspace. This reader rejects any other text that may follow.
         return Ok(vec![Layout::Json(Shape::Lines)]);
     }
@@ -76,28 +78,28 @@ pub(crate) fn candidates(
         | Format::DynamoDb
         | Format::MongoDb
         | Format::Consul => {
-            json::shapes(head, options, path).into_iter().map(Layout::Json).collect()
+            json::shapes(head.bytes, options, path).into_iter().map(Layout::Json).collect()
         }
     })
 }
 
-fn format_of(head: &[u8], options: &LoadOptions, path: &Path) -> Format {
+fn format_of(head: Head<'_>, options: &LoadOptions, path: &Path) -> Format {
     if let Some(format) = options.format {
         return format;
     }
     let is_named = |extensions: &[&str]| has_extension(path, extensions);
-    let has_bracket = matches!(head.trim_ascii_start().first(), Some(b'{' | b'['));
+    let has_bracket = matches!(head.bytes.trim_ascii_start().first(), Some(b'{' | b'['));
     if options.columns.is_some() {
         Format::Csv
-    } else if redis::has_signature(head) {
+    } else if redis::has_signature(head.bytes) {
         Format::Redis
-    } else if has_bracket && json::starts_validly(head) && !is_named(&["csv", "tsv"]) {
+    } else if has_bracket && json::starts_validly(head.bytes) && !is_named(&["csv", "tsv"]) {
         Format::Json
     } else if header::of_csv(head, options).is_ok() {
         Format::Csv
     } else if has_bracket || is_named(&["json", "jsonl", "ndjson"]) {
         Format::Json
-    } else if redis::is_inline(head) && !is_named(&["csv", "tsv"]) {
+    } else if redis::is_inline(head.bytes) && !is_named(&["csv", "tsv"]) {
         Format::Redis
     } else {
         Format::Csv

@@ -202,6 +202,21 @@ impl<'a> Ledger<'a> {
         if flow.is_break() { Err(Stop::Cancelled) } else { Ok(()) }
     }
 
+    /// Refuses column names that fit in no value, before `--whole-row` copies them for every row.
+    pub(crate) fn check_columns(&self, names: &[String]) -> Result<(), Stop> {
+        let (bytes, limit) =
+            (names.iter().map(String::len).sum::<usize>(), self.limits.record_bytes);
+        if self.options.value_name().is_some() || bytes <= limit {
+            return Ok(());
+        }
+        Err(Stop::refused(
+            format!("has {bytes} bytes of column names, which --whole-row stores in every value"),
+            format!(
+                "the keyspace allows {limit}; raise its --record-bytes-max, or use --value-field"
+            ),
+        ))
+    }
+
     pub(crate) fn skip(&mut self, reason: Skip) {
         self.survey.counts.skip(reason, 1);
     }

@@ -16,6 +16,7 @@ use std::time::SystemTime;
 use atoll_protocol::types::Kind;
 
 use crate::error::{Error, Stop, refused, refused_for};
+use crate::header::{HEAD_BYTES, Head};
 use crate::input::Input;
 use crate::json::Shape;
 use crate::layout::{self, Layout};
@@ -25,9 +26,6 @@ use crate::row::Row;
 use crate::target::Target;
 use crate::text::Text;
 use crate::{json, redis, rejects, table};
-
-/// Bytes from which the layout is detected: enough for titles, a header and some rows.
-const HEAD_BYTES: u64 = 64 * 1_024;
 
 const MAP_FIX: &str = "if the objects map keys to values, pass --format map";
 
@@ -92,7 +90,7 @@ impl Source {
         if let Some(rejects) = &options.rejects {
             rejects::check_path(rejects, &input)?;
         }
-        let raw = input.head(HEAD_BYTES)?;
+        let raw = input.head(HEAD_BYTES as u64)?;
         let is_binary = layout::is_binary(&raw, &options, &path);
         let text = Text::new(input, options.charset.or(is_binary.then_some(Charset::Bytes)))?;
         let reader = Reader { text, options, limits, target, now };
@@ -210,8 +208,13 @@ impl Reader {
     /// Takes the first candidate that the input does not contradict. If that has errors and its fallback has none, takes the fallback.
     fn choose_layout(&self) -> Result<(Layout, Survey), Stop> {
         let mut head = Vec::new();
-        self.text.open()?.take(HEAD_BYTES).read_to_end(&mut head)?;
-        for layout in layout::candidates(&head, &self.options, self.text.input().path())? {
+        self.text.open()?.take(HEAD_BYTES as u64).read_to_end(&mut head)?;
+        let start = Head {
+            bytes: &head,
+            open: &|| Ok(Box::new(self.text.open()?)),
+            row_bytes_max: self.limits.text_bytes,
+        };
+        for layout in layout::candidates(start, &self.options, self.text.input().path())? {
             let (mut survey, result) = self.pass(&layout, &mut |_| Continue(()));
             let nested: Option<String> = overlooked_rows(&head, &layout, &survey);
             survey.suggestion = nested.as_ref().map(|path| {

@@ -104,6 +104,7 @@ impl TableLayout {
 
     /// Reports what is known before the first row.
     fn announce(&self, ledger: &mut Ledger<'_>) -> Result<(), Stop> {
+        ledger.check_columns(&self.names)?;
         let mut seen = BTreeSet::new();
         for (index, name) in self.names.iter().enumerate() {
             if !self.selection.includes(index) && Some(index) != self.rest {

@@ -14,14 +14,11 @@ use super::members::{Members, parse};
 use crate::error::Stop;
 use crate::export::{REST, Rest};
 use crate::ledger::{Ledger, Skip};
-use crate::options::{Format, LoadOptions, Selection};
+use crate::options::{FIELDS_MAX, Format, LoadOptions, Selection};
 use crate::row::Row;
 
 /// Field names that an error lists: one line.
 pub(super) const LISTED_MAX: usize = 8;
-
-/// Longest array of column names, as for CSV. `--whole-row` repeats the names in every value.
-const HEADER_BYTES_MAX: usize = 64 * 1_024;
 
 const UNDECODED_CONSUL: &str =
     "warning: values are stored as written; for a Consul export, pass --format consul";
@@ -49,7 +46,7 @@ impl<'a, 'b> Rows<'a, 'b> {
     /// Reports an object or array, which may be malformed.
     pub(super) fn element(&mut self, line: u64, text: &[u8]) -> Result<(), Stop> {
         let is_array = text.trim_ascii_start().starts_with(b"[");
-        if is_array && text.len() <= HEADER_BYTES_MAX && self.take_header(text) {
+        if is_array && self.take_header(text)? {
             return Ok(());
         }
         let inside = text.trim_ascii_start().strip_prefix(b"[").map(<[u8]>::trim_ascii_start);
@@ -171,10 +168,11 @@ impl<'a, 'b> Rows<'a, 'b> {
     }
 
     /// True if the array `text` is the header or a repetition of it, possibly in another order.
-    fn take_header(&mut self, text: &[u8]) -> bool {
-        let Ok(names) = serde_json::from_slice::<Vec<String>>(text) else { return false };
+    fn take_header(&mut self, text: &[u8]) -> Result<bool, Stop> {
+        let names = serde_json::from_slice::<Vec<String>>(text).ok();
+        let Some(names) = names.filter(|names| names.len() <= FIELDS_MAX) else { return Ok(false) };
         let Ok(selection) = self.ledger.options.select(names.iter().map(String::as_str)) else {
-            return false;
+            return Ok(false);
         };
         if let Some((known, _)) = &self.header {
             let sorted = |names: &[String]| {
@@ -183,15 +181,16 @@ impl<'a, 'b> Rows<'a, 'b> {
                 names
             };
             if known.len() != names.len() || sorted(known) != sorted(&names) {
-                return false;
+                return Ok(false);
             }
             self.ledger.skip(Skip::RepeatedHeader);
         }
         for (_, name) in names.iter().enumerate().filter(|(index, _)| !selection.includes(*index)) {
             self.ledger.ignore(name);
         }
+        self.ledger.check_columns(&names)?;
         self.header = Some((names, selection));
-        true
+        Ok(true)
     }
 
     fn array(&mut self, line: u64, text: &[u8]) -> Result<Row, String> {

@@ -65,6 +65,29 @@ fn rows_have_limits() {
 }
 
 #[test]
+fn a_header_has_the_limits_of_a_row() {
+    let mut names: Vec<String> =
+        (0..2_500).map(|n| format!("answer to survey question {n}")).collect();
+    names.push("key".to_owned());
+    let cells: Vec<String> = (0..names.len()).map(|n| n.to_string()).collect();
+    let table = |delimiter| format!("{}\n{}\n", names.join(delimiter), cells.join(delimiter));
+    let words = ["--value-field", "answer to survey question 2499"];
+    for (text, format) in [
+        (table(","), "csv"),
+        (table(";").replace("answer to survey question 7;", "\"two\nlines\";"), "csv"),
+        (table("\t"), "postgres"),
+        (serde_json::json!([names, cells]).to_string(), "json"),
+    ] {
+        check(&text, &[&words[..], &["--format", format]].concat(), "2500=2499", "not loaded");
+        fails(&text, &["--whole-row", "--format", format], "bytes of column names");
+    }
+    check(table(","), &words, "2500=2499", "not loaded");
+    let long = "x".repeat(LIMITS.text_bytes);
+    fails(format!("key,value,{long}\na,1,2\n"), &[], "line 1: the row exceeds the limit");
+    fails(format!("key,value{}\na,1\n", ",".repeat(70_000)), &[], "65536 fields");
+}
+
+#[test]
 fn a_map_may_exceed_the_limits_of_a_row() {
     let fields: Vec<String> = (0..70_000).map(|n| format!("\"{n}\":1")).collect();
     assert_eq!(source(format!("{{{}}}", fields.join(",")), &[]).unwrap().counts().valid, 70_000);
