@@ -34,7 +34,11 @@ async fn a_load_counts_all_rows_and_an_expired_one_changes_nothing() {
     cli.ok(&["keyspace", "create", "orders", "--group-by", ":"]).await;
     let file = cluster.write("orders.csv", "id,order,value\nada,1,a\nbob,1,b\nada,2,c\n");
     let words = ["load", file.to_str().unwrap(), "-k", "orders", "--key-field", "id"];
-    cli.ok(&words).await.expect_words(&["1 row replaced", "`ada` at line 4, leaving 2 keys"]);
+    cli.run(&words).await.expect_code(2).expect_words(&["more than key and value: order"]);
+    let chosen = [&words[..], &["--value-field", "value"]].concat();
+    cli.run(&chosen).await.expect_code(2).expect_words(&["`ada` at line 4", "--lossy"]);
+    cli.run(&["get", "bob", "-k", "orders"]).await.expect_code(3);
+    cli.ok(&[&words[..], &["--lossy"]].concat()).await.expect_words(&["1 row(s) that replace"]);
     cli.run(&[&words[..], &["--key-separator", "/"]].concat()).await.expect_code(2);
     cli.ok(&[&words[..], &["--key-field", "order"]].concat()).await;
     assert_eq!(cli.ok(&["get", "ada:1", "-k", "orders", "-o", "raw"]).await.text(), "a");

@@ -173,7 +173,8 @@ async fn the_last_row_of_a_key_stands_however_often_a_file_is_loaded() {
         let words = ["--keyspace", keyspace];
         cli.ok(&[&["put", "often", "before"], &words[..]].concat()).await;
         for _ in 0..2 {
-            let loaded = cli.ok(&[&["load", file.to_str().unwrap()], &words[..]].concat()).await;
+            let loaded =
+                cli.ok(&[&["load", "--lossy", file.to_str().unwrap()], &words[..]].concat()).await;
             loaded.expect_words(&["loaded 600 rows"]);
         }
         for (key, value) in [("often", "299"), ("key-0", "294"), ("key-5", "299")] {

@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::error::Stop;
-use crate::options::{Limits, LoadOptions};
+use crate::options::{Limits, LoadOptions, Losses};
 use crate::row::{Arena, Row};
 use crate::target::Target;
 
@@ -63,7 +63,9 @@ pub(crate) struct Survey {
     pub(crate) suggestion: Option<String>,
     /// Correctly quoted fields in delimited text.
     pub(crate) quoted: u64,
-    /// Valid rows with more than one value.
+    /// Rows that are rejected only because a part of them would be dropped.
+    pub(crate) refused_losses: u64,
+    /// Rows that are loaded without their siblings.
     pub(crate) with_siblings: u64,
     /// Hashes that are loaded without the TTLs of their fields.
     pub(crate) with_field_ttls: u64,
@@ -185,10 +187,10 @@ impl<'a> Ledger<'a> {
             self.survey.has_collections |=
                 row.values().any(|value| value.value_type.is_collection());
         }
-        let flow = match row.and_then(|row| check(row, &self.limits, self.target)) {
+        let row = row.and_then(|row| check(row, &self.limits, self.target));
+        let flow = match row.and_then(|row| self.drop_siblings(&row).map(|()| row)) {
             Ok(row) => {
                 self.survey.counts.valid += 1;
-                self.survey.with_siblings += u64::from(!row.siblings().is_empty());
                 (self.sink)(Ok(row))
             }
             Err(problem) => {
@@ -225,20 +227,47 @@ impl<'a> Ledger<'a> {
         self.survey.notes.insert(note);
     }
 
-    /// Notes that the hash `key` is loaded without the TTLs of its fields.
-    pub(crate) fn drop_field_ttls(&mut self, key: String) {
+    /// Notes that the hash `key` is loaded without the TTLs of its fields. The error rejects its row instead.
+    pub(crate) fn drop_field_ttls(&mut self, key: String) -> Result<(), String> {
+        self.accept_loss(|| {
+            format!("key {key} is a hash with field TTLs; --lossy loads it without them")
+        })?;
         self.survey.with_field_ttls += 1;
         if self.survey.field_ttl_keys.len() < IGNORED_MAX {
             self.survey.field_ttl_keys.push(key);
         }
+        Ok(())
     }
 
     /// Notes that the field called `name` is not loaded.
     pub(crate) fn ignore(&mut self, name: &str) {
+        let name = if name.trim().is_empty() { "a field without a name" } else { name };
         let ignored = &mut self.survey.ignored;
-        if ignored.len() < IGNORED_MAX && !ignored.contains(name) && !name.trim().is_empty() {
+        if ignored.len() < IGNORED_MAX && !ignored.contains(name) {
             ignored.insert(name.to_owned());
         }
+    }
+
+    /// Notes the siblings of `row` that the keyspace cannot keep. The error rejects the row instead.
+    fn drop_siblings(&mut self, row: &Row) -> Result<(), String> {
+        if !row.siblings().is_empty() && self.target.drops_siblings() {
+            let count = row.siblings().len() + 1;
+            self.accept_loss(|| {
+                format!(
+                    "the key has {count} siblings, and this keyspace would keep only one; resolve them in the source, or pass --lossy"
+                )
+            })?;
+            self.survey.with_siblings += 1;
+        }
+        Ok(())
+    }
+
+    fn accept_loss(&mut self, problem: impl FnOnce() -> String) -> Result<(), String> {
+        if self.options.losses == Losses::Accepted {
+            return Ok(());
+        }
+        self.survey.refused_losses += 1;
+        Err(problem())
     }
 
     /// Decodes one field of a key.

@@ -7,6 +7,7 @@
 //!
 //! Invariants
 //! - Every row is valid, rejected or skipped. A reader that cannot find the next row refuses the whole input.
+//! - No data is dropped unless an option accepts that.
 //! - An explicit option overrides detection. Only a byte order mark overrides an option.
 //! - What an [`Exporter`] writes, a [`Source`] reads back unchanged.
 //!
@@ -15,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 mod source;
+mod repeats;
 mod rejects;
 mod layout;
 mod header;
@@ -40,7 +42,7 @@ pub use export::{AtomicFile, ExportFormat, Exporter, readable};
 pub use input::{Input, Lasting, has_extension};
 pub use ledger::{Counts, Skip};
 pub use options::{
-    Charset, Extra, FieldEncoding, Format, Header, Limits, LoadOptions, Options, ValueField,
+    Charset, Extra, FieldEncoding, Format, Header, Limits, LoadOptions, Losses, Options, ValueField,
 };
 pub use row::{ExpiringValue, More, Row};
 pub use source::Source;

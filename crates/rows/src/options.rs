@@ -42,7 +42,7 @@ pub struct Options {
     pub rejects: Option<PathBuf>,
 }
 
-/// [`Options`] with compound keys and nested rows.
+/// [`Options`] with compound keys, nested rows and accepted losses.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LoadOptions {
@@ -54,6 +54,8 @@ pub struct LoadOptions {
     pub key_separator: u8,
     /// The path of the JSON array that holds the rows, with dots between field names.
     pub rows_at: Option<String>,
+    /// Whether data of the input may be dropped.
+    pub losses: Losses,
 }
 
 /// The sizes that a row may have.
@@ -139,11 +141,20 @@ pub enum Header {
 /// What happens to columns and fields that are not loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Extra {
-    /// They are reported once.
+    /// They are reported once if an option has chosen the value. Otherwise they are a [loss](Losses).
     #[default]
     Ignored,
     /// They fail the load.
     Refused,
+}
+
+/// What happens if a load would drop siblings, a row that a different one replaces, fields that no option chose, or TTLs of hash fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Losses {
+    /// The row is rejected, or the input is refused.
+    Refused,
+    /// They are reported.
+    Accepted,
 }
 
 /// The positions of the fields that are loaded.
@@ -158,7 +169,13 @@ pub(crate) struct Selection {
 
 impl From<Options> for LoadOptions {
     fn from(base: Options) -> Self {
-        Self { base, more_key_fields: Vec::new(), key_separator: b'/', rows_at: None }
+        Self {
+            base,
+            more_key_fields: Vec::new(),
+            key_separator: b'/',
+            rows_at: None,
+            losses: Losses::Refused,
+        }
     }
 }
 
@@ -173,7 +190,7 @@ impl Deref for LoadOptions {
 impl LoadOptions {
     /// The options that determine the valid rows. Unused additions are omitted, so that checkpoints of earlier releases stay valid.
     pub(crate) fn describe(&self, charset: Option<Charset>) -> String {
-        let Self { base, more_key_fields, key_separator, rows_at } = self;
+        let Self { base, more_key_fields, key_separator, rows_at, losses: _ } = self;
         let base = Options { charset, rejects: None, extra: Extra::Ignored, ..base.clone() };
         if more_key_fields.is_empty() && rows_at.is_none() {
             return format!("{base:?}");

@@ -1,6 +1,6 @@
 //! An input with its encoding and layout, validated from start to end.
 //!
-//! 1. [`Source::prepare`] chooses the layout and validates every row.
+//! 1. [`Source::prepare`] chooses the layout, validates every row, and looks for repeated keys.
 //! 2. [`Source::read`] reads the input again and delivers the valid rows.
 //!
 //! Invariants
@@ -21,11 +21,15 @@ use crate::input::Input;
 use crate::json::Shape;
 use crate::layout::{self, Layout};
 use crate::ledger::{Counts, Ledger, Sink, Survey};
-use crate::options::{Charset, Extra, Limits, LoadOptions, Options};
+use crate::options::{Charset, Extra, Limits, LoadOptions, Losses, Options};
+use crate::repeats::{self, Repeats, Replaced};
 use crate::row::Row;
 use crate::target::Target;
 use crate::text::Text;
 use crate::{json, redis, rejects, table};
+
+/// Characters of a key that a message shows.
+const SHOWN_CHARS: usize = 60;
 
 const MAP_FIX: &str = "if the objects map keys to values, pass --format map";
 
@@ -35,6 +39,8 @@ pub struct Source {
     reader: Reader,
     layout: Layout,
     survey: Survey,
+    /// Describes the rows that replace a different row of their key, if there are any.
+    replaced: Option<String>,
 }
 
 /// What all passes share.
@@ -51,7 +57,7 @@ impl Source {
     /// Validates the whole input, and writes the rejects file if there is one. Relative expiry times count from `now`.
     ///
     /// # Errors
-    /// The input is unreadable, damaged or ambiguous, or it has invalid rows and there is no rejects file.
+    /// The input is unreadable, damaged or ambiguous, a part of it would be dropped, or it has invalid rows and there is no rejects file.
     pub fn prepare(
         input: Input,
         options: Options,
@@ -94,16 +100,13 @@ impl Source {
         let is_binary = layout::is_binary(&raw, &options, &path);
         let text = Text::new(input, options.charset.or(is_binary.then_some(Charset::Bytes)))?;
         let reader = Reader { text, options, limits, target, now };
-        let (layout, survey) = reader.choose_layout().map_err(|stop| stop.about(&path))?;
-        let source = Self { reader, layout, survey };
-        if let (Extra::Refused, Some(names)) = (source.reader.options.extra, source.ignored()) {
-            let what = format!("has more than key and value: {names}");
-            return Err(refused(
-                &path,
-                &what,
-                "omit --strict to ignore them, or store them with --whole-row",
-            ));
-        }
+        let mut repeats = Repeats::new(repeats::RUN_ENTRIES, now);
+        let (layout, survey) =
+            reader.choose_layout(&mut repeats).map_err(|stop| stop.about(&path))?;
+        let mut source = Self { reader, layout, survey, replaced: None };
+        source.check_ignored()?;
+        source.replaced = repeats.finish()?.map(|found| source.describe(found)).transpose()?;
+        source.check_replaced()?;
         match &source.reader.options.rejects {
             Some(rejects) => source.write_rejects(rejects)?,
             None => refuse_rejected(&path, &source.survey)?,
@@ -124,16 +127,6 @@ impl Source {
         &self.survey.counts
     }
 
-    /// The number of valid rows with more than one value.
-    pub fn rows_with_siblings(&self) -> u64 {
-        self.survey.with_siblings
-    }
-
-    /// Whether the rows have named fields, from which the key can be chosen.
-    pub fn has_fields(&self) -> bool {
-        !matches!(self.layout, Layout::Redis | Layout::Json(Shape::Map | Shape::DetectedMap))
-    }
-
     /// The underlying input.
     pub fn input(&self) -> &Input {
         self.reader.text.input()
@@ -146,9 +139,13 @@ impl Source {
         let Reader { text, options, limits, target, .. } = &self.reader;
         let target =
             if self.survey.has_collections { format!(" {target:?}") } else { String::new() };
+        let losses = match self.survey.refused_losses {
+            0 => String::new(),
+            rows => format!(" without {rows}"),
+        };
         [options.charset, None].map(|charset| {
             let options = options.describe(charset);
-            format!("{} {:?} {options} {limits:?}{target}", text.charset(), self.layout)
+            format!("{} {:?} {options} {limits:?}{target}{losses}", text.charset(), self.layout)
         })
     }
 
@@ -157,9 +154,15 @@ impl Source {
         let mut remarks: Vec<_> = self.survey.notes.iter().map(|note| (*note).to_owned()).collect();
         remarks.extend(self.survey.suggestion.clone());
         remarks.extend(self.ignored().map(|names| format!("not loaded: {names}")));
+        remarks.extend(self.replaced.as_ref().map(|rows| format!("warning: the input has {rows}")));
+        if let count @ 1.. = self.survey.with_siblings {
+            remarks.push(format!(
+                "warning: siblings in {count} row(s) are dropped: the keyspace keeps one value per key"
+            ));
+        }
         if let count @ 1.. = self.survey.with_field_ttls {
             remarks.push(format!(
-                "warning: the field TTLs of {count} hash(es) are not loaded, so those fields will not expire; --strict rejects such keys. First keys: {}",
+                "warning: the field TTLs of {count} hash(es) are not loaded, so those fields will not expire. First keys: {}",
                 self.survey.field_ttl_keys.join(", ")
             ));
         }
@@ -171,6 +174,49 @@ impl Source {
             remarks.push("warning: the input has no rows".to_owned());
         }
         remarks
+    }
+
+    /// Refuses fields that would be dropped without the user's choice.
+    fn check_ignored(&self) -> Result<(), Error> {
+        let (options, Some(names)) = (&self.reader.options, self.ignored()) else { return Ok(()) };
+        let fix = if options.extra == Extra::Refused {
+            "store them with --whole-row, or omit --strict and choose the value with --value-field"
+        } else if options.losses == Losses::Refused && options.value_field.is_none() {
+            "store them with --whole-row, or drop them with --value-field value or --lossy"
+        } else {
+            return Ok(());
+        };
+        Err(refused(self.input().path(), &format!("has more than key and value: {names}"), fix))
+    }
+
+    /// Refuses rows that would be overwritten by later ones.
+    fn check_replaced(&self) -> Result<(), Error> {
+        let (Losses::Refused, Some(rows)) = (self.reader.options.losses, &self.replaced) else {
+            return Ok(());
+        };
+        let mut fixes = Vec::new();
+        if !matches!(self.layout, Layout::Json(Shape::Map | Shape::DetectedMap)) {
+            fixes.push("if several fields identify a row, pass --key-field for each".to_owned());
+        }
+        fixes.push("to keep only the last row of each key, pass --lossy".to_owned());
+        Err(refused_for(self.input().path(), &format!("has {rows}"), fixes))
+    }
+
+    /// Reads up to the first replacing row again, to name its key.
+    fn describe(&self, Replaced { rows, first }: Replaced) -> Result<String, Error> {
+        let (mut index, mut example) = (0, String::new());
+        self.read(|row| {
+            index += 1;
+            if index <= first {
+                return Continue(());
+            }
+            let key = String::from_utf8_lossy(&row.key);
+            example = format!("`{key:.SHOWN_CHARS$}` at line {}", row.line);
+            Break(())
+        })?;
+        Ok(format!(
+            "{rows} row(s) that replace a different row with the same key, such as {example}"
+        ))
     }
 
     fn ignored(&self) -> Option<String> {
@@ -206,7 +252,7 @@ impl Source {
 
 impl Reader {
     /// Takes the first candidate that the input does not contradict. If that has errors and its fallback has none, takes the fallback.
-    fn choose_layout(&self) -> Result<(Layout, Survey), Stop> {
+    fn choose_layout(&self, repeats: &mut Repeats) -> Result<(Layout, Survey), Stop> {
         let mut head = Vec::new();
         self.text.open()?.take(HEAD_BYTES as u64).read_to_end(&mut head)?;
         let start = Head {
@@ -215,7 +261,7 @@ impl Reader {
             row_bytes_max: self.limits.text_bytes,
         };
         for layout in layout::candidates(start, &self.options, self.text.input().path())? {
-            let (mut survey, result) = self.pass(&layout, &mut |_| Continue(()));
+            let (mut survey, result) = self.validate(&layout, repeats, Continue(()));
             let nested: Option<String> = overlooked_rows(&head, &layout, &survey);
             survey.suggestion = nested.as_ref().map(|path| {
                 format!("if the rows are the elements of `{path}`, pass --rows-at {path:?}")
@@ -228,11 +274,12 @@ impl Reader {
                 Ok(()) if survey.counts.rejected == 0 => return Ok((layout, survey)),
                 _ => {}
             }
-            if let Some(fallback) = layout.fallback(&survey)
-                && let (survey, Ok(())) =
-                    self.pass(&fallback, &mut |row| row.map_or(Break(()), |_| Continue(())))
-            {
-                return Ok((fallback, survey));
+            if let Some(fallback) = layout.fallback(&survey) {
+                let mut others = repeats.fresh();
+                if let (survey, Ok(())) = self.validate(&fallback, &mut others, Break(())) {
+                    *repeats = others;
+                    return Ok((fallback, survey));
+                }
             }
             if nested.as_deref() == Some("features")
                 && memchr::memmem::find(&head, b"\"Feature").is_some()
@@ -245,6 +292,24 @@ impl Reader {
             return result.map(|()| (layout, survey));
         }
         Err(Stop::Mismatch)
+    }
+
+    /// A pass that collects the valid rows in `repeats`, and answers a rejected one with `on_reject`.
+    fn validate(
+        &self,
+        layout: &Layout,
+        repeats: &mut Repeats,
+        on_reject: ControlFlow<()>,
+    ) -> (Survey, Result<(), Stop>) {
+        *repeats = repeats.fresh();
+        self.pass(layout, &mut |row| {
+            let Ok(row) = row else { return on_reject };
+            // In a Redis log, a later command is meant to replace the value.
+            if *layout != Layout::Redis {
+                repeats.add(&row);
+            }
+            Continue(())
+        })
     }
 
     fn pass(&self, layout: &Layout, sink: &mut Sink<'_>) -> (Survey, Result<(), Stop>) {

@@ -107,7 +107,7 @@ impl TableLayout {
         ledger.check_columns(&self.names)?;
         let mut seen = BTreeSet::new();
         for (index, name) in self.names.iter().enumerate() {
-            if !self.selection.includes(index) && Some(index) != self.rest {
+            if !self.selection.includes(index) && Some(index) != self.rest && !name.is_empty() {
                 ledger.ignore(name);
             }
             if self.selection.value.is_none() && !name.is_empty() && !seen.insert(name) {
@@ -135,6 +135,13 @@ impl TableLayout {
             return Err(format!(
                 "{got} fields, expected {count}; quote a value that contains the delimiter"
             ));
+        }
+        // Spreadsheets write empty columns without a name, so only those with content count.
+        for (index, (name, field)) in self.names.iter().zip(record.fields()).enumerate() {
+            if name.is_empty() && !field.trim_ascii().is_empty() && !self.selection.includes(index)
+            {
+                ledger.ignore(name);
+            }
         }
         let required = |index, name| {
             let field = self.field(record, index, options)?;

@@ -54,6 +54,11 @@ impl Target {
         self.kind() == Kind::Merged
     }
 
+    /// Whether only one of a row's siblings would be stored.
+    pub(crate) fn drops_siblings(self) -> bool {
+        matches!(self.kind(), Kind::Serial | Kind::Lww)
+    }
+
     fn kind(self) -> Kind {
         let (Self::Keyspace(kind) | Self::RedisDatabase(kind)) = self;
         kind

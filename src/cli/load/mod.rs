@@ -6,9 +6,9 @@
 //! ```
 //!
 //! 1. Connect, and learn the keyspace's limits.
-//! 2. Read everything once. If a row cannot be stored, say which and why, and load nothing.
+//! 2. Read everything once. If a row cannot be stored or data would be dropped, say which and why, and load nothing.
 //! 3. Find out whether an earlier run of the same load got somewhere.
-//! 4. Read it again, and write every row that is not done. Count the rows that repeat a key (`repeats`).
+//! 4. Read it again, and write every row that is not done.
 //!
 //! Invariants
 //! - Nothing is written unless every row can be, or the others go to a file.
@@ -17,7 +17,6 @@
 mod order;
 mod progress;
 mod reading;
-mod repeats;
 mod write;
 
 use std::ops::ControlFlow;
@@ -26,8 +25,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use atoll_client::{
-    Client, Conflict, Error as ClientError, Invalid, KeyspaceDefinition, Level, ProfileFile,
-    find_profile,
+    Client, Error as ClientError, Invalid, KeyspaceDefinition, Level, ProfileFile, find_profile,
 };
 use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
@@ -105,13 +103,6 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     for remark in source.remarks() {
         console.talk(escape(&remark));
     }
-    if let (Conflict::Lww, rows @ 1..) = (definition.conflict, source.rows_with_siblings()) {
-        let rows = counted(rows, "row");
-        let kind = if definition.id.is_serial() { "a serial" } else { "an lww" };
-        console.talk(format!(
-            "warning: siblings in {rows} are dropped: {kind} keyspace keeps one value per key"
-        ));
-    }
     let content = block_in_place(|| source.input().open_raw().and_then(Fingerprint::of));
     let [manner, manner_detected] = source.settings().map(|settings| hash_manner(&settings, ttl));
     let identity = LoadIdentity {
@@ -128,17 +119,13 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     let bar = progress_bar(source.counts().valid)?;
     let (concurrency, window) = (usize::from(concurrency), Default::default());
     let loader = Loader { env, keyspace, ttl, level, concurrency, window, timeout };
-    let (batches, reader) = read_ahead(Arc::clone(&source), resumed.rows, now(env));
+    let batches = read_ahead(Arc::clone(&source), resumed.rows);
     let totals = loader.run(batches, resumed.rows, progress.as_ref(), &bar).await;
     bar.finish_and_clear();
     client.close().await;
     let totals = totals?;
     progress.map_or(Ok(()), ProgressFile::finish)?;
     report(&definition.name, &source, resumed, totals, bar.elapsed(), console);
-    if let Some(warning) = reader.join().ok().and_then(|repeats| repeats.warning()) {
-        let advice = "; if several fields identify a row, pass --key-field for each";
-        console.talk(warning + if source.has_fields() { advice } else { "" });
-    }
     Ok(())
 }
 

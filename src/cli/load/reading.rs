@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use atoll_protocol::token::Grouping;
-use atoll_rows::{Charset, Extra, FieldEncoding, Format, Header, LoadOptions, Options, ValueField};
+use atoll_rows::{
+    Charset, Extra, FieldEncoding, Format, Header, LoadOptions, Losses, Options, ValueField,
+};
 use clap::{Args, ValueEnum};
 
 use crate::cli::exit::Error;
@@ -11,6 +13,7 @@ use crate::cli::exit::Error;
 /// How the input is read.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Reading")]
+#[expect(clippy::struct_excessive_bools, reason = "one for each flag")]
 pub(super) struct ReadingArgs {
     /// Input format [default: detected from the content]
     #[arg(long, value_enum, ignore_case = true)]
@@ -35,9 +38,12 @@ pub(super) struct ReadingArgs {
     /// Redis database to load, if the input has several
     #[arg(long, value_name = "N")]
     redis_db: Option<u64>,
-    /// Reject files with columns or fields other than key and value, and Redis hashes with field TTLs
+    /// Refuse columns and fields other than key and value, even with --value-field
     #[arg(long)]
     strict: bool,
+    /// Accept dropping extra fields, all but the last row of a key, siblings that the keyspace cannot keep, and TTLs of hash fields
+    #[arg(long, conflicts_with = "strict")]
+    lossy: bool,
     /// Write rejected rows to this file, with line number and reason, and load the rest
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
@@ -121,6 +127,7 @@ impl ReadingArgs {
             null,
             redis_db,
             strict,
+            lossy,
             rejects,
         } = self;
         let FieldArgs {
@@ -157,6 +164,7 @@ impl ReadingArgs {
             extra: if strict { Extra::Refused } else { Extra::Ignored },
             rejects,
         });
+        options.losses = if lossy { Losses::Accepted } else { Losses::Refused };
         options.more_key_fields = key_fields.collect();
         if let (Some(separator), _) | (None, Grouping::Before(separator)) =
             (key_separator, grouping)

@@ -13,7 +13,6 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_client::window::{Window, feedback_of};
@@ -32,7 +31,6 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::order::{Order, Placed};
 use super::progress::{Prefix, ProgressFile};
-use super::repeats::{KEYS_MAX, Repeats};
 use crate::cli::exit::Error;
 use crate::cli::output::brief;
 use crate::cli::retry::{self, Backoff};
@@ -121,18 +119,12 @@ fn window_bytes(row: &Row) -> usize {
     row.size() + dispatch::Window::KEY_BYTES
 }
 
-/// Reads the rows from index `first` on, in a separate thread. The thread returns the repeated keys of the whole input.
-pub(super) fn read_ahead(
-    source: Arc<Source>,
-    first: u64,
-    now: SystemTime,
-) -> (Batches, JoinHandle<Repeats>) {
+/// Reads the rows from index `first` on, in a separate thread, which ends when the receiver is dropped.
+pub(super) fn read_ahead(source: Arc<Source>, first: u64) -> Batches {
     let (sender, receiver) = mpsc::channel(BATCHES);
-    let reader = std::thread::spawn(move || {
-        let mut repeats = Repeats::new(KEYS_MAX);
+    std::thread::spawn(move || {
         let (mut batch, mut bytes, mut count) = (Vec::new(), 0, 0);
         let result = source.read(|row| {
-            repeats.add(&row, now);
             count += 1;
             if count > first {
                 bytes += row.size();
@@ -148,9 +140,8 @@ pub(super) fn read_ahead(
         });
         // Sending fails only if the load has stopped with an error of its own.
         let _ = sender.blocking_send(result.map(|()| batch));
-        repeats
     });
-    (receiver, reader)
+    receiver
 }
 
 impl Loader<'_> {

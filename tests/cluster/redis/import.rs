@@ -156,7 +156,7 @@ async fn collections_of_a_snapshot_load_into_redis_databases() {
         ("near", "10 loaded, 4 rejected"),
         ("default", "1 loaded, 13 rejected"),
     ] {
-        atoll(&cli, &format!("load dump.rdb -k {keyspace} --rejects rejects.jsonl"))
+        atoll(&cli, &format!("load dump.rdb -k {keyspace} --lossy --rejects rejects.jsonl"))
             .await
             .expect_words(&[counts]);
     }

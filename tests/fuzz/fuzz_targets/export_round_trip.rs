@@ -6,7 +6,11 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use atoll_rows::{ExpiringValue, ExportFormat, Exporter, Input, Limits, Options, Source};
+use atoll_protocol::types::Kind;
+use atoll_rows::{
+    ExpiringValue, ExportFormat, Exporter, Input, Limits, LoadOptions, Losses, Options, Source,
+    Target,
+};
 use libfuzzer_sys::fuzz_target;
 
 /// Larger than any input.
@@ -20,6 +24,8 @@ const LIMITS: Limits = Limits {
     text_bytes: LARGE,
 };
 
+const TARGET: Target = Target::Keyspace(Kind::Siblings);
+
 fuzz_target!(|data: &[u8]| {
     let records: Vec<_> = data.split(|byte| *byte == 0xFF).filter_map(record).collect();
     for format in [ExportFormat::Jsonl, ExportFormat::Csv, ExportFormat::EscapedCsv] {
@@ -29,7 +35,10 @@ fuzz_target!(|data: &[u8]| {
             exporter.write(&mut file, key, values.clone()).unwrap();
         }
         let input = Input::from_bytes(Path::new("export"), file.into()).unwrap();
-        let source = Source::prepare(input, Options::default(), LIMITS, UNIX_EPOCH).unwrap();
+        // Records may repeat a key.
+        let mut options = LoadOptions::from(Options::default());
+        options.losses = Losses::Accepted;
+        let source = Source::prepare_with(input, options, LIMITS, TARGET, UNIX_EPOCH).unwrap();
         let mut loaded = Vec::new();
         let read = source.read(|row| {
             loaded.push((row.key.to_vec(), row.values().collect()));

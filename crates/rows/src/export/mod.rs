@@ -11,6 +11,7 @@ mod typed;
 pub use file::AtomicFile;
 use row::ExportedRow;
 pub(crate) use row::{REST, Rest};
+pub(crate) use typed::flags_of;
 pub use typed::readable;
 
 /// An output format.

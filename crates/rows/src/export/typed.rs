@@ -30,7 +30,7 @@ pub fn readable(value_type: ValueType, data: &Bytes) -> Bytes {
 }
 
 /// The member `flags`.
-pub(super) fn flags_of(value_type: ValueType) -> Option<u32> {
+pub(crate) fn flags_of(value_type: ValueType) -> Option<u32> {
     if let ValueType::String(flags @ 1..) = value_type { Some(flags) } else { None }
 }
 

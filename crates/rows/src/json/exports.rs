@@ -97,8 +97,10 @@ pub(super) fn untyped_item(members: &Members<'_>) -> Result<Vec<u8>, String> {
 }
 
 /// True if a member says something of the store it comes from, and nothing of the value.
-pub(super) fn is_own(origin: Origin, name: &str) -> bool {
+pub(super) fn is_own(origin: Origin, name: &str, value: &RawValue) -> bool {
     match origin {
+        // Applications store their own data in the flags.
+        Origin::Consul if name.eq_ignore_ascii_case("flags") => value.get() == "0",
         Origin::Consul => CONSUL.iter().any(|own| name.eq_ignore_ascii_case(own)),
         Origin::MongoDb => name == "_id",
         Origin::Any | Origin::DynamoDb => false,

@@ -101,7 +101,7 @@ impl<'a, 'b> Rows<'a, 'b> {
         for (index, name) in members.names().enumerate() {
             let is_used = selection.includes(index) || (name == REST && rest.is_some());
             if !is_used
-                && !exports::is_own(origin, name)
+                && !exports::is_own(origin, name, members.at(index))
                 && !members.is_lifted(own_members, name, members.at(index))
             {
                 self.ledger.ignore(name);

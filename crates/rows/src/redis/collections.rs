@@ -14,7 +14,6 @@ use super::commands::number;
 use super::decoder::{Decoder, Part, damaged};
 use super::operation::{Collection, FieldTtls};
 use super::packed::Packing;
-use crate::options::Extra;
 use crate::target::Target;
 
 /// How the elements of a collection are stored.
@@ -45,7 +44,6 @@ pub(super) struct Rules {
     pub(super) target: Target,
     pub(super) record_bytes: usize,
     /// Whether field TTLs may be dropped.
-    pub(super) extra: Extra,
     /// Unix milliseconds.
     pub(super) now: i64,
 }
@@ -136,11 +134,6 @@ impl Elements {
         let Some(&latest) = expiries.iter().flatten().max() else {
             return Ok(Collection { value_type, data: whole, field_ttls: FieldTtls::None });
         };
-        if rules.extra == Extra::Refused {
-            return Err(
-                "is a hash with field TTLs; omit --strict to load it without them".to_owned()
-            );
-        }
         let (data, field_ttls) = match encode_after(rules.now) {
             None => (whole, FieldTtls::AllExpired),
             Some(live) if latest > rules.now => (live, FieldTtls::Dropped),

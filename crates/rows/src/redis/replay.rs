@@ -104,7 +104,6 @@ impl Plan {
         let rules = matches!(ledger.target, Target::RedisDatabase(_)).then_some(Rules {
             target: ledger.target,
             record_bytes: ledger.limits.record_bytes,
-            extra: ledger.options.extra,
             now: database.now,
         });
         super::read(source, ledger.limits.text_bytes, rules.as_ref(), &mut |event| {
@@ -253,14 +252,16 @@ fn report(key: &[u8], entry: &Entry, ledger: &mut Ledger<'_>) -> Result<(), Stop
         Content::Collection(Collection { value_type, data, field_ttls }) => {
             let mut value =
                 ExpiringValue { value: data.clone(), value_type: *value_type, expires_at };
-            match field_ttls {
-                FieldTtls::None => {}
-                FieldTtls::Dropped => ledger.drop_field_ttls(shown()),
-                FieldTtls::AllExpired => value.expires_at = Some(UNIX_EPOCH),
+            if matches!(field_ttls, FieldTtls::AllExpired) {
+                value.expires_at = Some(UNIX_EPOCH);
             }
+            let accepted = match field_ttls {
+                FieldTtls::Dropped => ledger.drop_field_ttls(shown()),
+                FieldTtls::None | FieldTtls::AllExpired => Ok(()),
+            };
             // `--value-encoding` applies only to strings.
-            let row =
-                ledger.row(line, key, b"").map(|row| Row::new(line, row.key, value, Vec::new()));
+            let row = accepted.and_then(|()| ledger.row(line, key, b""));
+            let row = row.map(|row| Row::new(line, row.key, value, Vec::new()));
             ledger.record(line, row, || inline(&[key]))
         }
         Content::String(value) => {

@@ -105,7 +105,7 @@ fn a_reject_has_its_line_and_original_text() {
         ("SET a 1\n", "SET \"\" \"x\\n\"", "\n"),
     ] {
         let (source, entries) =
-            with_rejects([before, text, after].concat().replace('R', ROW), &[]).unwrap();
+            with_rejects([before, text, after].concat().replace('R', ROW), &["--lossy"]).unwrap();
         assert_eq!(listed(&source), ["a=1"]);
         assert_eq!((&entries[0]["line"], &entries[0]["text"]), (&2.into(), &text.into()));
     }

@@ -34,7 +34,7 @@ const COMMON: [&str; 11] = [
 const SERIAL: Load = Load {
     target: Target::RedisDatabase(Kind::Serial),
     limits: LIMITS,
-    extra: Extra::Ignored,
+    losses: Losses::Accepted,
     seconds: 0,
 };
 
@@ -42,7 +42,7 @@ const SERIAL: Load = Load {
 struct Load {
     target: Target,
     limits: Limits,
-    extra: Extra,
+    losses: Losses,
     /// The Unix time of the load.
     seconds: u64,
 }
@@ -61,10 +61,10 @@ impl Load {
 
     fn input(self, input: Input) -> Result<Loaded, Error> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let options =
-            Options { rejects: Some(file.path().into()), extra: self.extra, ..Options::default() };
+        let base = Options { rejects: Some(file.path().into()), ..Options::default() };
+        let options = LoadOptions { losses: self.losses, ..base.into() };
         let now = UNIX_EPOCH + Duration::from_secs(self.seconds);
-        let source = Source::prepare_for(input, options, self.limits, self.target, now)?;
+        let source = Source::prepare_with(input, options, self.limits, self.target, now)?;
         let mut rows: Vec<_> =
             rows(&source).into_iter().filter_map(|row| row.unexpired(now)).map(show).collect();
         let entries = serde_json::Deserializer::from_reader(std::io::BufReader::new(file))
@@ -171,7 +171,11 @@ fn field_ttls_are_reported_and_expired_fields_are_omitted() {
             assert!(loaded.remarks.contains(warning), "{}", loaded.remarks);
             assert_eq!(loaded.remarks.contains("field TTLs"), !warning.is_empty());
         }
-        assert_eq!(Load { extra: Extra::Refused, ..SERIAL }.bytes(snapshot).unwrap().rows, COMMON);
+        let default = Load { losses: Losses::Refused, ..SERIAL };
+        assert_eq!(default.bytes(snapshot).unwrap().rows, COMMON);
+        // Without a running TTL, nothing is dropped.
+        let later = Load { seconds: EXPIRY_SECONDS + 5, ..default }.bytes(snapshot).unwrap();
+        assert!(later.rows.iter().any(|row| row == "hash ttl=b,2"));
     }
     let expired = b"VALKEY080\x16\x01k\x01\x01f\x01v\x01\0\0\0\0\0\0\0\xFF\0\0\0\0\0\0\0\0";
     let loaded = Load { seconds: 1, ..SERIAL }.bytes(expired).unwrap();

@@ -26,14 +26,19 @@ fn a_possible_header_is_not_loaded_silently() {
 
 #[test]
 fn flags_alone_do_not_make_a_consul_export() {
-    check(r#"{"key":"a","value":"true","flags":["beta"]}"#, &[], "a=true", "not loaded: flags");
-    check(r#"[{"key":"a","flags":0,"value":"on"}]"#, &[], "a=on", "not loaded: flags");
+    check(
+        r#"{"key":"a","value":"true","flags":["beta"]}"#,
+        &["--lossy"],
+        "a=true",
+        "not loaded: flags",
+    );
+    check(r#"[{"key":"a","flags":0,"value":"on"}]"#, &["--lossy"], "a=on", "not loaded: flags");
     let row = r#"{"key":"a","flags":0,"value":"MQ=="}"#;
     fails(row, &[], "--format consul");
     fails(r#"[{"key":"a","value":"true","flags":0}]"#, &[], "--format consul");
     fails(format!(r#"[{row},{{"key":"b","flags":0,"value":"on"}}]"#), &[], "--format consul");
     check(row, &["--format", "consul"], "a=1", "Consul");
-    check(format!("[{row}]"), &["--format", "json"], "a=MQ==", "stored as written");
+    check(format!("[{row}]"), &["--format", "json", "--lossy"], "a=MQ==", "stored as written");
 }
 
 #[test]

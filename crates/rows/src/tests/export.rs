@@ -64,7 +64,7 @@ fn round_trip(records: &[Record], label: &str) {
 fn arbitrary_records_load_back_equal() {
     for seed in 0..1_000 {
         let prng = &mut Prng::stream(seed, "export");
-        let mut records = Vec::new();
+        let mut records: Vec<Record> = Vec::new();
         for _ in 0..prng.below(6) {
             let count = [1, 2, 5, LIMITS.siblings][prng.weighted(&[80, 12, 7, 1])];
             // 2^57 microseconds reach the year 6536.
@@ -72,7 +72,10 @@ fn arbitrary_records_load_back_equal() {
                 |_| value(arbitrary(prng, 0), prng.per_mille(200).then(|| prng.below(1 << 57)));
             let mut values: Vec<_> = (0..count).map(draw).collect();
             values.sort();
-            records.push((arbitrary(prng, 1), values));
+            let key = arbitrary(prng, 1);
+            // An export has each key once.
+            records.retain(|(other, _)| *other != key);
+            records.push((key, values));
         }
         round_trip(&records, &format!("seed {seed}"));
     }

@@ -47,8 +47,10 @@ fn a_checkpoint_depends_on_key_fields_separator_and_path() {
         compound(&["--rows-at", "x", "--key-field", "c"]),
         compound(&["--rows-at", "x", "--key-separator", ":"]),
     ];
-    let settings: BTreeSet<_> =
-        all.iter().map(|words| source(&text, words).unwrap().settings()).collect();
+    let settings: BTreeSet<_> = all
+        .iter()
+        .map(|words| source(&text, &[words, &["--lossy"][..]].concat()).unwrap().settings())
+        .collect();
     assert_eq!(settings.len(), all.len());
 }
 
@@ -92,13 +94,4 @@ fn the_hint_for_a_file_without_a_header_names_all_key_fields() {
     fails(content, &keys, "--columns user,order,value");
     fails(content, &["--key-field", "user id"], "--columns 'user id',value");
     check(content, &[&keys[..], &["--columns", "user,order,value"]].concat(), "1/2=x", "");
-}
-
-#[test]
-fn only_rows_with_fields_take_key_fields() {
-    for (content, expected) in
-        [("key,value\na,1\n", true), ("SET a 1\n", false), (r#"{"a":1}"#, false)]
-    {
-        assert_eq!(source(content, &[]).unwrap().has_fields(), expected, "{content}");
-    }
 }

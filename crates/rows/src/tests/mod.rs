@@ -16,6 +16,7 @@ mod detection;
 mod encodings;
 mod export;
 mod fields;
+mod losses;
 mod redis;
 mod stores;
 
@@ -68,6 +69,7 @@ fn options(words: &[&str]) -> LoadOptions {
             "--null" => options.base.null = Some(value().into()),
             "--redis-db" => options.base.redis_db = value().parse().ok(),
             "--strict" => options.base.extra = Extra::Refused,
+            "--lossy" => options.losses = Losses::Accepted,
             "--rejects" => options.base.rejects = Some(value().into()),
             _ => panic!("unknown option {option}"),
         }
@@ -76,7 +78,7 @@ fn options(words: &[&str]) -> LoadOptions {
 }
 
 fn prepare(input: Result<Input, Error>, words: &[&str]) -> Result<Source, String> {
-    let target = Target::Keyspace(atoll_protocol::types::Kind::Serial);
+    let target = Target::Keyspace(atoll_protocol::types::Kind::Siblings);
     let source = input
         .and_then(|input| Source::prepare_with(input, options(words), LIMITS, target, UNIX_EPOCH));
     source.map_err(|error| error.to_string())
@@ -160,11 +162,11 @@ fn separated_values_of_every_dialect() {
         ("key,value\ra,1\rb,2\r", &[], "a=1;b=2", ""),
         ("\u{feff}Value;KEY\n1;a\n", &[], "a=1", ""),
         ("key, value\na,1\n   \n,\n,,,\n", &[], "a=1", ""),
-        ("key, value, x\na, 1, y\nb,2,\n", &[], "a=1;b=2", "not loaded: x"),
+        ("key, value, x\na, 1, y\nb,2,\n", &["--lossy"], "a=1;b=2", "not loaded: x"),
         ("\"key\"|\"value\"\na|1,5\n", &[], "a=1,5", ""),
         ("sep=;\nkey;value\na;1\n", &[], "a=1", ""),
         ("Customers 2026,,\n,,\nkey,value,\na,1,\n", &[], "a=1", ""),
-        ("key,value,note,more\na,1,x,\n", &[], "a=1", "not loaded: more, note"),
+        ("key,value,note,more\na,1,x,\n", &["--lossy"], "a=1", "not loaded: more, note"),
         ("id,name\na,1\n", &["--key-field", "ID", "--value-field", "name"], "a=1", ""),
         ("a,1\nb,2\n", &["--columns", "key,value"], "a=1;b=2", ""),
         ("key,value\na,12\" pipe\n", &[], "a=12\" pipe", ""),
@@ -234,7 +236,7 @@ const JSON: &[Case] = &[
     ),
     ("{\"key\":\"a\",\"value\":1}\r{\"key\":\"b\",\"value\":2}\r", &[], "a=1;b=2", ""),
     ("[\"key\",\"value\"]\n[\"a\",1]\n", &[], "a=1", ""),
-    ("{\"key\":\"a\",\"value\":1,\"ttl\":5}", &[], "a=1", "not loaded: ttl"),
+    ("{\"key\":\"a\",\"value\":1,\"ttl\":5}", &["--lossy"], "a=1", "not loaded: ttl"),
     (
         "{\"a\": \"x\", \"b c\": {\"n\": [1, 2]}}",
         &[],

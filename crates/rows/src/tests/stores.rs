@@ -88,7 +88,7 @@ fn messages_of_cqlsh_are_not_rows() {
         let parts = format!("{messages}{header}1,a\r\n{messages}{header}WARNING: hot,b\r\n");
         check(parts, &words, "1=a;WARNING: hot=b", "messages of cqlsh");
     }
-    let columns = ["--format", "cassandra", "--columns", "key,other,value"];
+    let columns = ["--format", "cassandra", "--columns", "key,other,value", "--lossy"];
     check(format!("{messages}1,2,3\r\n"), &columns, "1=3", "messages of cqlsh");
     fails("WARNING: cqlsh was built against 5, but\r1,a\r2,b\r", &words, "has no header");
     check(messages, &words, "", "messages of cqlsh");
