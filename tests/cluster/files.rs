@@ -56,7 +56,13 @@ async fn an_export_to_a_file_is_complete_or_leaves_it_unchanged() {
     cli.run(&["export", "--file", file, "--keyspace", "missing"]).await.expect_code(2);
     assert_eq!(fs::read_to_string(file).unwrap(), "previous");
 
-    cli.ok(&["export", "--file", file]).await.expect_words(&["1 cell", "--escape-formulas"]);
+    let refused = cli.run(&["export", "--file", file]).await.expect_code(2);
+    refused.expect_words(&["`sum`", "--escape-formulas", "--raw"]);
+    assert_eq!(fs::read_to_string(file).unwrap(), "previous");
+    let printed = cli.run(&["export", "--format", "csv"]).await.expect_code(2);
+    assert_eq!(printed.text(), "key,value,atoll\n");
+    let raw = cli.ok(&["export", "--format", "csv", "--raw"]).await;
+    assert_eq!(raw.text(), "key,value,atoll\nsum,\"=1+1\",\"\"\n");
     cli.ok(&["export", "--file", file, "--escape-formulas"]).await;
     assert!(fs::read_to_string(file).unwrap().starts_with("key,value,atoll\nsum,\"'=1+1\","));
     cli.ok(&["delete", "sum"]).await;

@@ -38,7 +38,7 @@ mod error;
 mod tests;
 
 pub use error::Error;
-pub use export::{AtomicFile, ExportFormat, Exporter, readable};
+pub use export::{AtomicFile, ExportError, ExportFormat, Exporter, readable};
 pub use input::{Input, Lasting, has_extension};
 pub use ledger::{Counts, Skip};
 pub use options::{

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use atoll_client::{Cursor, Item, Scan, Value};
 use atoll_protocol::ids::KeyspaceId;
-use atoll_rows::{AtomicFile, ExpiringValue, ExportFormat, Exporter, has_extension};
+use atoll_rows::{AtomicFile, ExpiringValue, ExportError, ExportFormat, Exporter, has_extension};
 use clap::{Args, ValueEnum};
 
 use super::scan::WhichArgs;
@@ -25,6 +25,7 @@ const FILE_EXTENSIONS: [&str; 5] = ["jsonl", "ndjson", "json", "csv", "tsv"];
 
 /// Write keys and values as rows that `atoll load` reads back, siblings and expiry included
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "one for each flag")]
 pub(in crate::cli) struct ExportArgs {
     #[command(flatten)]
     which: WhichArgs,
@@ -37,6 +38,9 @@ pub(in crate::cli) struct ExportArgs {
     /// Put an apostrophe before CSV cells that a spreadsheet would run as formulas; `atoll load` removes it
     #[arg(long)]
     escape_formulas: bool,
+    /// Write such cells unchanged, for readers other than spreadsheets [default: the export fails]
+    #[arg(long, conflicts_with = "escape_formulas")]
+    raw: bool,
     /// Resume an earlier export from this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<Cursor>,
@@ -81,7 +85,7 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     };
     client.close().await;
     result?;
-    let (rows, formulas) = (export.exporter.rows(), export.exporter.formulas());
+    let rows = export.exporter.rows();
     if let Some(prefix) = prefix.filter(|_| rows == 0) {
         let what = format!("found no key with the prefix `{}`", prefix.display());
         if file.is_none() && has_extension(Path::new(&prefix), &FILE_EXTENSIONS) {
@@ -89,12 +93,6 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
             return Err(Error::usage(what, fix));
         }
         console.talk(format!("warning: {what}"));
-    }
-    if formulas > 0 {
-        let cells = counted(formulas, "cell");
-        console.talk(format!(
-            "warning: a spreadsheet would run {cells} as a formula; --escape-formulas prevents that"
-        ));
     }
     console.talk(format!("exported {} of keyspace `{name}`", counted(rows, "row")));
     Ok(())
@@ -106,6 +104,7 @@ impl ExportArgs {
         let is_csv = self.format.map_or(is_named_csv, |format| format == FormatArg::Csv);
         match (is_csv, self.escape_formulas) {
             (true, true) => Ok(ExportFormat::EscapedCsv),
+            (true, false) if self.raw => Ok(ExportFormat::RawCsv),
             (true, false) => Ok(ExportFormat::Csv),
             (false, false) => Ok(ExportFormat::Jsonl),
             (false, true) => {
@@ -155,7 +154,11 @@ impl Export {
             };
             let (items, cursor) = page.map_err(Error::read)?;
             for item in &items {
-                self.exporter.write(out, item.key(), values(item)?).map_err(&failed)?;
+                match self.exporter.write(out, item.key(), values(item)?) {
+                    Ok(()) => {}
+                    Err(ExportError::Io(error)) => return Err(failed(error)),
+                    Err(ExportError::Formula) => return Err(refuse_formula(item.key())),
+                }
             }
             self.cursor = cursor;
             let Some(cursor) = &self.cursor else { return Ok(()) };
@@ -163,6 +166,16 @@ impl Export {
                 slices = Slices::after_first_page(&self.scan, keyspace, cursor);
             }
         }
+    }
+}
+
+fn refuse_formula(key: &[u8]) -> Error {
+    Error::Usage {
+        what: format!("a spreadsheet would run the key `{}` or its value as a formula", brief(key)),
+        fixes: vec![
+            "for a spreadsheet or `atoll load`, export again with --escape-formulas".to_owned(),
+            "for other readers, keep such cells unchanged with --raw".to_owned(),
+        ],
     }
 }
 

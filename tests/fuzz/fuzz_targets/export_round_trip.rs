@@ -28,7 +28,7 @@ const TARGET: Target = Target::Keyspace(Kind::Siblings);
 
 fuzz_target!(|data: &[u8]| {
     let records: Vec<_> = data.split(|byte| *byte == 0xFF).filter_map(record).collect();
-    for format in [ExportFormat::Jsonl, ExportFormat::Csv, ExportFormat::EscapedCsv] {
+    for format in [ExportFormat::Jsonl, ExportFormat::RawCsv, ExportFormat::EscapedCsv] {
         let mut exporter = Exporter::new(format);
         let mut file = exporter.header().to_vec();
         for (key, values) in &records {

@@ -19,10 +19,23 @@ pub use typed::readable;
 pub enum ExportFormat {
     /// One JSON object per line.
     Jsonl,
-    /// CSV with a header.
+    /// CSV with a header. A cell that a spreadsheet would run as a formula is an error.
     Csv,
+    /// CSV with such cells unchanged.
+    RawCsv,
     /// CSV with an apostrophe before each cell that a spreadsheet would run as a formula.
     EscapedCsv,
+}
+
+/// Why a row was not written.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// The output has failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The format is [`ExportFormat::Csv`], and the key or the value is a formula.
+    #[error("a spreadsheet would run a cell as a formula")]
+    Formula,
 }
 
 /// Formats and counts rows.
@@ -31,7 +44,6 @@ pub struct Exporter {
     format: ExportFormat,
     sorts_siblings: bool,
     rows: u64,
-    formulas: u64,
     /// Collects the many short writes of a JSON row.
     line: Vec<u8>,
 }
@@ -39,7 +51,7 @@ pub struct Exporter {
 impl Exporter {
     /// An exporter that has written nothing.
     pub fn new(format: ExportFormat) -> Self {
-        Self { format, sorts_siblings: true, rows: 0, formulas: 0, line: Vec::new() }
+        Self { format, sorts_siblings: true, rows: 0, line: Vec::new() }
     }
 
     /// Writes siblings in the given order instead of sorting them.
@@ -56,30 +68,26 @@ impl Exporter {
     /// Writes the row of a key. A key without values has none.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// `out` fails, or the row has a formula that the format refuses.
     pub fn write(
         &mut self,
         out: &mut dyn Write,
         key: &[u8],
         mut values: Vec<ExpiringValue>,
-    ) -> io::Result<()> {
+    ) -> Result<(), ExportError> {
         if self.sorts_siblings {
             values.sort();
         }
         let Some(mut row) = ExportedRow::of(key, &values) else { return Ok(()) };
+        match self.format {
+            ExportFormat::Csv if is_formula(&row.key) || is_formula(&row.value) => {
+                return Err(ExportError::Formula);
+            }
+            ExportFormat::EscapedCsv => row.escape(is_formula),
+            ExportFormat::Jsonl | ExportFormat::Csv | ExportFormat::RawCsv => {}
+        }
         self.rows += 1;
-        if self.format == ExportFormat::Jsonl {
-            self.line.clear();
-            serde_json::to_writer(&mut self.line, &row)?;
-            self.line.push(b'\n');
-            return out.write_all(&self.line);
-        }
-        if self.format == ExportFormat::EscapedCsv {
-            row.escape(is_formula);
-        }
-        self.formulas += u64::from(is_formula(&row.key)) + u64::from(is_formula(&row.value));
-        let rest = row.rest.as_ref().map(serde_json::to_string).transpose()?.unwrap_or_default();
-        writeln!(out, "{},{},{}", quoted(&row.key), quoted(&row.value), quoted(&rest))
+        Ok(self.write_row(out, &row)?)
     }
 
     /// Rows written so far.
@@ -87,9 +95,15 @@ impl Exporter {
         self.rows
     }
 
-    /// Cells written so far that a spreadsheet would run as formulas.
-    pub fn formulas(&self) -> u64 {
-        self.formulas
+    fn write_row(&mut self, out: &mut dyn Write, row: &ExportedRow) -> io::Result<()> {
+        if self.format == ExportFormat::Jsonl {
+            self.line.clear();
+            serde_json::to_writer(&mut self.line, row)?;
+            self.line.push(b'\n');
+            return out.write_all(&self.line);
+        }
+        let rest = row.rest.as_ref().map(serde_json::to_string).transpose()?.unwrap_or_default();
+        writeln!(out, "{},{},{}", quoted(&row.key), quoted(&row.value), quoted(&rest))
     }
 }
 

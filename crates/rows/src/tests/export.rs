@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::*;
 
 const FORMATS: [ExportFormat; 3] =
-    [ExportFormat::Jsonl, ExportFormat::Csv, ExportFormat::EscapedCsv];
+    [ExportFormat::Jsonl, ExportFormat::RawCsv, ExportFormat::EscapedCsv];
 
 /// Text that means something to a reader, separated by `~`.
 const FRAGMENTS: &str = "key~value~atoll~ ~\t~\n~\r~,~;~|~\"~'~\\~\\N~\\.~\\x00~=~-~@~+1~\0~a\0b\0c\0~\u{feff}~ü~{~[~SET ~*1~true~{\"S\":\"x\"}";
@@ -39,18 +39,18 @@ fn arbitrary(prng: &mut Prng, parts_min: u64) -> Bytes {
     bytes.into()
 }
 
-fn export(format: ExportFormat, records: &[Record]) -> (Vec<u8>, Exporter) {
+fn export(format: ExportFormat, records: &[Record]) -> Result<Vec<u8>, ExportError> {
     let mut exporter = Exporter::new(format);
     let mut file = exporter.header().to_vec();
     for (key, values) in records {
-        exporter.write(&mut file, key, values.clone()).unwrap();
+        exporter.write(&mut file, key, values.clone())?;
     }
-    (file, exporter)
+    Ok(file)
 }
 
 fn round_trip(records: &[Record], label: &str) {
     for format in FORMATS {
-        let source = source(export(format, records).0, &["--strict"]);
+        let source = source(export(format, records).unwrap(), &["--strict"]);
         let source = source.unwrap_or_else(|error| panic!("{label}, {format:?}: {error}"));
         let loaded: Vec<Record> =
             rows(&source).iter().map(|row| (row.key.clone(), row.values().collect())).collect();
@@ -98,11 +98,16 @@ fn records_that_resemble_something_else_load_back_equal() {
 }
 
 #[test]
-fn formulas_are_counted_or_escaped() {
-    let records =
-        ["=1+1", " @A1", "-2+3", "-2.5", "'=1"].map(|text| (text.into(), vec![value(text, None)]));
-    assert_eq!(FORMATS.map(|format| export(format, &records).1.formulas()), [0, 6, 0]);
-    let (file, _) = export(ExportFormat::EscapedCsv, &records);
+fn a_formula_is_refused_unless_it_is_escaped_or_raw() {
+    let record = |key: &'static str, text: &'static str| [(key.into(), vec![value(text, None)])];
+    for text in ["=1+1", " @A1", "-2+3", "\t+A1"] {
+        for records in [record(text, "a"), record("a", text)] {
+            assert!(matches!(export(ExportFormat::Csv, &records), Err(ExportError::Formula)));
+            round_trip(&records, text);
+        }
+    }
+    assert!(export(ExportFormat::Csv, &record("-2.5", "'=1")).is_ok());
+    let file = export(ExportFormat::EscapedCsv, &record("=1+1", "=1+1")).unwrap();
     assert!(file.starts_with(b"key,value,atoll\n\"'=1+1\",\"'=1+1\","));
 }
 
