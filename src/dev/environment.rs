@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Environment {
     profile: PathBuf,
-    /// The gateways of the running nodes, starting in the profile's datacenter; never empty.
+    /// The gateways of the running nodes of one datacenter; never empty.
     urls: Vec<String>,
     password: Password,
     /// The sockets of the node that has the first URL.
@@ -38,7 +38,7 @@ pub(crate) struct Environment {
 }
 
 impl Environment {
-    /// Asks the cluster that runs in `dir`, for the gateways of `dc` or of all datacenters.
+    /// Asks the cluster that runs in `dir`, for the gateways of `dc`, or else of the first datacenter that runs, starting with the profile's.
     pub(crate) async fn of(dir: &Path, dc: Option<&Name>) -> Result<Self, DevError> {
         let layout = Layout::at(dir);
         let is_running =
@@ -60,7 +60,8 @@ impl Environment {
             );
             return Err(DevError::Control { dir: dir.to_path_buf(), detail });
         }
-        reports.retain(|report| dc.is_none_or(|dc| report.dc == *dc));
+        let chosen = dc.or(reports.first().map(|report| &report.dc)).cloned();
+        reports.retain(|report| Some(&report.dc) == chosen.as_ref());
         let urls: Vec<_> = reports.iter().filter_map(http_url).collect();
         let listeners = reports.into_iter().find_map(|report| report.told.ok()).unwrap_or_default();
         if urls.is_empty() {

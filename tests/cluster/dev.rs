@@ -64,6 +64,24 @@ async fn a_cluster_starts_serves_and_leaves_nothing_behind_at_ctrl_c() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn a_list_of_gateways_has_one_datacenter() {
+    let cluster = start(&[]).await;
+    let cli = cluster.cli();
+    let lists = async |line: &str| {
+        let printed = crate::grants::run(&cli, line).await.expect_code(0);
+        let text = printed.text();
+        let lists = text.lines().filter(|line| line.contains("_ALL="));
+        lists.map(|list| list.split(',').count()).collect::<Vec<_>>()
+    };
+    assert_eq!(lists("dev env --dir dev").await, [2]);
+    assert_eq!(lists("dev env --dir dev --dc us").await, [1]);
+    assert_eq!(lists("app create web --redis --out web").await, [2; 3]);
+    assert_eq!(lists("app create web --redis --out web --dc us").await, [1; 3]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_second_start_continues_with_the_data_of_the_first() {
     let cluster = start(&[]).await;
     let (cli, dir) = (cluster.cli(), cluster.dir());

@@ -80,7 +80,7 @@ impl Gateways {
         }
     }
 
-    /// The password, and for each protocol the first URL and the list of all.
+    /// The password, and for each protocol the first URL and the list of all in its datacenter.
     pub(super) fn variables(
         &self,
         user: &Name,
@@ -109,12 +109,13 @@ impl Gateways {
         variables
     }
 
-    /// The gateways of `protocol`, with or without TLS.
+    /// The gateways of `protocol`, with or without TLS, in the first datacenter that has one.
+    ///
+    /// A client that failed over to another datacenter could miss its own writes at a `LOCAL` level.
     fn of(&self, protocol: &'static str) -> impl Iterator<Item = &ListenerStatus> {
-        self.0
-            .iter()
-            .map(|gateway| &gateway.listener)
-            .filter(move |listener| listener.name.starts_with(protocol))
+        let all = self.0.iter().filter(move |gateway| gateway.listener.name.starts_with(protocol));
+        let dc = all.clone().next().map(|gateway| &gateway.dc);
+        all.filter(move |gateway| Some(&gateway.dc) == dc).map(|gateway| &gateway.listener)
     }
 }
 
