@@ -1,11 +1,12 @@
 """What every SDK must do. The scenarios run in this order, and the last one kills a node."""
 
+import http.client
 import json
 import signal
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 
 import nginx
@@ -465,6 +466,29 @@ def losing_a_reply_behind_nginx(cluster: Cluster, sdk: Sdk) -> Iterator[None]:
                 yield
     finally:
         sdk.connect(cluster)
+
+
+@together
+def nginx_repeats_no_put_or_delete(cluster: Cluster, sdks: list[Sdk]) -> None:
+    """A repeat would fail its own condition, and answer 412 for a write that was applied."""
+    over_http = [sdk for sdk in sdks if sdk.name in ("typescript", "go")]
+    if not over_http or not nginx.is_available():
+        return
+    sdk, key = over_http[0], f"plain{MARK}"
+    for method, condition, body, stored in [
+        ("PUT", "If-None-Match", "claim", ["claim"]),
+        ("DELETE", "If-Match", None, []),
+    ]:
+        headers = {"Authorization": f"Bearer {cluster.password}", condition: "*"}
+        with (
+            nginx.running(cluster.relayed_urls) as url,
+            closing(http.client.HTTPConnection(url.removeprefix("http://"))) as proxy,
+            losing_a_reply(cluster, sdk),
+        ):
+            proxy.request(method, f"/v1/keyspaces/serial/keys/{key}", body, headers)
+            status = proxy.getresponse().status
+        assert status == 502, f"{method}: {status}"
+        sdk.expect(sdk("get", "serial", key), stored)
 
 
 @together
