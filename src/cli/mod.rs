@@ -106,7 +106,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(error) => {
             // What was printed before the error is data all the same.
             let _ = console.flush();
-            if !error.is_broken_pipe() {
+            if !error.is_broken_pipe() && !matches!(error, Error::Reported { .. }) {
                 console.talk(message(&error));
             }
             ExitCode::from(exit_code(&error))

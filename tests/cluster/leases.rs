@@ -131,6 +131,40 @@ async fn a_lost_lease_kills_descendants_in_other_sessions() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn the_command_of_a_killed_or_stopped_holder_ends_before_the_next_begins() {
+    let script = r#"if [ "$1" ]; then trap 'echo cleaning' TERM; echo pid $$; idle; else setsid sh job.sh child & wait; fi"#;
+    for signal in [Signal::KILL, Signal::STOP] {
+        let line = format!("{LEASE_RUN} --ttl 10s -- sh job.sh");
+        let Some(mut holder) = Holder::start(&line, script).await else { return };
+        let descendant = holder.printed_pid().await;
+        holder.process.signal(signal);
+        let next = holder.cluster.client().await.keyspace("s");
+        let lease = next.lease("job", Duration::from_secs(10)).wait(PATIENCE).await.unwrap();
+        assert!(!is_running(descendant), "{signal:?}");
+        lease.release().await.unwrap();
+        if signal == Signal::STOP {
+            holder.process.signal(Signal::CONT);
+        }
+        let (status, output) = holder.process.ended().await;
+        assert_eq!(status.code(), (signal == Signal::STOP).then_some(9), "{output}");
+        assert!(output.contains("cleaning"), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_command_of_a_killed_supervisor_ends_before_the_lease_is_released() {
+    let line = format!("{LEASE_RUN} --ttl 10m -- sh job.sh");
+    let script = "trap '' TERM; echo pid $$; kill -KILL $PPID; idle";
+    let Some(mut holder) = Holder::start(&line, script).await else { return };
+    let command = holder.printed_pid().await;
+    assert_eq!(holder.process.ended().await.0.code(), Some(137));
+    assert!(!is_running(command));
+    run(&holder.cluster.cli(), "get -k s job").await.expect_code(3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nothing_runs_while_the_holder_is_suspended() {
     let script = r#"if [ "$1" ]; then trap '' TSTP; echo pid $$; idle; else sh job.sh child; fi"#;
     let Some(holder) = Holder::start(&format!("{LEASE_RUN} --ttl 10m -- sh job.sh"), script).await

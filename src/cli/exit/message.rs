@@ -42,7 +42,9 @@ fn parts(error: &Error) -> (String, Vec<String>) {
         Error::Client { error, intent } => parts_of_client(error, *intent),
         Error::Backup(error) => (error.cause.clone(), error.fixes.clone()),
         Error::Gateway(error) => plain(error),
-        Error::Command { code } => plain(&format!("the command ended with exit code {code}")),
+        Error::Command { code } | Error::Reported { code } => {
+            plain(&format!("the command ended with exit code {code}"))
+        }
         Error::LeaseLost => {
             plain(&"the lease was not renewed in time, and the command was stopped")
         }

@@ -82,6 +82,8 @@ pub(super) enum Error {
     Cursor { hint: String, cause: Box<Error> },
     /// The command of `lease run` failed.
     Command { code: u8 },
+    /// The supervisor of `lease run` failed, and has printed why.
+    Reported { code: u8 },
     /// The command of `lease run` was stopped.
     LeaseLost,
     /// A backup command failed.
@@ -185,7 +187,7 @@ pub(super) fn exit_code(error: &Error) -> u8 {
         Error::Profile(_) => 2,
         Error::Client { error, .. } if error.code() == Some(ErrorCode::CursorExpired) => 10,
         Error::Client { error, .. } | Error::Unfinished(error) => code_of_kind(error.kind()),
-        Error::Command { code } => *code,
+        Error::Command { code } | Error::Reported { code } => *code,
         Error::Timeout { .. } => 5,
         Error::LeaseLost => 9,
         Error::NotFound { .. } => 3,

@@ -1,9 +1,9 @@
-//! A command with all its descendants: finds, signals and reaps them.
+//! A command with all its descendants: finds, signals and reaps them. The holder's command is the supervisor.
 //!
 //! With a controlling terminal, the command shares the process group of `lease run`, as under `flock`, so prompts, pipelines and
 //! job control work. Otherwise it gets its own group, and a signal to the group of `lease run` reaches it only once.
 //!
-//! On Linux, `lease run` adopts orphans. While any descendant lives, it therefore has a child that it has not reaped, which no scan
+//! On Linux, the job's parent adopts orphans. While any descendant lives, it therefore has a child that it has not reaped, which no scan
 //! of the process table can miss. Other systems rely on the process group, and on the descendants that earlier scans have found.
 
 use std::collections::BTreeSet;
@@ -11,13 +11,21 @@ use std::fs::File;
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
 use atoll_platform::process::{self, Process};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpgrp, getpid, kill_process, kill_process_group, wait,
 };
+use tokio::time::sleep;
 
 use super::signals::Sender;
+
+/// How often a running job is polled. It also has this long to restore the terminal after Ctrl-Z.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often a job is polled while it is being stopped.
+pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Job {
     command: Pid,
@@ -52,6 +60,11 @@ impl Job {
         self.status.filter(|_| self.members.is_empty())
     }
 
+    /// The command's exit status, once it has ended.
+    pub(super) fn command_status(&self) -> Option<ExitStatus> {
+        self.status
+    }
+
     /// The processes that have outlived the command.
     pub(super) fn survivors(&self) -> &[Process] {
         if self.status.is_some() { &self.members } else { &[] }
@@ -83,6 +96,37 @@ impl Job {
     pub(super) fn has_stopped_process(&mut self) -> bool {
         self.scan();
         self.members.iter().any(|member| member.state == 'T')
+    }
+
+    pub(super) fn is_command_stopped(&mut self) -> bool {
+        self.scan();
+        self.members
+            .iter()
+            .any(|member| member.id == self.command.as_raw_pid() && member.state == 'T')
+    }
+
+    /// Sends `signal` to the command alone, unless it has already received it from `sender`.
+    pub(super) fn signal_command(&self, signal: Signal, sender: Sender) {
+        if self.status.is_none() && (self.group.is_some() || sender == Sender::Other) {
+            _ = kill_process(self.command, signal);
+        }
+    }
+
+    /// Waits until all processes have ended.
+    pub(super) async fn ended(&mut self) {
+        while self.outcome().is_none() {
+            sleep(STOP_POLL_INTERVAL).await;
+            self.poll();
+        }
+    }
+
+    /// Kills all processes. Repeats the signal, because a process can fork between a scan and the signal.
+    pub(super) async fn kill(&mut self) {
+        while self.outcome().is_none() {
+            self.signal(Signal::KILL, Sender::Other);
+            sleep(STOP_POLL_INTERVAL).await;
+            self.poll();
+        }
     }
 
     /// Sends `signal` to every process that has not already received it from `sender`.

@@ -1,16 +1,24 @@
 //! `atoll lease run`: runs a command while holding a lease.
 //!
+//! ```text
+//! holder (hold.rs) ── deadlines, signals ─▶ supervisor (supervise.rs) ─▶ the command and its descendants
+//! renews the lease                          a child process
+//! ```
+//!
 //! Invariants
 //! - The lease is released only after all processes of the command have ended.
-//! - They are killed before the lease expires, unless this process itself gets SIGSTOP or SIGKILL, or the machine is suspended.
+//! - They are killed before the lease expires, even if either the holder or the supervisor gets SIGKILL or SIGSTOP. The exception is a
+//!   suspended machine.
 
+mod hold;
 mod supervise;
+mod deadline;
 mod job;
 mod signals;
 
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
-use std::process::Command;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use atoll_client::{Keyspace, Lease};
@@ -21,9 +29,9 @@ use super::common::{ConnectArgs, KeyspaceArg, key_bytes};
 use super::context::connect_for;
 use super::exit::Error;
 use super::output::Console;
-use job::Job;
+use hold::hold;
 use signals::{Signals, take_default_action};
-use supervise::supervise;
+use supervise::{SuperviseArgs, supervise};
 
 #[derive(Debug, Args)]
 pub(super) struct LeaseArgs {
@@ -37,7 +45,10 @@ enum LeaseCommand {
     ///
     /// The command finds the fencing number in ATOLL_LEASE_FENCE. The lease is held until all its processes have ended, and signals
     /// are forwarded to them. If the lease cannot be renewed, they get SIGTERM and then SIGKILL before it ends, and the exit code is 9.
-    Run(RunArgs),
+    Run(Box<RunArgs>),
+    /// Run the command of `lease run`, and stop it when the lease is no longer renewed
+    #[command(hide = true)]
+    Supervise(SuperviseArgs),
 }
 
 #[derive(Debug, Args)]
@@ -61,14 +72,20 @@ struct RunArgs {
 
 /// `atoll lease …`.
 pub(super) async fn lease(args: LeaseArgs, console: &mut Console) -> Result<(), Error> {
-    let LeaseCommand::Run(args) = args.command;
+    match args.command {
+        LeaseCommand::Run(args) => run(&args, console).await,
+        LeaseCommand::Supervise(args) => exit_like(supervise(args, console).await?),
+    }
+}
+
+async fn run(args: &RunArgs, console: &mut Console) -> Result<(), Error> {
     let client = connect_for(&args.connect, &args.keyspace.keyspace).await?;
     let keyspace = client.keyspace(args.keyspace.keyspace.as_str());
     let mut signals = Signals::listen().map_err(Error::io("listen for signals"))?;
     let acquired = tokio::select! {
         biased;
         signal = signals.next_fatal() => Err(signal),
-        acquired = acquire(&keyspace, &args, console) => Ok(acquired),
+        acquired = acquire(&keyspace, args, console) => Ok(acquired),
     };
     if !matches!(acquired, Ok(Ok(_))) {
         // Waits until a write that may have taken the lease is undone.
@@ -81,21 +98,24 @@ pub(super) async fn lease(args: LeaseArgs, console: &mut Console) -> Result<(), 
             return Err(Error::Command { code: (128 + signal.as_raw()).try_into().unwrap_or(1) });
         }
     };
-    let status = match spawn(&args.command, &lease) {
-        Ok(job) => supervise(job, &lease, args.ttl, &mut signals, console).await,
-        Err(error) => Err(error),
-    };
+    let status = hold(&args.command, &lease, args.ttl, &mut signals).await;
     if let Err(error) = lease.release().await {
         console.talk(format!("warning: the lease is not released, and ends with its TTL: {error}"));
     }
     client.close().await;
-    match status? {
-        status if status.success() => Ok(()),
-        status => {
-            let code = status.code().or(status.signal().map(|signal| 128 + signal));
-            Err(Error::Command { code: code.and_then(|code| code.try_into().ok()).unwrap_or(1) })
-        }
+    let status = status?;
+    match exit_like(status) {
+        Err(Error::Command { code }) if status.signal().is_none() => Err(Error::Reported { code }),
+        result => result,
     }
+}
+
+fn exit_like(status: ExitStatus) -> Result<(), Error> {
+    if status.success() {
+        return Ok(());
+    }
+    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    Err(Error::Command { code: code.and_then(|code| code.try_into().ok()).unwrap_or(1) })
 }
 
 /// Tries once, and says what it waits for before it waits.
@@ -121,16 +141,4 @@ async fn acquire(
         }
         first => first,
     }
-}
-
-fn spawn(words: &[OsString], lease: &Lease) -> Result<Job, Error> {
-    let (program, arguments) = words.split_first().expect("clap requires a command");
-    let mut command = Command::new(program);
-    command.args(arguments).env("ATOLL_LEASE_FENCE", lease.fence().to_string());
-    Job::spawn(&mut command).map_err(|error| {
-        Error::usage(
-            format!("cannot run `{}`: {error}", program.display()),
-            "check the command after `--`",
-        )
-    })
 }

@@ -1,13 +1,16 @@
-//! Forwards signals to a job until it ends, and stops it if its lease is about to expire.
+//! The supervisor: runs the command, forwards signals to it, and stops it if the holder dies or its lease is about to expire.
 
-use std::process::ExitStatus;
+use std::ffi::OsString;
+use std::os::fd::RawFd;
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use atoll_client::Lease;
+use clap::Args;
 use rustix::process::Signal;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::job::Job;
+use super::deadline::Deadline;
+use super::job::{Job, POLL_INTERVAL, STOP_POLL_INTERVAL};
 use super::signals::{Sender, Signals, take_default_action};
 use crate::cli::exit::Error;
 use crate::cli::output::Console;
@@ -16,37 +19,57 @@ use crate::cli::output::Console;
 const TERMINATE_AT: u32 = 5;
 const KILL_AT: u32 = 50;
 
-/// How often a running job is polled. It also has this long to restore the terminal after Ctrl-Z.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+#[derive(Debug, Args)]
+pub(super) struct SuperviseArgs {
+    /// File descriptor of the pipe with the deadlines
+    pipe: RawFd,
+    /// The lease's TTL in milliseconds
+    ttl_millis: u64,
+    /// The command and its arguments
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
 
-/// How often a job is polled while it is being stopped.
-const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Returns the command's exit status when all processes of `job` have ended.
+/// Returns the command's exit status when all its processes have ended.
 pub(super) async fn supervise(
-    mut job: Job,
-    lease: &Lease,
-    ttl: Duration,
-    signals: &mut Signals,
+    args: SuperviseArgs,
     console: &mut Console,
 ) -> Result<ExitStatus, Error> {
+    let ttl = Duration::from_millis(args.ttl_millis);
+    let mut signals = Signals::listen().map_err(Error::io("listen for signals"))?;
+    let mut deadline = Deadline::open(args.pipe).map_err(Error::io("open the holder's pipe"))?;
+    if !deadline.is_held(ttl / TERMINATE_AT) {
+        return Err(Error::LeaseLost);
+    }
+    let mut job = spawn(&args.command)?;
     tokio::select! {
         biased;
-        () = lease.expiring(ttl / TERMINATE_AT) => {}
-        status = forward_signals(&mut job, signals, console) => return Ok(status),
+        () = deadline.ending(ttl / TERMINATE_AT) => {}
+        status = forward_signals(&mut job, &mut signals, console) => return Ok(status),
     }
-    let grace = || lease.remaining().saturating_sub(ttl / KILL_AT);
-    if !grace().is_zero() {
+    if !deadline.left(ttl / KILL_AT).is_zero() {
         job.signal(Signal::TERM, Sender::Other);
         job.signal(Signal::CONT, Sender::Other);
+        // A late renewal does not extend the grace period.
+        let grace = deadline.left(ttl / KILL_AT);
         tokio::select! {
-            _ = timeout(grace(), wait_for_exit(&mut job, None)) => {}
+            _ = timeout(grace, job.ended()) => {}
             // Unlike the timeout, this counts a suspension of the machine.
-            () = lease.expiring(ttl / KILL_AT) => {}
+            () = deadline.expiring(ttl / KILL_AT) => {}
         }
     }
-    wait_for_exit(&mut job, Some(Signal::KILL)).await;
+    job.kill().await;
     Err(Error::LeaseLost)
+}
+
+fn spawn(words: &[OsString]) -> Result<Job, Error> {
+    let (program, arguments) = words.split_first().expect("clap requires a command");
+    Job::spawn(Command::new(program).args(arguments)).map_err(|error| {
+        Error::usage(
+            format!("cannot run `{}`: {error}", program.display()),
+            "check the command after `--`",
+        )
+    })
 }
 
 async fn forward_signals(
@@ -82,7 +105,7 @@ async fn forward_signals(
     }
 }
 
-/// Stops the whole job and this process: nothing may run while the lease is not renewed.
+/// Stops the whole job and then this process, which the holder waits for: nothing may run while the lease is not renewed.
 async fn suspend(job: &mut Job) {
     job.signal(Signal::STOP, Sender::Other);
     take_default_action(Signal::TSTP);
@@ -100,15 +123,4 @@ fn report_survivors(job: &Job, console: &mut Console) -> bool {
         ));
     }
     !ids.is_empty()
-}
-
-/// Repeats `signal`, because a process can fork between a scan and the signal.
-async fn wait_for_exit(job: &mut Job, signal: Option<Signal>) {
-    while job.outcome().is_none() {
-        if let Some(signal) = signal {
-            job.signal(signal, Sender::Other);
-        }
-        sleep(STOP_POLL_INTERVAL).await;
-        job.poll();
-    }
 }
