@@ -4,6 +4,7 @@ use std::num::NonZeroUsize;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_admin::documents::audit::{AuditDocument, AuditEvent, AuditFilter, fetch};
+use atoll_admin::text::listed;
 use atoll_client::{Client, Name, Role};
 use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::units::{Precision, format_timestamp, parse_span, parse_timestamp_or_utc};
@@ -63,6 +64,7 @@ pub(super) async fn audit(args: AuditArgs, console: &mut Console) -> Result<(), 
     let limit = args.limit.map_or(usize::MAX, NonZeroUsize::get);
     let client: Client = connect(&args.reach.connect, Role::Admin).await?;
     let document: AuditDocument = fetch(&client, filter, limit).await.map_err(Error::read)?;
+    let topology = client.topology().await.map_err(Error::read)?;
     client.close().await;
     match args.reach.output.output {
         ReportFormat::Json => console.json(&document)?,
@@ -72,7 +74,16 @@ pub(super) async fn audit(args: AuditArgs, console: &mut Console) -> Result<(), 
     for (nodes, detail) in warnings(&document.problems) {
         console.talk(format!("warning: records of {nodes} may be missing: {detail}"));
     }
-    Ok(())
+    // No repeat would return the records of a removed node.
+    let silent: Vec<&Name> =
+        document.unanswered.iter().filter(|node| topology.node_by_name(node).is_some()).collect();
+    if silent.is_empty() {
+        return Ok(());
+    }
+    let nodes = listed(silent);
+    let problem =
+        format!("the log lacks the records of {nodes}; repeat the command when all nodes answer");
+    Err(Error::Degraded { problems: vec![problem] })
 }
 
 /// Oldest first, as in a log file.

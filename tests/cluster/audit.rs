@@ -133,7 +133,7 @@ async fn the_records_of_all_nodes_are_merged_and_a_missing_node_is_named() {
     })
     .await;
     cluster.stop(1).await;
-    run(&cli, "audit").await.expect_code(0).expect_words(&["records of us-0 may be missing"]);
+    run(&cli, "audit").await.expect_code(8).expect_words(&["records of us-0 may be missing"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,7 +148,11 @@ async fn records_lost_with_a_disk_or_a_node_are_reported_for_their_period() {
     // Waits for the only problem, and returns the end of its period.
     let loss = async |cause: &str| {
         until(cause, async || {
-            let found: Value = problems("1h").await;
+            let printed: Outcome = run(&cli, "audit -o json --since 1h").await;
+            if printed.code == Some(8) {
+                return Err(printed.to_string());
+            }
+            let found: Value = printed.expect_code(0).json()["problems"].take();
             let rest = found[0]["detail"].as_str().and_then(|detail| detail.strip_prefix(cause));
             let rest = rest.filter(|_| found[0]["node"] == "us-0" && found[1].is_null());
             rest.and_then(|rest| rest.split(',').next()).map(str::to_owned).ok_or(found.to_string())

@@ -1,8 +1,8 @@
 //! The merged audit log of all nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_client::{Client, Error};
+use atoll_client::{Client, Error, Name};
 use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::methods::{AuditPage, AuditRecord, GetAudit};
 use schemars::JsonSchema;
@@ -20,6 +20,9 @@ pub struct AuditDocument {
     pub more: bool,
     /// Why records may be missing.
     pub problems: Vec<NodeProblem>,
+    /// The nodes among `problems` that sent no records: they did not answer, or were removed.
+    #[serde(skip)]
+    pub unanswered: BTreeSet<Name>,
 }
 
 /// One action, or several equal refusals.
@@ -79,7 +82,13 @@ pub async fn fetch(
     while document.more && document.records.len() < limit {
         query.limit = limit - document.records.len();
         let mut pages: Vec<AuditPage> = Vec::new();
-        for NodeReply { node, result, .. } in client.call(&query).await? {
+        let replies = client.call(&query).await?;
+        // A new node may have the name of a removed one.
+        let has_answered =
+            |node: &Name| replies.iter().any(|reply| reply.node == *node && reply.result.is_ok());
+        let silent = replies.iter().filter(|reply| !has_answered(&reply.node));
+        document.unanswered.extend(silent.map(|reply| reply.node.clone()));
+        for NodeReply { node, result, .. } in replies {
             let problem = |detail: String| NodeProblem { node: node.to_string(), detail };
             match result {
                 Ok(mut page) => {
