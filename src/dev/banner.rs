@@ -6,6 +6,7 @@ use atoll_format::Align::{self, Left, Right};
 use atoll_format::Columns;
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::server::node::Wan;
+use atoll_protocol::shell::shell_word;
 use atoll_protocol::topology::{Dc, Node, Topology};
 
 use super::DevError;
@@ -38,8 +39,8 @@ pub(super) fn banner(
     if !here {
         text.push_str(&format!(
             "with ATOLL_PROFILE={} in its environment, and --dir {} behind `atoll dev`\n",
-            profile.display(),
-            cluster.layout().root().display()
+            shell_word(&profile),
+            shell_word(cluster.layout().root())
         ));
     }
     text.push_str(

@@ -11,6 +11,7 @@ use std::time::Duration;
 use atoll_client::admin::{ListenerStatus, ListenersReport, Password, RejectionReason};
 use atoll_client::{Client, Error, Role};
 use atoll_protocol::ids::Name;
+use atoll_protocol::shell::shell_word;
 use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{
     MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER, REDIS_LISTENER, REDIS_TLS_LISTENER,
@@ -184,23 +185,5 @@ fn http_url(report: &ListenersReport) -> Option<String> {
 
 /// A shell command that sets an environment variable.
 pub(crate) fn export(name: &str, value: &str) -> String {
-    format!("export {name}={}", quoted(value))
-}
-
-/// `text` as one word of a POSIX shell.
-pub(crate) fn quoted(text: &str) -> String {
-    let word = shlex::Quoter::new().allow_nul(true).quote(text);
-    word.expect("only a zero byte is an error").into_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_shell_reads_back_what_was_quoted() {
-        for text in ["http://127.0.0.1:1", "/a b/it's $HOME `x`\n"] {
-            let script = format!("printf %s {}", super::quoted(text));
-            let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-            assert_eq!(output.stdout, text.as_bytes());
-        }
-    }
+    format!("export {name}={}", shell_word(value))
 }

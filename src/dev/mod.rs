@@ -64,6 +64,6 @@ pub use stop::stop_all;
 pub use supervisor::Event;
 
 pub(crate) use cluster::WORKERS_VARIABLE;
-pub(crate) use environment::{Environment, create_password, export, quoted};
+pub(crate) use environment::{Environment, create_password, export};
 pub(crate) use gateways::add_gateways;
 pub(crate) use run::own_binary;

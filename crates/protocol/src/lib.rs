@@ -54,6 +54,7 @@ pub mod burst;
 pub mod backoff;
 pub mod time;
 pub mod units;
+pub mod shell;
 mod text;
 #[doc(hidden)]
 pub mod collections;

@@ -7,6 +7,8 @@
 
 use std::io::{self, BufRead};
 
+use atoll_protocol::shell::shell_word;
+
 use crate::error::Stop;
 use crate::export::REST;
 use crate::options::{Format, Header, LoadOptions, position};
@@ -205,14 +207,6 @@ fn is_probable_header(texts: &[String], following: &[Record], layout: &TableLayo
 fn show(record: &Record) -> String {
     let shown: String = String::from_utf8_lossy(&record.raw).chars().take(SHOWN_CHARS).collect();
     format!("line {} is `{}`", record.line.max(1), shown.escape_debug())
-}
-
-/// `text` as one argument of a shell command. Control characters are escaped, so that they do not reach the terminal.
-fn shell_word(text: &str) -> String {
-    match shlex::try_quote(text) {
-        Ok(word) if !text.contains(char::is_control) => word.into_owned(),
-        _ => format!("{text:?}"),
-    }
 }
 
 fn no_header(first: &Record, options: &LoadOptions) -> Stop {

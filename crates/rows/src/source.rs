@@ -13,6 +13,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::SystemTime;
 
+use atoll_protocol::shell::shell_word;
 use atoll_protocol::types::Kind;
 
 use crate::error::{Error, Stop, refused, refused_for};
@@ -264,7 +265,10 @@ impl Reader {
             let (mut survey, result) = self.validate(&layout, repeats, Continue(()));
             let nested: Option<String> = overlooked_rows(&head, &layout, &survey);
             survey.suggestion = nested.as_ref().map(|path| {
-                format!("if the rows are the elements of `{path}`, pass --rows-at {path:?}")
+                format!(
+                    "if the rows are the elements of `{path}`, pass --rows-at {}",
+                    shell_word(path)
+                )
             });
             if survey.suggestion.is_none() && may_be_map(&layout, &survey) {
                 survey.suggestion = Some(MAP_FIX.to_owned());

@@ -6,6 +6,7 @@ use atoll_client::admin::{Change, KeyspaceEdit, Password, PasswordEdit, Password
 use atoll_client::{Client, ProfileFile};
 use atoll_node::control::pki::issue::PemCertificate;
 use atoll_protocol::ids::Name;
+use atoll_protocol::shell::shell_word;
 use atoll_protocol::time::WallTime;
 use clap::Args;
 
@@ -15,7 +16,7 @@ use crate::cli::cert::{Issued, members_of};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
 use crate::cli::output::{Console, ReportFormat};
-use crate::dev::{create_password, export, quoted};
+use crate::dev::{create_password, export};
 
 #[derive(Debug, Args)]
 pub(super) struct Target {
@@ -55,11 +56,7 @@ impl<'a> Application<'a> {
     }
 
     pub(super) fn rotate_command(&self) -> String {
-        let out = self
-            .target
-            .out
-            .as_ref()
-            .map(|dir| format!(" --out {}", quoted(&dir.to_string_lossy())));
+        let out = self.target.out.as_ref().map(|dir| format!(" --out {}", shell_word(dir)));
         format!("atoll app rotate {}{}", self.name(), out.unwrap_or_default())
     }
 

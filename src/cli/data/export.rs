@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use atoll_client::{Cursor, Item, Scan, Value};
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::shell::shell_word;
 use atoll_rows::{AtomicFile, ExpiringValue, ExportError, ExportFormat, Exporter, has_extension};
 use clap::{Args, ValueEnum};
 
@@ -89,7 +90,7 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     if let Some(prefix) = prefix.filter(|_| rows == 0) {
         let what = format!("found no key with the prefix `{}`", prefix.display());
         if file.is_none() && has_extension(Path::new(&prefix), &FILE_EXTENSIONS) {
-            let fix = format!("to write to that file, pass --file {}", prefix.display());
+            let fix = format!("to write to that file, pass --file {}", shell_word(&prefix));
             return Err(Error::usage(what, fix));
         }
         console.talk(format!("warning: {what}"));

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use atoll_node::server::config::GatewayProtocol;
 use atoll_protocol::ids::Name;
+use atoll_protocol::shell::shell_word;
 
 use super::node::NewNode;
 use super::options::NodeOptions;
 use crate::cli::layout::{CONFIG, PROFILE};
 use crate::cli::members::{DEFAULT_CAPACITY, Member, Members};
 use crate::cli::output::counted;
-use crate::dev::quoted;
 
 /// `cluster` is `None` in the first run.
 pub(super) fn steps(
@@ -74,7 +74,7 @@ pub(super) fn rebuild_steps(out: &Path, nodes: &[NewNode<'_>]) -> String {
 
 pub(super) fn export_profile(out: &Path) -> String {
     let profile: PathBuf = std::path::absolute(out).unwrap_or_else(|_| out.into()).join(PROFILE);
-    format!("  export ATOLL_PROFILE={}", shell_path(&profile))
+    format!("  export ATOLL_PROFILE={}", shell_word(&profile))
 }
 
 fn ports(nodes: &[NewNode<'_>]) -> String {
@@ -90,26 +90,29 @@ fn ports(nodes: &[NewNode<'_>]) -> String {
 fn start(out: &Path, node: &NewNode<'_>, install_options: &str) -> String {
     let folder: PathBuf = node.folder(out);
     if node.listen().ip().is_loopback() {
-        return format!("  atoll node --config {} &", shell_path(&folder.join(CONFIG)));
+        return format!("  atoll node --config {} &", shell_word(folder.join(CONFIG)));
     }
     let host = node.member.host();
     let target =
         if host.contains(':') { format!("root@[{host}]:") } else { format!("root@{host}:") };
     format!(
-        "  scp -rp {} {}\n  ssh root@{host} 'atoll install {}{install_options} && systemctl start atoll'",
-        shell_path(&folder),
-        quoted(&target),
+        "  scp -rp {} {}\n  ssh {} 'atoll install {}{install_options} && systemctl start atoll'",
+        shell_word(&folder),
+        shell_word(&target),
+        shell_word(format!("root@{host}")),
         node.member.name
     )
 }
 
 fn add(member: &Member) -> String {
     let Member { name, dc, rack, address, local_address, capacity } = member;
-    let mut command = format!("  atoll topology add {dc}/{rack}/{name} {}", quoted(address));
+    let mut command = format!("  atoll topology add {dc}/{rack}/{name} {}", shell_word(address));
     if *capacity != DEFAULT_CAPACITY {
         command += &format!(" --capacity {}", f64::from(*capacity) / f64::from(DEFAULT_CAPACITY));
     }
-    command.extend(local_address.iter().map(|local| format!(" --local-address {}", quoted(local))));
+    command.extend(
+        local_address.iter().map(|local| format!(" --local-address {}", shell_word(local))),
+    );
     command
 }
 
@@ -119,14 +122,10 @@ fn replace(member: &Member) -> String {
     let mut text = format!(
         "\nTo replace the node OLD, run `atoll topology replace OLD {dc}/{rack}/{name} {}` instead of `add`.\n\
          Add `--lost` if OLD is permanently lost.",
-        quoted(address)
+        shell_word(address)
     );
     text.extend(local_address.iter().map(|local| {
-        format!(" While it runs, use `atoll topology local-address {name} {}`.", quoted(local))
+        format!(" While it runs, use `atoll topology local-address {name} {}`.", shell_word(local))
     }));
     text
-}
-
-pub(super) fn shell_path(path: &Path) -> String {
-    quoted(&path.to_string_lossy())
 }

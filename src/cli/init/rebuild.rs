@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use atoll_client::{ProfileFile, Role};
 use atoll_node::control::pki::issue::{self, PemCertificate};
 use atoll_node::server::config::{Config, ConfigFile};
+use atoll_protocol::shell::shell_word;
 use atoll_protocol::time::WallTime;
 use atoll_quic::{Credentials, REVOKED_FILE, Revoked};
 
@@ -170,11 +171,11 @@ fn check_certificates(
     for path in paths {
         let certificate = PemCertificate::read(path)?;
         if certificate.summary().not_after < now || revoked.since(certificate.der()).is_some() {
-            invalid.push(next::shell_path(path));
+            invalid.push(shell_word(path));
         }
     }
     if !invalid.is_empty() {
-        let (dir, list) = (next::shell_path(&ca_dir), invalid.join(" "));
+        let (dir, list) = (shell_word(&ca_dir), invalid.join(" "));
         return Err(Error::usage(
             "the new cluster needs certificates that are expired or revoked",
             format!("replace them first: atoll cert renew --offline --ca-dir {dir} {list}"),

@@ -48,7 +48,7 @@ pub enum CredentialsError {
     /// Other users have access to the key file.
     #[error(
         "the key file {} has mode {mode:04o}, so others can open it; run `chmod 600 {}`",
-        path.display(), path.display()
+        path.display(), atoll_protocol::shell::shell_word(path)
     )]
     KeyMode {
         /// The file's path.

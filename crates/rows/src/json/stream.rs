@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::io::{self, BufRead, Read};
 
+use atoll_protocol::shell::shell_word;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -226,7 +227,8 @@ impl Walk<'_, '_> {
         }
         let Some(name) = wrapper else { return Ok(()) };
         let fix = format!(
-            "pass --rows-at {name:?} to load them, or --format map to load each top-level field as a row"
+            "pass --rows-at {} to load them, or --format map to load each top-level field as a row",
+            shell_word(&name)
         );
         Err(self.abort(Stop::refused(format!("has its rows inside the field `{name}`"), fix)))
     }

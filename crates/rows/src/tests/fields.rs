@@ -69,7 +69,7 @@ fn geojson_names_its_option_and_loads_with_it() {
 fn nested_rows_are_read_from_every_page() {
     let page = r#"{"n":1,"data":{"items":[{"id":7}],"next":null}}"#;
     let at = |path: &'static str| ["--whole-row", "--rows-at", path];
-    rejects(page, &["--whole-row"], r#"--rows-at "data.items""#);
+    rejects(page, &["--whole-row"], "--rows-at data.items");
     for pages in [format!("{page}\n{page}"), format!("[{page},{page}]")] {
         check(pages, &at("data.items"), r#"7={"id":7};7={"id":7}"#, "");
     }
@@ -94,4 +94,22 @@ fn the_hint_for_a_file_without_a_header_names_all_key_fields() {
     fails(content, &keys, "--columns user,order,value");
     fails(content, &["--key-field", "user id"], "--columns 'user id',value");
     check(content, &[&keys[..], &["--columns", "user,order,value"]].concat(), "1/2=x", "");
+}
+
+#[test]
+fn a_shell_expands_nothing_in_a_hint() {
+    for name in ["$values", "$(echo x)", "it's `echo x`", "a\u{1b}$HOME"] {
+        let quoted = serde_json::Value::from(name);
+        for (text, before, after) in [
+            (format!(r#"{{{quoted}:[{{"key":"a","value":1}}]}}"#), "--rows-at ", " to load"),
+            (format!(r#"{{"id":1,{quoted}:[{{"a":1}}]}}"#), "--rows-at ", "; --rejects"),
+            (format!("{name},b\n1,2\n"), "--key-field ", " with --value-field"),
+        ] {
+            let error = source(&text, &[]).unwrap_err();
+            let word = error.split_once(before).unwrap().1.split_once(after).unwrap().0;
+            let script = format!("printf %s {word}");
+            let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+            assert_eq!(output.stdout, name.as_bytes(), "{error}");
+        }
+    }
 }

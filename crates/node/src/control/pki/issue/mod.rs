@@ -137,7 +137,7 @@ pub enum CertError {
     /// The CA's key is accessible to other users.
     #[error(
         "{} has mode {mode:04o}, so others can open the CA's key; run `chmod 600 {}`",
-        path.display(), path.display()
+        path.display(), atoll_protocol::shell::shell_word(path)
     )]
     KeyMode {
         /// The key file.
