@@ -29,6 +29,7 @@ const READ_ENTRIES: usize = 1_024;
 /// Two hashes of the key, the row's index, and a hash of its values. Keys need 128 bits: among a billion, 64 would collide in 3% of loads.
 type Entry = [u64; 4];
 
+/// The size of an entry in memory and in the file: 4 × 8 = 32 bytes.
 const ENTRY_BYTES: usize = size_of::<Entry>();
 
 /// The valid rows of one pass.
