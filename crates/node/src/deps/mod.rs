@@ -63,11 +63,9 @@ impl Deps {
         if is_held { ServingState::Filling } else { standing }
     }
 
-    /// Whether a peer that counts as intact may have recorded its doubts in an epoch that this node lacks.
+    /// Whether a peer has a later topology, which may list that peer's doubts, or further serial keyspaces.
     pub(crate) fn may_lack_doubts(&self) -> bool {
-        let view = self.cluster.view();
-        self.peers.is_outdated(view.topology.epoch())
-            && view.keyspaces.iter().any(|keyspace| keyspace.id.is_serial())
+        self.peers.is_outdated(self.cluster.view().topology.epoch())
     }
 
     /// Starts a worker for each other node of the cluster, also for those that join later.
