@@ -740,6 +740,31 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     AdditionWritesExpiry = "addition-writes-expiry", "Atoll design", "P2", Tests("scenarios", "data_types::both_sides"),
         "a rate limit window never ends";
 
+    /// An expiry also applies to concurrent writes that were made after it (`protocol/types/late`).
+    /// Circumstance: one region shortens a TTL while another is cut off.
+    ExpiryErasesLaterWrites = "expiry-erases-later-writes", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_8::"),
+        "an item that was added to a cart after its expiry is lost";
+
+    /// A value that was assigned before an unseen expiry outlasts it (`protocol/types/late`).
+    /// Circumstance: a cut-off region writes a key before and after its expiry.
+    EarlyAssignmentSpared = "early-assignment-spared", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_8::"),
+        "an expired field returns";
+
+    /// Additions outlast an unseen expiry although their sibling has none (`protocol/types/late`).
+    /// Circumstance: a partition between a rate limiter's first INCR and its EXPIRE.
+    LateAdditionsPermanent = "late-additions-permanent", "Atoll design", "P2", Tests("atoll_protocol", "version_8::"),
+        "a rate limit window never ends";
+
+    /// A cell from before cluster version 8 outlasts an unseen expiry (`protocol/types/late`).
+    /// Circumstance: an upgrade, while an expired key still has its siblings.
+    StoredCellIsLate = "stored-cell-is-late", "Atoll design", "P6", Tests("atoll_protocol", "version_8::"),
+        "an expired key returns";
+
+    /// A sibling's timestamp counts as proof that an expiry has passed (`protocol/types/late`).
+    /// Circumstance: timestamps are ahead of the clocks after a correction.
+    LateByTimestamp = "late-by-timestamp", "Atoll design", "P1", Tests("atoll_protocol", "version_8::"),
+        "a key loses its contents before its expiry";
+
     /// Siblings that had expired before the key was created again are merged into its new value (`record/ledger`).
     /// Circumstance: a key expires and is created again during a partition.
     ExpiredSiblingCounted = "expired-sibling-counted", "Atoll design", "P6", Tests("scenarios", "data_types::both_sides"),

@@ -15,6 +15,7 @@ use bytes::{BufMut, Bytes};
 
 use super::collection::{Collection, put_entry};
 use super::hyperloglog;
+use super::late::LateWrites;
 use crate::collections::sort;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{
@@ -97,9 +98,10 @@ impl MergedFields {
     }
 
     /// Merges the fields of merged `cells`. Their merged `ledger` tells when the key was created, so its lifetime need
-    /// not be inferred.
+    /// not be inferred. With `late` writes, the other fields have expired.
     pub(super) fn alive_in(
         ledger: &Ledger,
+        late: Option<&LateWrites>,
         cells: impl IntoIterator<Item = Self>,
         siblings: &[Lineage],
         value_type: ValueType,
@@ -119,7 +121,9 @@ impl MergedFields {
             let ended: Option<WallTime> =
                 Some(version.layer.end).filter(|at| *at <= ledger.created);
             let expiry = ended.or_else(|| carried.filter(|at| !ledger.revives(*at)).max());
-            (version, expiry, sketch)
+            let holders = copies.iter().map(|copy| (copy.layer.sibling, copy.layer.end));
+            let missed = late.filter(|late| !late.spares(version.origin, holders));
+            (version, expiry.or(missed.map(|late| late.expiry)), sketch)
         });
         let (mut shown, mut expired) = (Vec::new(), BTreeMap::<WallTime, Vec<_>>::new());
         for (version, expiry, sketch) in &survivors {
@@ -128,7 +132,14 @@ impl MergedFields {
             expiry.map_or(&mut shown, |at| expired.entry(at).or_default()).push(version);
         }
         let (data, origins) = encode_current(layout_of(value_type), &shown);
-        Self { data, origins, expired: encode_expired(value_type, expired), ..Self::default() }
+        let end: Option<WallTime> = shown.iter().map(|version| version.layer.end).max();
+        let expires_at: Option<WallTime> = end.filter(|end| *end < WallTime::MAX);
+        Self { data, origins, own: None, expires_at, expired: encode_expired(value_type, expired) }
+    }
+
+    /// When the last of the fields expires; `None` if there are none.
+    pub(super) fn end(&self) -> Option<WallTime> {
+        (!self.data.is_empty()).then(|| self.expires_at.unwrap_or(WallTime::MAX))
     }
 
     fn of_cell(dot: Dot, cell: &Cell, lineage: &mut Lineage, value_type: ValueType) -> Self {

@@ -12,6 +12,7 @@ mod merge;
 mod tallied;
 mod inherit;
 mod fields;
+mod late;
 mod edit;
 mod part;
 pub(crate) mod hyperloglog;

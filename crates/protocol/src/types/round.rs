@@ -180,6 +180,9 @@ impl Round {
             ledger.expiries.clear();
         }
         ledger.own.sets_expiry = lifetime.sets_expiry;
+        // A cell with that time proves the finalization to a node that has not learned of it yet.
+        ledger.written =
+            (self.version >= ClusterVersion::V8 || ledger.written.is_some()).then_some(now);
         if lifetime.is_new && lifetime.spares_expired {
             ledger.accounts.update(AccountEntry::is_counted, Account::cancel_counted);
         }

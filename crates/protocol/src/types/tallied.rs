@@ -4,6 +4,7 @@
 //!    a hash with one field.
 //! 2. The bases merge like the fields of any hash (`fields.rs`), and the tallies as in `record/ledger`.
 //! 3. A field shows its newest base plus its tallies. The newest sibling of whose type something survives decides the type.
+//! 4. If writes outlast the merged expiry (`late.rs`), they alone are the value.
 //!
 //! Invariants
 //! - The result depends only on the set of cells, and not on the time, except in [`Tallied::for_write`].
@@ -17,13 +18,14 @@ use bytes::Bytes;
 use super::collection::{Collection, put_entry};
 use super::fields::{MergedFields, layout_of};
 use super::hyperloglog;
+use super::late::LateWrites;
 use super::value::Value;
 use crate::collections::sort;
 use crate::record::{AccountEntry, Cell, CellBody, Ledger, Lineage, Origin, Record, ValueType};
 use crate::time::WallTime;
-use crate::version::Dot;
+use crate::version::{Dot, Timestamp};
 
-/// A write distrusts a sibling's creation time that is further ahead than this. The margin is wide, because a slow clock would
+/// A write distrusts a sibling's time of creation or writing that is further ahead than this. The margin is wide, because a slow clock would
 /// otherwise restore a rate limiter's previous window.
 const CREATION_AHEAD_MAX: Duration = Duration::from_secs(60);
 
@@ -35,6 +37,13 @@ pub(super) struct Tallied {
     /// The assigned values of its fields, without additions.
     pub(super) fields: MergedFields,
     pub(super) ledger: Ledger,
+}
+
+/// The cells of a record with their metadata, from oldest to newest.
+struct Siblings<'a> {
+    cells: Vec<(Dot, &'a Cell)>,
+    ledgers: Vec<(&'a Cell, Ledger)>,
+    lineages: Vec<Lineage>,
 }
 
 /// The assigned values of a key's fields, without additions.
@@ -75,13 +84,8 @@ impl Tallied {
             siblings.iter_mut().for_each(|(_, own)| own.correct_creation(now));
             ledger = Ledger::merge(&siblings, &lineages);
         }
-        let living = || cells.iter().map(|(_, cell)| *cell).filter(|cell| ledger.is_living(cell));
-        let end = ledger.explicit_expiry().or_else(|| living().map(Cell::end).max());
-        let mut types: Vec<ValueType> = living().rev().filter_map(type_of).collect();
-        // The other siblings' types show nothing, but their expired fields must be carried on.
-        types.extend(
-            cells.iter().zip(&lineages).rev().flat_map(|(cell, lineage)| types_of(cell.1, lineage)),
-        );
+        let trusted: WallTime = now.map_or(WallTime::MAX, |now| now.after(CREATION_AHEAD_MAX));
+        let late = LateWrites::find(&ledger, &siblings, &lineages, trusted);
         for ((cell, own), lineage) in siblings.iter().zip(&mut lineages) {
             // In version 1, `PFADD` looks like a replacement of the sketch. It must not remove a concurrent `PFADD` of version 2.
             let sketch = cell.body.value().filter(|_| own.version < ledger.version);
@@ -89,25 +93,50 @@ impl Tallied {
                 lineage.seen.clear();
             }
         }
+        let siblings = Siblings { cells, ledgers: siblings, lineages };
+        let timestamp: Timestamp = record.timestamp_max();
+        late.map(|late| siblings.assemble(timestamp, late.ledger.clone(), Some(&late)))
+            .filter(|outlasting| !outlasting.cell.body.is_deletion())
+            .unwrap_or_else(|| siblings.assemble(timestamp, ledger, None))
+    }
+}
+
+impl Siblings<'_> {
+    /// Builds the value that goes with the merged `ledger`. With `late` writes, it has only those.
+    fn assemble(
+        &self,
+        timestamp: Timestamp,
+        mut ledger: Ledger,
+        late: Option<&LateWrites>,
+    ) -> Tallied {
+        let Self { cells, ledgers, lineages } = self;
+        let living = || cells.iter().map(|(_, cell)| *cell).filter(|cell| ledger.is_living(cell));
+        let end = ledger.explicit_expiry().or_else(|| living().map(Cell::end).max());
+        let mut types: Vec<ValueType> = living().rev().filter_map(type_of).collect();
+        // The other siblings' types show nothing, but their expired fields must be carried on.
+        types.extend(
+            cells.iter().zip(lineages).rev().flat_map(|(cell, lineage)| types_of(cell.1, lineage)),
+        );
         types.dedup();
-        let (timestamp, mut expired) = (record.timestamp_max(), Vec::new());
+        let mut expired = Vec::new();
         for value_type in types {
-            let parts = cells.iter().zip(&siblings).zip(&lineages);
+            let parts = cells.iter().zip(ledgers).zip(lineages);
             let parts =
                 parts.map(|((cell, (_, own)), lineage)| fields_of(*cell, own, lineage, value_type));
             let fields =
-                MergedFields::alive_in(&ledger, parts, &lineages, value_type.without_flags());
+                MergedFields::alive_in(&ledger, late, parts, lineages, value_type.without_flags());
+            let end = late.map_or(end, |late| late.additions_end.max(fields.end()));
             if let Some(body) = end.and_then(|_| show(value_type, &fields, &mut ledger)) {
                 let expires_at: Option<WallTime> = end.filter(|end| *end < WallTime::MAX);
                 let fields = MergedFields { expires_at, ..fields };
-                return Self { cell: Cell { timestamp, expires_at, body }, fields, ledger };
+                return Tallied { cell: Cell { timestamp, expires_at, body }, fields, ledger };
             }
             if expired.is_empty() {
                 expired = fields.expired;
             }
         }
         let cell = Cell { timestamp, expires_at: None, body: CellBody::Tombstone };
-        Self { cell, fields: MergedFields { expired, ..MergedFields::default() }, ledger }
+        Tallied { cell, fields: MergedFields { expired, ..MergedFields::default() }, ledger }
     }
 }
 

@@ -15,6 +15,9 @@ use crate::version::{Dot, Timestamp};
 /// The types whose fields can be incremented, in the order of their tags.
 const TYPES: [ValueType; 3] = [ValueType::PLAIN, ValueType::Hash, ValueType::SortedSet];
 
+/// The tag of the time of the write, which precedes the accounts. It follows their [`TYPES`], so earlier releases refuse it.
+const WRITTEN: u8 = 3;
+
 /// The numeric ranges that a counter can have. Each is encoded as its index in this array.
 const RANGES: [Range; 3] = [Range::Unsigned, Range::Signed, Range::Decimal];
 
@@ -67,6 +70,10 @@ impl Ledger {
             let words: [u64; 3] = [dot.incarnation.0, dot.counter, at.as_micros()];
             out.put_slice(words.map(u64::to_le_bytes).as_flattened());
         }
+        if let Some(at) = self.written {
+            out.put_u8(WRITTEN);
+            out.put_u64_le(at.as_micros());
+        }
         self.accounts.iter().for_each(|entry| out.put_slice(&entry.bytes));
         out.into()
     }
@@ -109,6 +116,13 @@ impl Ledger {
             Some((Dot { incarnation: Incarnation(incarnation), counter }, take_time(bytes)?))
         });
         let expiries: Vec<(Dot, WallTime)> = expiries.collect::<Option<_>>()?;
+        let written = match bytes.split_first() {
+            Some((&WRITTEN, rest)) if is_v2 => {
+                *bytes = rest;
+                Some(take_time(bytes)?)
+            }
+            _ => None,
+        };
         expiries.is_sorted_by(|left, right| left < right).then(|| Self {
             version: if is_v2 { LedgerVersion::V2 } else { LedgerVersion::V1 },
             eras: Eras { line, previous, era },
@@ -118,6 +132,7 @@ impl Ledger {
             expiries,
             expired_before_era,
             unchanged_since,
+            written,
             own: OwnWrite { opens_era, sets_expiry, deadline: deadline.map(Timestamp) },
             ..Self::default()
         })

@@ -35,12 +35,33 @@ impl Ledger {
         for (_, ledger) in siblings {
             merged.eras.join(ledger.eras);
             merged.version = merged.version.max(ledger.version);
+            merged.written = merged.written.max(ledger.written);
         }
         merged.merge_lifetimes(siblings, lineages);
         let openers = siblings.iter().filter(|(_, ledger)| ledger.eras.era == merged.eras.era);
         merged.expired_before_era =
             openers.map(|(_, ledger)| ledger.expired_before_era).min().flatten();
         Self { accounts: merged.merge_accounts(siblings, lineages), ..merged }
+    }
+
+    /// Merges `siblings` again, for a key that expired at `at` and was created again at once. `self` is their plain merge.
+    pub(crate) fn merge_after(
+        &self,
+        at: WallTime,
+        siblings: &[(&Cell, Self)],
+        lineages: &[Lineage],
+    ) -> Self {
+        let Self { version, eras, corrected, expired_before_era, written, .. } = *self;
+        let next = Self {
+            version,
+            eras,
+            created: at,
+            corrected,
+            expired_before_era,
+            written,
+            ..Self::default()
+        };
+        Self { accounts: next.merge_accounts(siblings, lineages), ..next }
     }
 
     /// Whether contents that a sibling carries since their expiry at `at` count again.

@@ -58,6 +58,8 @@ pub(crate) struct Ledger {
     pub(crate) expired_before_era: Option<WallTime>,
     /// If the cell has changed only the expiry: the writes whose contents it shows, with the last one of each incarnation, sorted.
     pub(crate) unchanged_since: Vec<Dot>,
+    /// The writer's clock, from cluster version 8. Unlike a timestamp, it shows whether an expiry had passed.
+    pub(crate) written: Option<WallTime>,
     pub(crate) accounts: Accounts,
     pub(crate) own: OwnWrite,
 }

@@ -63,6 +63,23 @@ fn golden_bytes_of_a_touched_record() {
     assert_eq!(Record::decode(touched_sample().encode()).unwrap(), touched_sample());
 }
 
+/// An expiry, and a concurrent write that outlasts it.
+fn outlasting_sample() -> Record {
+    let mut replicas = history(ClusterVersion::V8);
+    replicas.write(0, "pexpireat k 30");
+    replicas.clock = 40;
+    replicas.write(1, "hset k i 1; hincrby k f 2");
+    replicas.assert_converges_to("hash f 2 i 1");
+    replicas.stored[0].clone()
+}
+
+// format: ledger v4
+#[test]
+fn golden_bytes_of_a_write_that_outlasts_an_expiry() {
+    assert_hex(&outlasting_sample().encode(), include_str!("ledger-4.hex"));
+    assert_eq!(Record::decode(outlasting_sample().encode()).unwrap(), outlasting_sample());
+}
+
 #[test]
 fn old_cells_keep_their_values_beside_new_ones() {
     let mut replicas: Replicas = history(ClusterVersion::V5);
@@ -86,6 +103,7 @@ fn a_damaged_record_is_refused_or_usable() {
     damage(&sample().encode());
     damage(&renewed_sample().encode());
     damage(&touched_sample().encode());
+    damage(&outlasting_sample().encode());
 }
 
 fn damage(bytes: &Bytes) {

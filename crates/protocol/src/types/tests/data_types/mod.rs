@@ -8,6 +8,7 @@ mod oracle;
 mod renewals;
 mod version_6;
 mod version_7;
+mod version_8;
 
 use std::time::Duration;
 

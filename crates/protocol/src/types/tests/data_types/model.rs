@@ -77,7 +77,7 @@ struct World {
     stale: Option<usize>,
     actions: [(Action, u32); 8],
     delivered_per_mille: u32,
-    /// When each node learns of cluster version 6. It learns of version 7 after the same time again.
+    /// When each node learns of cluster version 6. It learns of each later one after the same time again.
     upgrades: [u64; NODES],
     /// How far each node's timestamps are ahead of its clock, as after a correction, in milliseconds.
     leads: [u64; NODES],
@@ -189,22 +189,28 @@ impl World {
             _ => (None, self.oracle.push(field, None)),
         };
         let (sign, removed) = if action == Action::Assign { ('=', of_field) } else { ('+', 0) };
+        self.oracle.assignments |= Bits::from(action == Action::Assign) << effect;
         let oracle::Effect { field, amount } = self.oracle.effects[effect];
         let change = format!("{}{sign}{}", FIELDS[field], number::decimal_text(amount));
         (KeyEdit { request, ..edit_of(ValueType::Hash, &change) }.into(), 1 << effect, removed)
+    }
+
+    /// The cluster version that a node knows.
+    fn version(&self, node: usize) -> ClusterVersion {
+        let (passed, step) = (self.now - 1_000_000, self.upgrades[node] - 1_000_000);
+        let known = (1..=3).filter(|upgrades| passed >= upgrades * step).count();
+        ClusterVersion(ClusterVersion::V5.0 + u32::try_from(known).unwrap())
     }
 
     fn mint(&mut self, index: usize, get: &Get, action: Action) {
         let (read, ended) = self.oracle.check(&get.record, at(self.now + SKEW_MAX));
         let is_new = !read.cell.is_visible(at(get.clock));
         let created: WallTime = if is_new { at(get.clock) } else { read.ledger.created };
-        let mut round = Round::new(&get.record, TYPES, at(get.clock), get.settled);
-        let is_v2 = read.ledger.is_v2() || self.now >= self.upgrades[index];
-        if self.now - 1_000_000 >= 2 * (self.upgrades[index] - 1_000_000) {
-            round = round.in_version(ClusterVersion::V7);
-        } else if is_v2 {
-            round = round.with_version_6();
-        }
+        let version: ClusterVersion = self.version(index);
+        let mut round =
+            Round::new(&get.record, TYPES, at(get.clock), get.settled).in_version(version);
+        let is_v2 = read.ledger.is_v2() || version >= ClusterVersion::V6;
+        let is_v4 = read.ledger.written.is_some() || version >= ClusterVersion::V8;
         self.check_contexts(&get.record);
         let (operation, mut effects, mut removed) = self.plan(action);
         round.run(&[operation], TYPES, &NoScripts);
@@ -252,6 +258,8 @@ impl World {
             may_remove: removed | expired | ended,
             shown: 0,
             created,
+            clock: is_v4.then(|| at(get.clock)),
+            timestamp,
             expired: if self.stale == Some(index) { 0 } else { expired },
             carried: read.cell.expires_at.filter(|_| is_new).map(|end| (end, shown)),
             erased,

@@ -36,6 +36,9 @@ pub(super) struct Write {
     pub(super) may_remove: Bits,
     pub(super) shown: Bits,
     pub(super) created: WallTime,
+    /// The writer's clock, from cluster version 8.
+    pub(super) clock: Option<WallTime>,
+    pub(super) timestamp: Timestamp,
     /// The effects that had expired for this write. Only a concurrent renewal may restore them.
     pub(super) expired: Bits,
     /// The expiry that this write found passed, and what the key showed until then.
@@ -50,6 +53,8 @@ pub(super) struct Write {
 pub(super) struct Oracle {
     pub(super) effects: Vec<Effect>,
     by_field: [Bits; EXPIRY + 1],
+    /// The effects that assign a field.
+    pub(super) assignments: Bits,
     pub(super) writes: Vec<Write>,
     /// The writes that all replicas have lost at some point. No quorum has acknowledged them.
     pub(super) lost: Bits,
@@ -110,21 +115,24 @@ impl Oracle {
     }
 
     /// Checks the merge of `record` against the history. Returns the merge, and the changes that it is allowed to drop because
-    /// they were made before the key expired and was created again.
+    /// the key expired and was created again, or other writes have outlasted its expiry.
     pub(super) fn check(&self, record: &Record, latest_clock: WallTime) -> (Tallied, Bits) {
         let (merged, history) = (Tallied::new(record), self.history(record));
         let (shown, written) = (self.shown(&merged), self.effects_of(history));
         let values = || record.values(at(0));
         let created = values().map(|(dot, _)| self.write(dot).created).max().unwrap_or_default();
         let is_renewed = self.select(history).any(|write| write.renewal.is_some());
-        let lost: Bits = self.renewed(record, created) & !shown;
+        let is_outlasted = merged.ledger.created > created;
+        let lost: Bits = if is_outlasted { 0 } else { self.renewed(record, created) & !shown };
         assert_eq!(
             lost,
             0,
             "a renewal has lost contents: {:?}",
             self.select(history).collect::<Vec<_>>()
         );
+        let outlasted = self.check_late_writes(record, created, &merged);
         let created = if is_renewed { created.min(merged.ledger.created) } else { created };
+        let created = outlasted.map_or(created, |(expiry, _)| expiry);
         assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
         for write in self.select(history & !self.lost).filter(|write| write.expired & shown != 0) {
             let unseen: Bits = self.effects_of(history & !write.history) & self.of_field(EXPIRY);
@@ -134,7 +142,8 @@ impl Oracle {
         let expiring_by =
             |time: u64| self.matching(|write| write.field == EXPIRY && write.amount <= time.into());
         let ended: Bits = union(values().map(|(dot, _)| self.write(dot).shown)) & !alive
-            | written & expiring_by(created.as_micros());
+            | written & expiring_by(created.as_micros())
+            | outlasted.map_or(0, |(_, spared)| written & !spared);
         let gone: Bits = union(self.select(history & !self.lost).map(|write| write.must_remove));
         let may_go =
             ended | self.purged | union(self.select(history).map(|write| write.may_remove));
@@ -173,6 +182,55 @@ impl Oracle {
             assert!(end <= latest_clock || shown & self.purged == 0, "something purged is shown");
         }
         (merged, ended)
+    }
+
+    /// Checks that the writes which were made after an unseen expiry outlast it, and no others. If there are any, returns that
+    /// expiry and the effects that it may spare.
+    fn check_late_writes(
+        &self,
+        record: &Record,
+        created: WallTime,
+        merged: &Tallied,
+    ) -> Option<(WallTime, Bits)> {
+        let expiry: WallTime = self.latest_expiry(record).filter(|at| *at > created)?;
+        let shown_by = |test: &dyn Fn(&Cell, &Write) -> bool| {
+            let siblings = record.values(at(0)).map(|(dot, cell)| (cell, self.write(dot)));
+            union(siblings.filter(|(cell, write)| test(cell, write)).map(|(_, write)| write.shown))
+        };
+        let is_late =
+            |cell: &Cell, write: &Write| cell.end() > expiry && write.clock >= Some(expiry);
+        let is_bounded =
+            |cell: &Cell, write: &Write| is_late(cell, write) && cell.expires_at.is_some();
+        let later = self.writes.iter().filter(|write| write.timestamp.0 >= expiry.as_micros());
+        let assigned: Bits = union(later.map(|write| write.effects))
+            & shown_by(&is_late)
+            & !shown_by(&|cell, _| cell.end() <= expiry);
+        let added: Bits =
+            shown_by(&is_bounded) & !shown_by(&|cell, write| !is_bounded(cell, write));
+        let spared: Bits =
+            (assigned & self.assignments | added & !self.assignments) & !self.of_field(EXPIRY);
+
+        let history: Bits = self.history(record);
+        let removed: Bits = union(self.select(history).map(|write| write.may_remove));
+        let due: Bits = spared & self.effects_of(history & !self.lost) & !removed & !self.purged;
+        let is_outlasted = !merged.cell.body.is_deletion() && merged.cell.end() > expiry;
+        assert!(is_outlasted || due == 0, "an expiry has erased a later write");
+        if is_outlasted {
+            assert_eq!(self.shown(merged) & !spared, 0, "an earlier write outlasts an expiry");
+            let has_assignments = self.shown(merged) & self.assignments != 0;
+            assert!(has_assignments || merged.cell.expires_at.is_some(), "a counter is permanent");
+        }
+        is_outlasted.then_some((expiry, spared))
+    }
+
+    /// The latest expiry that a client has set and no sibling has replaced.
+    fn latest_expiry(&self, record: &Record) -> Option<WallTime> {
+        let siblings = || record.cells().map(|(dot, _)| self.write(dot));
+        let replaced = union(siblings().map(|write| self.effects_of(write.history) & !write.shown));
+        let left: Bits =
+            union(siblings().map(|write| write.shown)) & !replaced & self.of_field(EXPIRY);
+        let effects = self.effects.iter().enumerate().filter(|(bit, _)| left >> bit & 1 == 1);
+        effects.map(|(_, effect)| WallTime::from_micros(effect.amount.try_into().unwrap())).max()
     }
 
     /// What must be shown because a sibling renewed the key beyond `created`, while concurrent writes saw one expiry pass.

@@ -58,7 +58,7 @@ const GET: Query = Query::Get(None);
 
 /// The test cases, each with an invariant, four steps of Redis commands, and the expected result of the last step. The steps run
 /// before a network partition, on its left side, later on its right side, and after it has healed.
-const RACES: [(&str, [&str; 4], i64); 15] = [
+const RACES: [(&str, [&str; 4], i64); 18] = [
     (COUNTED, ["exists", "incrby 5", "incrby 5", "get"], 10),
     (COUNTED, ["incrby 10", "decrby 3", "incrby 1", "get"], 8),
     (COUNTED, ["pfadd a", "pfadd b", "pfadd c", "pfcount"], 3),
@@ -69,7 +69,10 @@ const RACES: [(&str, [&str; 4], i64); 15] = [
     (RESET, ["hincrby n 10", "hincrby n 3", "hdel n", "hget n"], 3),
     (RESET, ["zincrby 10 n", "zincrby 3 n", "zadd 100 n", "zscore n"], 103),
     (WINDOW, ["incrby 10", "expire 1", "incrby 3", "get"], 0),
-    (WINDOW, ["hincrby n 10", "expire 1", "hset other 1", "exists"], 0),
+    (WINDOW, ["hincrby n 10", "expire 1", "hset other 1", "hget n"], 0),
+    (COUNTED, ["hincrby n 10", "expire 1", "hset other 1", "hget other"], 1),
+    (COUNTED, ["hset a 1; expire 3600", "expire 1", "hset b 1 c 1", "hlen"], 2),
+    (COUNTED, ["incrby 10; expire 3600", "expire 1", "incrby 3", "get"], 3),
     (WINDOW, ["incrby 10", "expire 3600", "expire 1", "get"], 10),
     (WINDOW, ["exists", "incrby 5; expire 1 nx", "incrby 1; expire 3600 nx", "get"], 1),
     // These come last, so that the left side renews them before they expire.
