@@ -59,12 +59,16 @@ pub fn prefetch(file: &File, offset: u64, bytes: NonZeroU64) {
     }
 }
 
-/// Drops the clean pages in a range of `file` from the page cache.
-pub fn evict(file: &File, offset: u64, bytes: NonZeroU64) {
+/// Drops the clean folios that lie entirely in a range of `file` from the page cache, and ends the read-ahead of this descriptor,
+/// so that it reads single pages from now on. Returns whether it did; the fallback does nothing.
+pub fn evict(file: &File, offset: u64, bytes: NonZeroU64) -> bool {
     #[cfg(target_os = "linux")]
     if USES_LINUX {
-        _ = rustix::fs::fadvise(file, offset, Some(bytes), rustix::fs::Advice::DontNeed);
+        use rustix::fs::{Advice, fadvise};
+        return fadvise(file, 0, None, Advice::Random).is_ok()
+            && fadvise(file, offset, Some(bytes), Advice::DontNeed).is_ok();
     }
+    false
 }
 
 /// Asks the kernel not to coalesce the timers of this thread.

@@ -243,6 +243,16 @@ atoll_seeded_bug::mutants! {
     OutageIsDamage = "outage-is-damage", "Atoll 2027-01", "P1", Tests("atoll_storage", "sectors::"),
         "a repair discards the last copy of intact data";
 
+    /// A read that fails because of another page in its folio is not repeated (`storage/sectors`).
+    /// Circumstance: a bad sector on a file system with large folios.
+    FailedFolioIsDamage = "failed-folio-is-damage", "Atoll 2027-01", "P1", Tests("atoll_storage", "sectors::"),
+        "a repair discards the readable neighbours of a bad sector";
+
+    /// A read of a file that is small enough to be stored inline counts as proof that the disk works (`storage/sectors`).
+    /// Circumstance: all reads of a device with btrfs fail for a minute.
+    InlineFileIsControl = "inline-file-is-control", "Atoll 2027-01", "P1", Tests("atoll_storage", "sectors::"),
+        "a repair discards the last copy of intact data";
+
     /// A read from the page cache counts as proof that the disk works (`storage/sectors`).
     /// Circumstance: a disk controller resets while part of a file is cached.
     ControlReadFromCache = "control-read-from-cache", "Atoll 2027-01", "P1", Tests("atoll_storage", "sectors::"),

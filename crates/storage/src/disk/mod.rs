@@ -76,8 +76,11 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Starts reading this range into the page cache, and returns immediately. Implementations may ignore the hint.
     fn prefetch(&self, _offset: u64, _bytes: u64) {}
 
-    /// Drops this range from the page cache, so that the next read reaches the device. Implementations without a cache ignore it.
-    fn evict(&self, _offset: u64, _bytes: u64) {}
+    /// Drops this range from the page cache, and ends the read-ahead of this handle. Its next read then asks the device for just the
+    /// pages that it needs. Returns false if there is no cache that can be dropped.
+    fn evict(&self, _offset: u64, _bytes: u64) -> bool {
+        false
+    }
 
     /// Writes from `bytes` at `offset`, extending the file; returns the count, which may be short.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize>;

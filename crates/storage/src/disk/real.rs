@@ -184,10 +184,9 @@ impl DiskFile for RealFile {
         }
     }
 
-    fn evict(&self, offset: u64, bytes: u64) {
-        if let Some(bytes) = std::num::NonZeroU64::new(bytes) {
-            atoll_platform::evict(&self.file, offset, bytes);
-        }
+    fn evict(&self, offset: u64, bytes: u64) -> bool {
+        std::num::NonZeroU64::new(bytes)
+            .is_some_and(|bytes| atoll_platform::evict(&self.file, offset, bytes))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {

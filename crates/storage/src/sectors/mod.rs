@@ -1,6 +1,7 @@
 //! Tells a bad sector from a disk that fails for a while. Both return `EIO`, but only the first is damage.
 //!
 //! 1. [`WatchedDisk`] notes each table or value file whose read fails with `EIO`. The read stays an [`Error::Disk`].
+//!    Here and below, a read fails only if the device cannot read its own pages (`device.rs`).
 //! 2. The engine's owner calls [`Sectors::recheck`] at intervals. The first call finds the file's unreadable pages.
 //! 3. Each later call reads them again, between two *control reads* that bypass the page cache. If a control read fails, the file
 //!    starts again at step 2.
@@ -15,6 +16,8 @@
 mod tests;
 
 mod watched;
+
+mod device;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,7 +43,7 @@ const FAILED_RECHECKS: u32 = 3;
 /// these take 46 s.
 const FAILED_RECHECKS_OF_WHOLE_FILE: u32 = 23;
 
-/// The unit in which the kernel reads, and so in which reads fail.
+/// The unit in which the kernel reads without read-ahead, and so in which reads fail.
 const PAGE_BYTES: u64 = 4_096;
 
 /// The pages that the search for unreadable ones reads at once: 64 KiB.
@@ -48,9 +51,6 @@ const SEARCH_PAGES: u64 = 16;
 
 /// The unreadable pages at which a search stops, since each failed read may take seconds. The next search finds the others.
 const PAGES_MAX: usize = 1_024;
-
-/// The bytes around a control read that are evicted from the page cache, which evicts only whole folios of up to 2 MiB.
-const EVICTED_BYTES: u64 = 2 << 20;
 
 /// The maximum number of files that wait for a recheck. Others are noted again by their next read.
 const SUSPECTS_MAX: usize = 1_024;
@@ -147,11 +147,15 @@ impl Sectors {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Verdict::Cleared,
             Err(_) => return Verdict::Inconclusive,
         };
-        let control = known.as_ref().and_then(|suspect| suspect.control);
+        let Some(mut suspect) = known else {
+            // A search confirms nothing, so this check only has to skip most outages, in which it would be slow.
+            let current = self.readable_current();
+            return current.map_or(Verdict::Inconclusive, |_| self.search(name, &*file));
+        };
+        let control = suspect.control;
         if !self.is_disk_working(&*file, control) {
             return Verdict::Inconclusive;
         }
-        let Some(mut suspect) = known else { return self.search(name, &*file) };
         // Two attempts make it unlikely that random failures are taken for a bad sector.
         let count = suspect.pages.len();
         suspect.pages.retain(|page| fails(&*file, *page, 1) && fails(&*file, *page, 1));
@@ -188,18 +192,21 @@ impl Sectors {
         if suspect.pages.is_empty() { Verdict::Cleared } else { Verdict::Failing(suspect) }
     }
 
-    /// Whether the device answers a read of the page `control` of `file`, or else of `CURRENT`.
+    /// Whether the device answers a read of the page `control` of `file`, or else of a file that is written for this purpose.
     fn is_disk_working(&self, file: &dyn DiskFile, control: Option<u64>) -> bool {
-        let is_readable = |file: &dyn DiskFile, page: u64| {
-            if !seeded_bug(Mutant::ControlReadFromCache) {
-                file.evict(page * PAGE_BYTES / EVICTED_BYTES * EVICTED_BYTES, EVICTED_BYTES);
-            }
-            read_pages(file, page, 1).is_ok() || seeded_bug(Mutant::OutageIsDamage)
-        };
-        match control {
-            Some(page) => is_readable(file, page),
-            None => self.disk.open(CURRENT, OpenHow::Read).is_ok_and(|file| is_readable(&*file, 0)),
+        if let Some(page) = control {
+            return is_on_device(file, page);
         }
+        // Where a cache is in the way, `CURRENT` is too small to prove anything. It only spares a failing disk the write.
+        self.readable_current().is_some_and(|current| {
+            !device::evict(&*current, 0, PAGE_BYTES)
+                || seeded_bug(Mutant::InlineFileIsControl)
+                || device::control_file(&*self.disk).is_some_and(|file| is_on_device(&*file, 0))
+        })
+    }
+
+    fn readable_current(&self) -> Option<Box<dyn DiskFile>> {
+        self.disk.open(CURRENT, OpenHow::Read).ok().filter(|file| is_on_device(&**file, 0))
     }
 }
 
@@ -208,6 +215,14 @@ impl Suspect {
         self.failed_rechecks
             >= if self.control.is_some() { FAILED_RECHECKS } else { FAILED_RECHECKS_OF_WHOLE_FILE }
     }
+}
+
+/// Whether a page of `file` is readable after its eviction from the page cache.
+fn is_on_device(file: &dyn DiskFile, page: u64) -> bool {
+    if !seeded_bug(Mutant::ControlReadFromCache) {
+        device::evict(file, page * PAGE_BYTES, PAGE_BYTES);
+    }
+    read_pages(file, page, 1).is_ok() || seeded_bug(Mutant::OutageIsDamage)
 }
 
 /// Whether reading `count` pages from `first` fails with `EIO`.
@@ -220,7 +235,7 @@ fn read_pages(file: &dyn DiskFile, first: u64, count: u64) -> io::Result<()> {
     let mut buffer = vec![0; usize::try_from(count * PAGE_BYTES).unwrap_or(0)];
     let mut filled = 0;
     while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(first * PAGE_BYTES + filled as u64, rest) {
+        match device::read_at(file, first * PAGE_BYTES + filled as u64, rest) {
             Ok(0) => break,
             Ok(bytes) => filled += bytes,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::Sectors;
+use super::{Sectors, device};
 use crate::disk::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 use crate::error::{BadSector, is_io_failure};
 use crate::files::FileKind;
@@ -65,7 +65,7 @@ impl Disk for WatchedDisk {
 impl DiskFile for WatchedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes = buffer.len() as u64;
-        self.inner.read_at(offset, buffer).map_err(|error| {
+        device::read_at(&*self.inner, offset, buffer).map_err(|error| {
             if is_io_failure(&error) && self.sectors.note_failure(&self.name, offset, bytes) {
                 io::Error::other(BadSector)
             } else {

@@ -117,8 +117,8 @@ impl DiskFile for MeteredFile {
         self.inner.prefetch(offset, bytes);
     }
 
-    fn evict(&self, offset: u64, bytes: u64) {
-        self.inner.evict(offset, bytes);
+    fn evict(&self, offset: u64, bytes: u64) -> bool {
+        self.inner.evict(offset, bytes)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
