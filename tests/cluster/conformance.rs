@@ -360,6 +360,7 @@ fn kind(error: &Error) -> &'static str {
         _ if matches!(error, Error::Codec { .. }) => "codec",
         _ if matches!(error, Error::Siblings { .. }) => "siblings",
         _ if error.code() == Some(ErrorCode::QuotaExceeded) => "quota-exceeded",
+        _ if error.code() == Some(ErrorCode::StaleContext) => "stale-context",
         ErrorKind::Aborted => "aborted",
         ErrorKind::ConditionFailed => "condition",
         ErrorKind::Conflict => "conflict",

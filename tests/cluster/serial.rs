@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{Error, Level, Resolution};
+use atoll_client::{BatchResult, Context, Error, ErrorCode, Level, Resolution};
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use serde_json::json;
@@ -44,6 +44,55 @@ async fn a_failed_condition_writes_nothing_and_returns_the_current_version() {
     let refused = run(&cli, "add k -3 --min 0 -o json").await.expect_code(9);
     assert_eq!(refused.json(), json!({"applied": false, "value": 2}));
     run(&cli, &format!("add k {}", i64::MAX)).await.expect_code(9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_context_is_a_condition() {
+    let cluster = Cluster::single().await;
+    let cli = serial(&cluster).await;
+    let keys = cluster.client().await.keyspace("s");
+    let read = async || keys.get("k").deadline(PATIENCE).await.unwrap().context().clone();
+    let put = |seen: &Context| keys.put("k", "mine").after(seen).deadline(PATIENCE);
+    let delete = |seen: &Context| keys.delete("k").after(seen).deadline(PATIENCE);
+    let atomic = |seen: &Context| keys.batch().with(put(seen)).atomic().deadline(PATIENCE);
+    let is_stale = async |seen: &Context| {
+        let before = read().await;
+        let errors = [put(seen).await.err(), delete(seen).await.err(), atomic(seen).await.err()];
+        for error in errors.map(Option::unwrap) {
+            assert_eq!(error.code(), Some(ErrorCode::StaleContext), "{error}");
+            assert!(!error.may_have_applied(), "{error}");
+        }
+        assert_eq!(read().await, before);
+    };
+
+    let unwritten = read().await;
+    let first = put(&unwritten).await.unwrap();
+    is_stale(&unwritten).await;
+    let second = put(first.context()).await.unwrap();
+    is_stale(first.context()).await;
+    let stale = format!("put k other --context {}", first.context());
+    run(&cli, &stale).await.expect_code(2).expect_words(&["read it again"]);
+
+    let deleted = delete(second.context()).await.unwrap();
+    is_stale(second.context()).await;
+    put(deleted.context()).await.unwrap();
+    is_stale(deleted.context()).await;
+    let results = keys.batch().with(delete(&read().await)).atomic().await.unwrap();
+    let [BatchResult::Deleted(deleted)] = &results[..] else { panic!("{results:?}") };
+    atomic(deleted.context()).await.unwrap();
+
+    let page = keys.scan().page().await.unwrap();
+    let scanned = page.items()[0].versions().context();
+    put(scanned).expires_at(std::time::UNIX_EPOCH).await.unwrap();
+    is_stale(scanned).await;
+    let expired = keys.get("k").level(Level::One).deadline(PATIENCE).await.unwrap();
+    let last = put(expired.context()).await.unwrap();
+
+    // An explicit condition replaces the context, and `set` sends none.
+    put(scanned).if_version(last.version()).await.unwrap();
+    keys.set("k", "last").deadline(PATIENCE).await.unwrap();
+    let foreign = keys.batch().with(keys.put("other", "v").after(&unwritten)).atomic().await;
+    assert!(foreign.unwrap_err().to_string().contains("another key"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,6 +21,7 @@ KINDS = {
     atoll.ConditionFailedError: "condition",
     atoll.UnknownOutcomeError: "unknown",
     atoll.QuotaExceededError: "quota-exceeded",
+    atoll.StaleContextError: "stale-context",
     atoll.InvalidError: "invalid",
     Exception: "other",
 }

@@ -87,6 +87,18 @@ def conditions_are_enforced(sdk: Sdk, key: str) -> None:
 
 
 @each
+def a_context_protects_a_serial_key(sdk: Sdk, key: str) -> None:
+    # The first read finds an unwritten key, the second a value, and the third a deletion.
+    for _ in range(2):
+        for value in ("created", "replaced"):
+            context = Read(sdk, "serial", key).context
+            sdk("put", "serial", key, value=value, context=context)
+            sdk.fails("stale-context", "put", "serial", key, value="late", context=context)
+            sdk.expect(sdk("get", "serial", key), [value])
+        sdk("delete", "serial", key)
+
+
+@each
 def an_update_writes_keeps_fails_or_deletes(sdk: Sdk, key: str) -> None:
     for kind in KINDS:
         sdk.expect(sdk("update", kind, key, value="a"), ["true"])

@@ -116,7 +116,7 @@ class TooManyTalliesError(InvalidError):
 
 
 class StaleContextError(InvalidError):
-    """A counter or collection has changed since the context was read. Read it again."""
+    """A merged or serial key has changed since the context was read. Read it again."""
 
 
 class StaleError(AtollError):

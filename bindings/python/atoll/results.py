@@ -40,7 +40,7 @@ class Versions:
 
     values: tuple[Value, ...]
     context: str
-    """A put with this context replaces exactly these values. Serial keys need if_version."""
+    """A put with this context replaces exactly these values. A changed serial key refuses it."""
 
     def __bool__(self) -> bool:
         return bool(self.values)

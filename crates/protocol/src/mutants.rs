@@ -93,6 +93,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     MissingKeyContextEmpty = "missing-key-context-empty", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
         "initializing a counter erases additions";
 
+    /// A put or delete of a serial key ignores its context (`protocol/serial/context`).
+    /// Circumstance: two clients write with the context of the same version.
+    SerialContextIgnored = "serial-context-ignored", "Atoll 2027-01", "P2", Tests("atoll_protocol", "serial::tests::contexts::"),
+        "a write replaces a value that its client has not seen";
+
     /// A merge keeps both copies of one write if their expiries differ (`protocol::record`).
     /// Circumstance: a value's TTL is extended.
     ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,

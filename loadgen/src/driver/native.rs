@@ -176,9 +176,9 @@ impl Driver for Native {
         })
     }
 
-    /// A merged keyspace refuses a context once another client has written the key.
+    /// Merged and serial keyspaces refuse a context once another client has written the key.
     fn uses_contexts(&self) -> bool {
-        self.kind != KeyspaceKind::Merged
+        self.kind == KeyspaceKind::Plain
     }
 
     fn level_in_effect(&self, operation: Operation, level: Level) -> Level {

@@ -169,7 +169,7 @@ pub(super) async fn delete_prefix(
 }
 
 /// Deletes the versions in `items`, with retries, and adds the keys to `count`. A value that was written meanwhile stays as a
-/// sibling. A merged keyspace refuses that, so there the key is deleted whole.
+/// sibling. A merged or serial keyspace refuses that, so there the key is deleted whole.
 async fn delete_all(
     keyspace: &Keyspace,
     items: &[Item],

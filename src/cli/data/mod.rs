@@ -108,7 +108,7 @@ pub(super) struct PutArgs {
     at: KeyArgs,
     #[command(flatten)]
     value: ValueArgs,
-    /// Replace the versions that this causal context covers; without it, the value becomes a sibling of existing ones. Serial keys need --if-version instead
+    /// Replace the versions that this causal context covers; without it, the value becomes a sibling of existing ones. A serial or merged key must not have changed since
     #[arg(long, value_name = "CONTEXT")]
     context: Option<Context>,
 }
@@ -223,7 +223,7 @@ pub(super) struct DeleteArgs {
     all: PrefixArgs,
     #[command(flatten)]
     how: RequestArgs,
-    /// Delete the versions that this causal context covers; serial keys need --if-version instead [default: those that a read at --level returns]
+    /// Delete the versions that this causal context covers; a serial or merged key must not have changed since [default: those that a read at --level returns]
     #[arg(long, value_name = "CONTEXT")]
     context: Option<Context>,
     /// Delete only if the key has this version; otherwise exit with code 9. Needs a serial keyspace

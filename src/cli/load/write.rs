@@ -312,7 +312,8 @@ impl Loader<'_> {
     /// Writes the first value of `row` over what `context` covers.
     async fn replace(&self, row: &Row, context: &Context) -> Result<Written, ClientError> {
         match self.put(row, row.first()).after(context).await {
-            // A busy counter would outdate every new context too. In a merged keyspace, a put without one replaces the whole value.
+            // A busy counter would outdate every new context too. In a merged or serial keyspace, a put without one replaces
+            // the whole value.
             Err(error) if error.code() == Some(ErrorCode::StaleContext) => {
                 self.put(row, row.first()).await
             }

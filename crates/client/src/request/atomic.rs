@@ -13,7 +13,7 @@ use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::limits::TRANSACTION_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Cell;
-use atoll_protocol::serial::{Change, Outcome};
+use atoll_protocol::serial::{self, Change, Outcome, Precondition};
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::Right;
 use atoll_protocol::trace::TraceContext;
@@ -21,7 +21,9 @@ use atoll_protocol::transaction::{
     self, Cause, KeyWrite, Program, Results, RunTransaction, decision_key,
 };
 use atoll_protocol::version::{self, Dot, Timestamp};
-use atoll_protocol::wire::{Acknowledged, Call, CellMeta, ErrorCode, Failure, QuorumKind, Request};
+use atoll_protocol::wire::{
+    Acknowledged, Call, CellMeta, ErrorCode, Failure, Invalid, QuorumKind, Request,
+};
 use bytes::Bytes;
 
 use super::{
@@ -50,7 +52,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_mi
 /// # }
 /// ```
 ///
-/// If a condition, a bound or a limit fails, the error is [`Error::NotCommitted`].
+/// If a condition, a context, a bound or a limit fails, the error is [`Error::NotCommitted`].
 #[derive(Clone, Debug)]
 #[must_use = "a batch does nothing until it is awaited"]
 #[non_exhaustive]
@@ -104,6 +106,7 @@ impl AtomicBatch {
             ..self.keyspace.target(&decision_key(id), Level::Quorum)
         };
         let limits = target.begin();
+        Box::pin(self.check_contexts(&target, &limits)).await?;
         let answer = send(&target, &transaction, limits).await?;
         let keyspace = answer.result_of::<RunTransaction>()?.keyspace;
         let results: Vec<_> = match decode_payload(&answer.payload)
@@ -128,10 +131,16 @@ impl AtomicBatch {
                 })
                 .collect::<Result<_, _>>()?,
             Results::Aborted(index, cause) => {
-                return Err(Error::NotCommitted {
-                    index: index.into(),
-                    cause: Box::new(error_of(cause, &answer)),
-                });
+                let index = usize::from(index);
+                let has_context = self.requests.get(index).and_then(context_in).is_some();
+                let cause = match cause {
+                    Cause::Outcome(Outcome::ConditionFailed(_)) if has_context => {
+                        Cause::Refused(serial::stale_context())
+                    }
+                    cause => cause,
+                };
+                let cause = Box::new(error_of(cause, &answer));
+                return Err(Error::NotCommitted { index, cause });
             }
             _ => Vec::new(),
         };
@@ -144,6 +153,29 @@ impl AtomicBatch {
             }
         }
         Ok(results)
+    }
+
+    /// Refuses the context of another key. The node cannot, because it gets only the condition.
+    async fn check_contexts(&mut self, target: &Target, limits: &Limits) -> Result<(), Error> {
+        let (dispatcher, name) = (&target.keyspace.dispatcher, target.name()?);
+        for (index, request) in self.requests.iter_mut().enumerate() {
+            let Some(context) = context_in(request) else { continue };
+            let key: Bytes = request.target().key.clone();
+            let is_foreign = async || {
+                let keyspace = dispatcher.keyspace(&name, limits).await;
+                keyspace.is_some_and(|found| Token::of_key(found.id, &key).0 != context.token())
+            };
+            if is_foreign().await {
+                // The name may belong to a new keyspace.
+                let _ = tokio::time::timeout(limits.left(), dispatcher.refresh()).await;
+            }
+            if is_foreign().await {
+                let detail = version::ContextError::OtherKey.to_string();
+                let cause = Box::new(Error::Invalid(Invalid::Context { detail }));
+                return Err(Error::NotCommitted { index, cause });
+            }
+        }
+        Ok(())
     }
 
     fn program(&mut self) -> Result<Program, Error> {
@@ -251,12 +283,24 @@ async fn send(
 
 /// The change of a set or delete, with its value; `None` if it is sloppy.
 fn change_of(write: &Write) -> Option<(Change, Bytes)> {
-    let change = Change { condition: write.condition, action: write.body.action(write.ttl) };
+    let condition = seen_by(write).as_ref().map_or(write.condition, serial::condition_of);
+    let change = Change { condition, action: write.body.action(write.ttl) };
     (write.quorum == QuorumKind::Strict).then(|| (change, write.value.clone()))
 }
 
-fn context_of(target: &Target, keyspace: KeyspaceId, version: Timestamp) -> Bytes {
-    version::Context::serial(Token::of_key(keyspace, &target.key).0, version).encode()
+/// The context that `write` depends on. An explicit condition replaces it.
+fn seen_by(write: &Write) -> Option<version::Context> {
+    let context = write.context.as_ref().filter(|_| write.condition == Precondition::Always)?;
+    version::Context::decode_any(&context.to_bytes()).ok()
+}
+
+fn context_in(request: &BatchRequest) -> Option<version::Context> {
+    match request {
+        BatchRequest::Put(Put { write, .. }) | BatchRequest::Delete(Delete { write, .. }) => {
+            seen_by(write)
+        }
+        _ => None,
+    }
 }
 
 fn written(
@@ -265,7 +309,12 @@ fn written(
     outcome: Outcome,
 ) -> Option<BatchResult> {
     let (Outcome::Applied(version) | Outcome::Sum(version, _)) = outcome else { return None };
-    let context = context_of(request.target(), keyspace, Timestamp(version.0));
+    let Token(token) = Token::of_key(keyspace, &request.target().key);
+    let context = match request {
+        BatchRequest::Delete(_) => version::Context::serial_missing(token, Timestamp(version.0)),
+        _ => version::Context::serial(token, Timestamp(version.0)),
+    };
+    let context: Bytes = context.encode();
     let written = Written::new(Acknowledged { context, siblings: 1, acked: 0, held: 0 });
     Some(match (request, outcome) {
         (BatchRequest::Check(_), _) => BatchResult::Checked,
@@ -297,7 +346,7 @@ fn found(
         (CellMeta { length, dot, timestamp, expires_at }, value_type.tagged(bytes))
     });
     Ok(BatchResult::Found(Versions::from_tagged(
-        context_of(target, keyspace, timestamp),
+        serial::context_of(Token::of_key(keyspace, &target.key).0, cell).encode(),
         value.into_iter().collect(),
     )))
 }

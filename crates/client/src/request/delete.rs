@@ -45,7 +45,8 @@ impl Delete {
         Self { target, write: Write::tombstone(None) }
     }
 
-    /// Deletes the versions covered by `context`, without reading first.
+    /// Deletes the versions covered by `context`, without reading first. It can be stale, as for
+    /// [`Put::after`](crate::Put::after).
     pub fn after(mut self, context: &Context) -> Self {
         self.write.context = Some(context.clone());
         self

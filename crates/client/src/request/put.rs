@@ -56,6 +56,10 @@ impl Put {
 
     /// Replaces the versions covered by `context`, which comes from an earlier read or write of
     /// this key and may have been stored as text.
+    ///
+    /// In a serial or merged keyspace, the put fails with
+    /// [`ErrorCode::StaleContext`](crate::ErrorCode::StaleContext) if the key has changed since. A
+    /// precondition replaces that check.
     pub fn after(mut self, context: &Context) -> Self {
         self.write.context = Some(context.clone());
         self

@@ -61,7 +61,7 @@ pub enum ErrorCode {
     RequestExpired = 18,
     /// The key has too many recent request IDs or counted fields.
     TooManyTallies = 19,
-    /// A put or delete would remove edits that its context has not seen.
+    /// A put or delete would replace writes that its context has not seen.
     StaleContext = 20,
     /// The request needs a merged keyspace.
     NeedsDataTypes = 21,

@@ -231,7 +231,7 @@ impl Record {
     /// The context of a reader of this record, for the key with `token`.
     pub fn context(&self, token: u64) -> Context {
         if self.is_serial() {
-            return Context::serial(token, self.timestamp_max());
+            return self.serial_context(token, WallTime::default());
         }
         let mut context = Context::new(token);
         for (incarnation, entry) in self.entries.iter() {
@@ -242,6 +242,14 @@ impl Record {
             debug_assert!(context.covers(dot), "a reader has seen every live cell");
         }
         context
+    }
+
+    /// The context of a reader of this record at `now`, in a serial keyspace.
+    pub fn serial_context(&self, token: u64, now: WallTime) -> Context {
+        match self.values(now).next() {
+            Some(_) => Context::serial(token, self.timestamp_max()),
+            None => Context::serial_missing(token, self.timestamp_max()),
+        }
     }
 
     /// Whether this record contains or supersedes every version in the session's context.

@@ -19,6 +19,7 @@ mod proposal;
 mod batch;
 mod acceptor;
 mod step;
+mod context;
 mod change;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ mod tests;
 pub use acceptor::{Acceptor, Vote};
 pub use batch::{Computation, Run, Work};
 pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
+pub use context::{condition_of, context_of, stale_context};
 pub use proposal::{Decision, Ending, Next, Proposal, Proposer};
 pub use step::{Needs, Step, StepReply, may_use_reserve};
 

@@ -78,7 +78,7 @@ impl Timestamp {
 }
 
 /// A reserved incarnation that is the only entry in the context of a serial key. It tells clients that the context's timestamp is
-/// the key's version.
+/// the key's version. Its counter is 0 if the key had no value.
 const SERIAL: Incarnation = Incarnation(u64::from_le_bytes(*b"\0serial\0"));
 
 /// The versions of one key that a client has seen. Opaque to clients; see [`Context::encode`] for the encoding.
@@ -108,11 +108,25 @@ pub enum ContextError {
 }
 
 impl Context {
-    /// The context of a serial key whose last write has the timestamp `version`.
+    /// The context of a serial key whose value has the timestamp `version`.
     pub fn serial(token: u64, version: Timestamp) -> Self {
         let mut context = Self { timestamp: version, ..Self::new(token) };
         context.observe(SERIAL, version.0.max(1));
         context
+    }
+
+    /// The context of a serial key without a value, whose last write has the timestamp `version`.
+    #[doc(hidden)]
+    pub fn serial_missing(token: u64, version: Timestamp) -> Self {
+        let mut context = Self { timestamp: version, ..Self::new(token) };
+        context.observe(SERIAL, 0);
+        context
+    }
+
+    /// Whether this is the context of a serial key that had no value. Up to 0.1.4, it showed that only for an unwritten key.
+    pub(crate) fn is_serial_missing(&self) -> bool {
+        self.is_serial()
+            && (self.counter(SERIAL) == Some(0) || self.timestamp == Timestamp::default())
     }
 
     /// The context of a put that restores a missing value. It covers the same writes, but the put is dated directly after `after`

@@ -112,3 +112,9 @@ fn new_request_ids_work_after_a_clock_correction() {
 fn concurrent_updates_in_one_datacenter_are_all_kept() {
     Scenario::nodes(3).seeds(1..=3).drill(Drill::ConcurrentUpdates);
 }
+
+#[test]
+#[ignore = "slow"]
+fn concurrent_puts_with_contexts_lose_no_write_of_a_serial_key() {
+    Scenario::nodes(3).seeds(1..=3).drill(Drill::SerialContexts);
+}

@@ -206,7 +206,7 @@ impl Param {
             }
             Self::Ttl => "Time to live: seconds, or a number with a unit, such as `30m`.",
             Self::Context => {
-                "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing. Serial keys need `If-Match` instead."
+                "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing. In a serial or merged keyspace, the write fails if the key has changed since."
             }
             Self::Session => {
                 "`new`, or the `Atoll-Session` of the previous response: never read anything older than the session has seen."

@@ -1,6 +1,7 @@
 //! Three replicas of one key, with each message delivered by hand.
 
 mod computations;
+mod contexts;
 mod lease;
 mod records;
 mod rounds;

@@ -90,6 +90,8 @@ pub enum Drill {
     QuorumBehindAll,
     /// Clients in all datacenters increment serial counters, while the first node is drained and refilled. It needs a spare node.
     BusySerialKeys,
+    /// Clients of all three nodes increment a serial key by gets, and puts with their contexts.
+    SerialContexts,
     /// Three nodes get a fourth. The plan's fault must fill the disk of the last one for 30 s.
     NewcomerBesideFullDisk,
     /// The driver of a transaction dies with its locks, and a client with a short timeout reads the keys. Needs three nodes.
@@ -136,6 +138,7 @@ impl Drill {
             Self::ConcurrentUpdates => counters::update_through_all_nodes,
             Self::QuorumBehindAll => serial::write_behind_all,
             Self::BusySerialKeys => serial::move_busy_keys,
+            Self::SerialContexts => serial::update_with_contexts,
             Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
             Self::UnfinishedCommit => transactions::leave_commit_unfinished,
             Self::ContendedTransactions => transactions::contend,

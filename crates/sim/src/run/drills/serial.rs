@@ -1,4 +1,5 @@
 //! I39: writes of a serial key fail neither behind a request at `ALL` that a sick replica holds up, nor while the key moves.
+//! Puts with a context lose no concurrent write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,10 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Action, Addition, Change, Outcome};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
-use atoll_protocol::wire::{Failure, KeyspaceRequest, Reply, Request, SerialReply, SerialRequest};
+use atoll_protocol::wire::{
+    ErrorCode, Failure, GetRequest, KeyspaceRequest, PutBody, PutRequest, QuorumKind, Reply,
+    Request, SerialReply, SerialRequest,
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -35,6 +39,9 @@ const STAGGER_MS: u64 = 5_000;
 
 /// The deadline of an increment. It is long enough for any contention, so that only a move can fail a request.
 const CONTENDED_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often each client increments the key with a context.
+const UPDATES: usize = 20;
 
 /// A serial key, and the sums with which its increments were answered.
 struct Counter {
@@ -94,6 +101,26 @@ pub(super) fn move_busy_keys(world: &mut World) -> Option<()> {
     counters.iter().try_for_each(|counter| counter.check(world))
 }
 
+pub(super) fn update_with_contexts(world: &mut World) -> Option<()> {
+    create_keyspace(world)?;
+    pause(world);
+    let counter = Arc::new(Counter::new(0));
+    let clients = [0, 1, 2].map(|node| {
+        let counter = counter.clone();
+        Operator::start(world, 1, async move |mut operator: Operator| {
+            operator.admin.budget = CONTENDED_TIMEOUT;
+            for _ in 0..UPDATES {
+                if counter.update(&mut operator, node).await.is_none() {
+                    let detail = format!("an update through node {node} fails");
+                    return operator.recorder.find(AVAILABLE, detail);
+                }
+            }
+        })
+    });
+    clients.iter().all(|client| wait_for(world, client)).then_some(())?;
+    counter.check(world)
+}
+
 impl Counter {
     fn new(number: usize) -> Self {
         Self { key: format!("counter-{number}").into(), sums: Mutex::default() }
@@ -115,6 +142,37 @@ impl Counter {
                 // The SDKs retry this failure, because it had no effect.
                 Some(Reply::Failed(Failure::NotServing { .. })) => {}
                 reply => return recorder.find(AVAILABLE, format!("{:?}: {reply:?}", self.key)),
+            }
+        }
+    }
+
+    /// Reads the number and puts the next one, until the context is not refused.
+    async fn update(&self, Operator { admin, .. }: &mut Operator, node: usize) -> Option<()> {
+        loop {
+            let (keyspace, key, level) = (name(KEYSPACE), self.key.clone(), Level::Quorum);
+            let get =
+                GetRequest { keyspace: keyspace.clone(), key: key.clone(), level, at_least: None };
+            let (Reply::Get { context, .. }, value) =
+                admin.ask(node, &Request::Get(get), Bytes::new()).await?
+            else {
+                return None;
+            };
+            let next = str::from_utf8(&value).ok()?.parse().unwrap_or(0_i64) + 1;
+            let put = PutRequest {
+                keyspace,
+                key,
+                level,
+                context: Some(context),
+                body: PutBody::Value,
+                ttl: None,
+                quorum: QuorumKind::Strict,
+                at_least: None,
+            };
+            match admin.ask(node, &Request::Put(put), next.to_string().into()).await?.0 {
+                Reply::Failed(failure) if failure.code() == Some(ErrorCode::StaleContext) => {}
+                reply => {
+                    return matches!(reply, Reply::Put(_)).then(|| self.sums.lock().push(next));
+                }
             }
         }
     }

@@ -14,9 +14,11 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::{Level, Responder, Tally};
 use atoll_protocol::redis::NoScripts;
-use atoll_protocol::serial::{Computation, Decision, Ending, Next, Proposal, Run, Step, Work};
+use atoll_protocol::serial::{
+    Computation, Decision, Ending, Next, Proposal, Run, Step, Work, context_of,
+};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::version::{Context, Timestamp};
+use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -302,7 +304,7 @@ fn answer(
     acked: u16,
 ) {
     let (outcome, replies) = (decision.outcome, std::mem::take(&mut decision.replies));
-    let context = Context::serial(request.target.stored.binding(), decision.cell.timestamp);
+    let context = context_of(request.target.stored.binding(), &decision.cell);
     let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
     let is_finish = matches!(step.as_deref(), Some(Step::Finish(..)));
     let record =

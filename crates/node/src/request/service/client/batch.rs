@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::time::WallTime;
 use atoll_protocol::types::Kind;
-use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
     BATCH_KEYS_MAX, BatchRequest, BatchedPut, Failure, Invalid, PutRequest, QuorumKind, Reply,
 };
@@ -107,16 +107,17 @@ impl ClientService {
         };
         let (binding, kind) = (target.stored.binding(), target.kind);
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
-        self.parts.coordinator.get(
-            Get::plain(target, level, local, deadline, arrival),
-            move |found| {
-                answer(found.map(|found| match kind {
-                    Kind::Serial => Context::serial(binding, found.record.timestamp_max()).encode(),
-                    Kind::Merged => found.record.context(binding).into_read().encode(),
-                    Kind::Siblings | Kind::Lww => found.record.context(binding).encode(),
-                }));
-            },
-        );
+        let get = Get::plain(target, level, local, deadline, arrival);
+        // Consensus has already removed an expired value.
+        let now =
+            if get.is_linearizable() { WallTime::default() } else { self.parts.deps.env.wall() };
+        self.parts.coordinator.get(get, move |found| {
+            answer(found.map(|found| match kind {
+                Kind::Serial => found.record.serial_context(binding, now).encode(),
+                Kind::Merged => found.record.context(binding).into_read().encode(),
+                Kind::Siblings | Kind::Lww => found.record.context(binding).encode(),
+            }));
+        });
     }
 
     fn results<T: Clone>(

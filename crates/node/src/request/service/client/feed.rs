@@ -13,7 +13,6 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Right;
-use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanRequest, Wanted, to_json};
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
@@ -242,7 +241,7 @@ fn state(feed: &Feed, changed: &Changed, now: WallTime) -> Result<FeedState, Fai
     });
     state.is_truncated = bytes > VALUE_BYTES_MAX;
     if feed.keyspace.id.is_serial() {
-        state.context = Context::serial(stored.binding(), record.timestamp_max()).encode();
+        state.context = record.serial_context(stored.binding(), at).encode();
     } else if !state.is_truncated {
         state.context = record.context(stored.binding()).encode();
     }

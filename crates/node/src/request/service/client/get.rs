@@ -74,7 +74,7 @@ impl ClientService {
                     // If consensus has found the value to be live, check expiry at time zero, so that this node's clock cannot
                     // hide it.
                     let now = if is_decided { WallTime::default() } else { reply_to.wall() };
-                    let context = Context::serial(key.binding(), found.record.timestamp_max());
+                    let context = found.record.serial_context(key.binding(), now);
                     reply_to.found_at(&found, &context, now, &key, form);
                 }
                 Ok(found) if is_merged && found.record.is_empty() => {

@@ -1,11 +1,12 @@
-//! Validates changes of serial keys, and turns ordinary puts into changes without a condition.
+//! Validates changes of serial keys, and turns ordinary puts into changes, with their context as the condition.
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::quota;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::serial::{Action, Change, Outcome, Precondition};
+use atoll_protocol::serial::{Action, Change, Outcome, Precondition, condition_of, stale_context};
 use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Invalid, PutBody, PutRequest, QuorumKind, SerialRequest};
@@ -85,8 +86,8 @@ impl PutRouter {
         }
     }
 
-    /// Begins a checked put or delete of a serial key. Its context matters only if it is a backfill (a put that restores a
-    /// missing value).
+    /// Begins a checked put or delete of a serial key. From cluster version 8 on, the key must be as its context saw it. A
+    /// backfill (a put that restores a missing value) only needs the key to be missing.
     pub(super) fn put_serial(
         &self,
         target: Target,
@@ -103,15 +104,20 @@ impl PutRouter {
             );
             return answer(Err(Invalid::Keyspace { detail }.into()));
         }
-        let change = if context.is_backfill() {
+        let (is_backfill, action) = (context.is_backfill(), put.body.action(put.ttl));
+        let change = if is_backfill {
             backfill(put.body)
+        } else if target.view.topology.cluster_version() >= ClusterVersion::V8 {
+            Change { condition: condition_of(context), action }
         } else {
-            Change::always(put.body.action(put.ttl))
+            // The contexts of older nodes do not show that a key was deleted.
+            Change::always(action)
         };
-        let acknowledge = |Decided { reply, .. }| match reply.outcome {
-            Outcome::ConditionFailed(_) => {
+        let acknowledge = move |Decided { reply, .. }| match reply.outcome {
+            Outcome::ConditionFailed(_) if is_backfill => {
                 Err(Invalid::Context { detail: "the key has a value".to_owned() }.into())
             }
+            Outcome::ConditionFailed(_) => Err(stale_context()),
             _ => Ok(reply.acknowledged),
         };
         self.parts.coordinator.change(
