@@ -33,7 +33,10 @@ type scope struct {
 	session  *Session
 }
 
-type settings struct{ Conflict string }
+type settings struct {
+	Conflict   string
+	TTLSeconds float64 `json:"ttl_seconds"`
+}
 
 var settingsRequest = request[settings]{name: "settings", method: http.MethodGet, decode: decodeJSON[settings]}
 

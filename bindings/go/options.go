@@ -19,9 +19,12 @@ func TTL(ttl time.Duration) Option { return Option{"ttl", duration(ttl)} }
 // RenewTTL is like [TTL] for Add and Edit, and also extends an existing TTL.
 func RenewTTL(ttl time.Duration) Option { return Option{"renew_ttl", duration(ttl)} }
 
-// KeepTTL makes an Update keep the remaining TTL, as measured by this machine's clock.
+// KeepTTL makes an Update keep the expiry that it has read, even if the keyspace has a default TTL.
 // [TTL] then applies only to a new key. A key without a TTL gets the keyspace's default.
 func KeepTTL() Option { return Option{"keep_ttl", true} }
+
+// RemoveTTL makes the result of an Update permanent, even if the keyspace has a default TTL.
+func RemoveTTL() Option { return Option{"remove_ttl", true} }
 
 // Replacing makes a Set or Delete replace only the values of the read that returned context.
 // The context "none" replaces nothing.

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -29,19 +30,23 @@ const (
 func (d Decision) Error() string { return "atoll: " + string(d) + " the key" }
 
 type update[T any] struct {
-	keyspace Keyspace[T]
-	key      string
-	change   func([]T) (T, error)
-	ttl      []Option
-	keepsTTL bool
-	writes   int
+	keyspace   Keyspace[T]
+	key        string
+	change     func([]T) (T, error)
+	ttl        []Option
+	keepsTTL   bool
+	removesTTL bool
+	writes     int
 }
 
 // Update replaces the key's values with the result of change, and reports whether it has written.
 //
 // change may run several times. It gets all siblings, oldest first, or none for a missing key. It returns
 // a value, [Keep], [Delete], or an error that Update returns. Only a serial keyspace makes this atomic;
-// with siblings, change must be a merge, such as a set union. The options are [TTL] and [KeepTTL].
+// with siblings, change must be a merge, such as a set union.
+//
+// The result keeps the expiry that was read, or gets the keyspace's default TTL if there is one. The options
+// [TTL], [KeepTTL] and [RemoveTTL] change that.
 func (k Keyspace[T]) Update(ctx context.Context, key string, change func(values []T) (T, error), options ...Option) (bool, error) {
 	u := update[T]{keyspace: k, key: key, change: change}
 	for _, option := range options {
@@ -50,9 +55,14 @@ func (k Keyspace[T]) Update(ctx context.Context, key string, change func(values 
 			u.ttl = []Option{option}
 		case "keep_ttl":
 			u.keepsTTL = true
+		case "remove_ttl":
+			u.removesTTL = true
 		default:
-			return false, ErrInvalid.with("Update takes only TTL and KeepTTL, not %s", option.name)
+			return false, ErrInvalid.with("Update takes only TTL, KeepTTL and RemoveTTL, not %s", option.name)
 		}
+	}
+	if u.removesTTL && (u.keepsTTL || u.ttl != nil) {
+		return false, ErrInvalid.with("RemoveTTL excludes TTL and KeepTTL; omit one of them")
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.scope.timeout)
 	defer cancel()
@@ -81,7 +91,7 @@ func (u *update[T]) run(ctx context.Context) error {
 
 func (u *update[T]) merge(ctx context.Context, found Entry[T]) error {
 	for u.writes < writesMax {
-		write, err := u.decide(found, Replacing(found.Context))
+		write, err := u.decide(ctx, found, Replacing(found.Context))
 		if write == nil {
 			return err
 		}
@@ -105,7 +115,7 @@ func (u *update[T]) merge(ctx context.Context, found Entry[T]) error {
 func (u *update[T]) compareAndSet(ctx context.Context, found Entry[T]) error {
 	// A read below QUORUM may be stale, and only a write would notice that.
 	for isCurrent := u.keyspace.scope.level == Quorum; ; isCurrent = true {
-		write, err := u.decide(found, IfVersion(found.Version))
+		write, err := u.decide(ctx, found, IfVersion(found.Version))
 		if write != nil {
 			if _, err = u.write(ctx, *write); !errors.Is(err, ErrConditionFailed) {
 				return err
@@ -128,7 +138,7 @@ func (u *update[T]) write(ctx context.Context, write operation) (siblings int, e
 }
 
 // decide returns nil if there is nothing to write.
-func (u *update[T]) decide(found Entry[T], condition Option) (*operation, error) {
+func (u *update[T]) decide(ctx context.Context, found Entry[T], condition Option) (*operation, error) {
 	values, err := found.Values()
 	if err != nil {
 		return nil, err
@@ -143,15 +153,31 @@ func (u *update[T]) decide(found Entry[T], condition Option) (*operation, error)
 	case err != nil:
 		return nil, err
 	}
-	options := []Option{condition}
+	options, err := u.expiry(ctx, found)
+	if err != nil {
+		return nil, err
+	}
+	options = append(options, condition)
 	if found.Flags != 0 {
 		options = append(options, Flags(found.Flags))
 	}
-	if !u.keepsTTL || !found.Exists() {
-		options = append(options, u.ttl...)
-	} else if !found.ExpiresAt.IsZero() {
-		options = append(options, TTL(max(1, time.Until(found.ExpiresAt))))
-	}
 	write := u.keyspace.setOperation(u.key, value, options)
 	return &write, nil
+}
+
+// expiry returns the option that says when the replacement of found expires, or none for the keyspace's default.
+func (u *update[T]) expiry(ctx context.Context, found Entry[T]) ([]Option, error) {
+	switch {
+	case u.removesTTL:
+		return []Option{{"expires_at", "never"}}, nil
+	case !found.Exists(), u.ttl != nil && !u.keepsTTL:
+		return slices.Clone(u.ttl), nil
+	case found.ExpiresAt.IsZero():
+		return nil, nil
+	case !u.keepsTTL:
+		if keyspace, err := settingsRequest.send(ctx, u.keyspace.scope); err != nil || keyspace.TTLSeconds > 0 {
+			return nil, err
+		}
+	}
+	return []Option{{"expires_at", found.ExpiresAt.Format(time.RFC3339Nano)}}, nil
 }

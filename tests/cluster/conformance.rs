@@ -34,6 +34,7 @@ struct Request {
     field: String,
     ttl: String,
     renew: String,
+    expiry: String,
     condition: String,
     context: String,
     max: String,
@@ -149,8 +150,17 @@ impl Request {
             "touch" => keys.touch(key, seconds(&self.ttl).unwrap()).await.map(nothing),
             _ => {
                 let lists = keys.json::<BTreeSet<String>>().newest();
-                let updated = lists.try_update(key, |found| self.decide(found)).keep_ttl().await?;
-                Ok(vec![updated.has_written().to_string()])
+                let mut update = lists.try_update(key, |found| self.decide(found));
+                if let Some(ttl) = seconds(&self.ttl) {
+                    update = update.ttl(ttl);
+                }
+                if self.expiry.contains("keep") {
+                    update = update.keep_ttl();
+                }
+                if self.expiry.contains("remove") {
+                    update = update.remove_ttl();
+                }
+                Ok(vec![update.await?.has_written().to_string()])
             }
         }
     }

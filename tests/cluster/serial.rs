@@ -160,7 +160,7 @@ async fn concurrent_additions_and_updates_are_exact_with_each_node_down_in_turn(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_can_keep_the_ttl() {
+async fn an_update_keeps_the_expiry_unless_it_removes_it() {
     let cluster = Cluster::single().await;
     serial(&cluster).await;
     let client = cluster.client().await;
@@ -180,6 +180,8 @@ async fn an_update_can_keep_the_ttl() {
         update().keep_ttl().ttl(hour).await.unwrap();
         assert_eq!(expiry().await, latest, "{name}");
         update().await.unwrap();
+        assert_eq!(expiry().await, latest, "{name}");
+        update().remove_ttl().await.unwrap();
         update().keep_ttl().ttl(hour).await.unwrap();
         assert_eq!(expiry().await, None, "{name}");
     }

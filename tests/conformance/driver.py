@@ -145,7 +145,14 @@ def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
             keys.touch(key, int(r.ttl))
         case "update":
             lists = keys.with_codec(atoll.JSON, siblings="newest")
-            return [lists.try_update(key, lambda found: decide(r, found), keep_ttl=True).changed]
+            updated = lists.try_update(
+                key,
+                lambda found: decide(r, found),
+                ttl=number(r.ttl),
+                keep_ttl="keep" in r.expiry,
+                remove_ttl="remove" in r.expiry,
+            )
+            return [updated.changed]
         case "add":
             add = atoll.Add(key, int(value), at_most=number(r.max), once=r.once or None)
             added = keys.apply(add)

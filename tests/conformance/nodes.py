@@ -60,8 +60,8 @@ class Cluster(NodeCluster):
         for kind in KINDS:
             self.create_keyspace(kind, kind)
 
-    def create_keyspace(self, kind: str, name: str) -> None:
-        eventually(lambda: self.cli(f"keyspace create {name} --kind {kind} --group-by /"))
+    def create_keyspace(self, kind: str, name: str, options: str = "") -> None:
+        eventually(lambda: self.cli(f"keyspace create {name} --kind {kind} --group-by / {options}"))
         eventually(lambda: self.cli(f"set ready yes -k {name} --level ALL"))
 
     def restart(self, node: Node) -> None:

@@ -147,6 +147,38 @@ def a_ttl_is_kept_and_extended(sdk: Sdk, key: str) -> None:
     sdk.expect(round((Read(sdk, "siblings", key).expiry - first) / HOUR), 8999)
 
 
+def expiry_after_update(sdk: Sdk, keyspace: str, key: str, **options: object) -> int:
+    """Return the Unix time at which the result expires, or 0 if it is permanent."""
+    sdk.expect(sdk("update", keyspace, key, value="a", **options), ["true"])
+    return Read(sdk, keyspace, key).expiry
+
+
+@each
+def an_update_keeps_the_expiry_unless_it_has_a_ttl_or_removes_it(sdk: Sdk, key: str) -> None:
+    for kind in KINDS:
+        update = partial(expiry_after_update, sdk, kind, key)
+        first = update(ttl=HOUR, expiry="keep")
+        sdk.expect((first > 0, update(), update(ttl=9 * HOUR, expiry="keep")), (True, first, first))
+        sdk.expect(round((update(ttl=9 * HOUR) - first) / HOUR), 8)
+        sdk.fails("invalid", "update", kind, key, value="a", expiry="remove", ttl=HOUR)
+        sdk.fails("invalid", "update", kind, key, value="a", expiry="keep,remove")
+        sdk.expect((update(expiry="remove"), update()), (0, 0))
+
+
+@together
+def an_update_renews_a_default_ttl(cluster: Cluster, sdks: list[Sdk]) -> None:
+    def check(keyspace: str, sdk: Sdk) -> None:
+        update = partial(expiry_after_update, sdk, keyspace, sdk.name)
+        first = update(ttl=HOUR)
+        sdk.expect(update(expiry="keep"), first)
+        sdk.expect(round((update() - first) / HOUR), 8)
+        sdk.expect(update(expiry="remove"), 0)
+
+    for kind in KINDS:
+        cluster.create_keyspace(kind, f"expiring-{kind}", "--ttl 9h")
+        at_once(sdks, partial(check, f"expiring-{kind}"))
+
+
 @each
 def integers_are_exact(sdk: Sdk, key: str) -> None:
     for kind in ("merged", "serial"):

@@ -15,7 +15,9 @@ HERE = Path(__file__).resolve().parent
 SOURCES = {"typescript": "test/driver.js", "go": "internal/driver/main.go"}
 
 # Every request has all of these, so that drivers need no defaults.
-ARGUMENTS = "key value field ttl renew condition context max once mode cursor session operations"
+ARGUMENTS = (
+    "key value field ttl renew expiry condition context max once mode cursor session operations"
+)
 DEFAULTS = dict.fromkeys(ARGUMENTS.split(), "") | {"level": "QUORUM", "timeout": "10"}
 
 

@@ -8,6 +8,7 @@ Invariants
 - In a serial keyspace, a decision to write nothing counts only once a quorum confirms the read.
 """
 
+import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ from .errors import (
     ConditionFailedError,
     ConflictError,
     DeadlineError,
+    InvalidError,
     StaleContextError,
 )
 from .operations import Delete, Operation
@@ -45,6 +47,7 @@ class Update:
     key: Data
     ttl: Duration | None
     keep_ttl: bool
+    remove_ttl: bool
     _timeout: float = 0
     _deadline: float = 0
     _writes: int = 0
@@ -78,6 +81,8 @@ class Update:
 
     def _run(self, decide: Decide) -> Call[list[bytes]]:
         """Return the values that the key has afterwards, oldest first."""
+        if self.remove_ttl and (self.keep_ttl or self.ttl is not None):
+            raise InvalidError("remove_ttl excludes ttl and keep_ttl; omit one of them")
         self._timeout = yield Request.timeout(self.target)
         self._deadline = time.monotonic() + self._timeout
         try:
@@ -144,22 +149,32 @@ class Update:
         version = found.version if is_serial else ...
         siblings = 0
         if isinstance(result, bytes):
-            keeps = self.keep_ttl and bool(found)
+            expires_at = yield from self._expiry_after(found)
             put = Operation(
                 "put",
                 self.key,
                 result,
-                ttl=None if keeps else self.ttl,
+                ttl=None if self.keep_ttl and found else self.ttl,
                 context=context,
                 if_version=version,
                 flags=found._flags_for(result),
-                _expires_at=found._latest_expiry() if keeps else None,
+                _expires_at=expires_at,
             )
             siblings = (yield from self._in_time().write(put)).siblings
         else:
             yield from self._in_time().delete(Delete(self.key, context=context, if_version=version))
         self._writes += 1
         return siblings
+
+    def _expiry_after(self, found: TypedVersions) -> Call[float | None]:
+        """Return when the result expires, or None if a TTL decides that."""
+        if self.remove_ttl:
+            return math.inf
+        latest = found._latest_expiry()
+        if latest is None or self.keep_ttl:
+            return latest
+        is_renewed = self.ttl is not None or (yield Request.has_default_ttl(self._in_time()))
+        return None if is_renewed else latest
 
     def _in_time(self) -> Target:
         """Return the target with the time that is left."""

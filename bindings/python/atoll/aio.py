@@ -299,6 +299,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
+        remove_ttl: bool = False,
         level: str | None = None,
     ) -> Updated[bytes]:
         """Store change(values), which may also return atoll.KEEP or atoll.DELETE, or raise.
@@ -306,14 +307,15 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         change receives every sibling, oldest first, and may be called several times. One timeout
         covers all rounds.
 
-        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
-        With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
-        applies only to a new key.
+        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default; without
+        either, it keeps its expiry (of siblings, the latest). With keep_ttl, it always does, and
+        ttl applies only to a new key. remove_ttl makes the result permanent.
 
         In a merged keyspace, concurrent string writes are last-write-wins, so an update in
         another datacenter can be lost.
         """
-        return await self._run(Update(self._at(level), key, ttl, keep_ttl).attempt(RAW, change))
+        update = Update(self._at(level), key, ttl, keep_ttl, remove_ttl)
+        return await self._run(update.attempt(RAW, change))
 
     async def update(
         self,
@@ -322,14 +324,15 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
+        remove_ttl: bool = False,
         level: str | None = None,
     ) -> bytes | None:
         """Store and return resolve(values). None deletes the key, so prefer try_update().
 
-        The result's TTL is ttl or the keyspace's default. With keep_ttl, an existing key keeps
-        its expiry (of siblings, the latest), and ttl applies only to a new key.
+        The options are those of try_update().
         """
-        return await self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
+        update = Update(self._at(level), key, ttl, keep_ttl, remove_ttl)
+        return await self._run(update.resolve(resolve))
 
     async def batch(
         self,
@@ -550,10 +553,11 @@ class AsyncCodecKeyspace(Generic[T]):
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
+        remove_ttl: bool = False,
         level: str | None = None,
     ) -> Updated[T]:
         """Store change(values). It receives every sibling, whatever the sibling rule is."""
-        update = Update(self.raw._at(level), key, ttl, keep_ttl)
+        update = Update(self.raw._at(level), key, ttl, keep_ttl, remove_ttl)
         return await self.raw._run(update.attempt(self._form, change))
 
     async def transact(

@@ -295,6 +295,7 @@ class Keyspace(FeedSource[Feed]):
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
+        remove_ttl: bool = False,
         level: str | None = None,
     ) -> Updated[bytes]:
         """Store change(values), which may also return atoll.KEEP or atoll.DELETE, or raise.
@@ -302,14 +303,15 @@ class Keyspace(FeedSource[Feed]):
         change receives every sibling, oldest first, and may be called several times. One timeout
         covers all rounds.
 
-        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
-        With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
-        applies only to a new key.
+        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default; without
+        either, it keeps its expiry (of siblings, the latest). With keep_ttl, it always does, and
+        ttl applies only to a new key. remove_ttl makes the result permanent.
 
         In a merged keyspace, concurrent string writes are last-write-wins, so an update in
         another datacenter can be lost.
         """
-        return self._run(Update(self._at(level), key, ttl, keep_ttl).attempt(RAW, change))
+        update = Update(self._at(level), key, ttl, keep_ttl, remove_ttl)
+        return self._run(update.attempt(RAW, change))
 
     def update(
         self,
@@ -318,14 +320,15 @@ class Keyspace(FeedSource[Feed]):
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
+        remove_ttl: bool = False,
         level: str | None = None,
     ) -> bytes | None:
         """Store and return resolve(values). None deletes the key, so prefer try_update().
 
-        The result's TTL is ttl or the keyspace's default. With keep_ttl, an existing key keeps
-        its expiry (of siblings, the latest), and ttl applies only to a new key.
+        The options are those of try_update().
         """
-        return self._run(Update(self._at(level), key, ttl, keep_ttl).resolve(resolve))
+        update = Update(self._at(level), key, ttl, keep_ttl, remove_ttl)
+        return self._run(update.resolve(resolve))
 
     def batch(
         self,
@@ -545,10 +548,11 @@ class CodecKeyspace(Generic[T]):
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
+        remove_ttl: bool = False,
         level: str | None = None,
     ) -> Updated[T]:
         """Store change(values). It receives every sibling, whatever the sibling rule is."""
-        update = Update(self.raw._at(level), key, ttl, keep_ttl)
+        update = Update(self.raw._at(level), key, ttl, keep_ttl, remove_ttl)
         return self.raw._run(update.attempt(self._form, change))
 
     def transact(

@@ -12,6 +12,8 @@ R = TypeVar("R")
 
 FLAGS_MAX = 2**32 - 1
 VERSION_MAX = 2**64 - 1
+# The expiry time of a permanent value.
+_NEVER_MICROS = 2**64 - 1
 
 # None is the version of a missing key, so it cannot also mean "no condition".
 Expected: TypeAlias = int | EllipsisType | None
@@ -49,7 +51,7 @@ class Operation:
             to_bytes(value),
             flags,
             to_seconds(ttl),
-            None if _expires_at is None else round(_expires_at * 1e6),
+            None if _expires_at is None else round(min(_expires_at * 1e6, _NEVER_MICROS)),
             context,
             if_absent or if_version is None,
             if_present,

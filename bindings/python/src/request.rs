@@ -34,6 +34,7 @@ pub(crate) enum Work {
     Mirror { prefix: Vec<u8>, bytes_max: usize, max_staleness: Duration },
     Lookup(Lookup),
     Timeout,
+    HasDefaultTtl,
     Acquire { key: Vec<u8>, ttl: Duration, wait: Option<Duration>, label: Option<String> },
     Release(Option<Arc<atoll_client::Lease>>),
 }
@@ -95,6 +96,11 @@ impl Request {
     #[staticmethod]
     fn timeout(target: RawTarget) -> PyResult<Self> {
         Self::data(target, Work::Timeout)
+    }
+
+    #[staticmethod]
+    fn has_default_ttl(target: RawTarget) -> PyResult<Self> {
+        Self::data(target, Work::HasDefaultTtl)
     }
 
     #[staticmethod]
@@ -175,6 +181,7 @@ impl Work {
         keyspace: &Keyspace,
         options: &Options,
     ) -> Result<Outcome, Error> {
+        let timeout = options.timeout.unwrap_or_else(|| keyspace.default_deadline());
         match self {
             Self::One(operation) => {
                 let results = keyspace.batch().with(operation.build(keyspace, options)).await;
@@ -191,10 +198,8 @@ impl Work {
                 Ok(outcomes_of(operations, batch.await?.into_iter().map(Ok)))
             }
             Self::Lookup(lookup) => lookup.execute(keyspace, options).await,
-            Self::Timeout => {
-                let timeout = options.timeout.unwrap_or_else(|| keyspace.default_deadline());
-                Ok(Outcome::of(timeout.as_secs_f64()))
-            }
+            Self::Timeout => Ok(Outcome::of(timeout.as_secs_f64())),
+            Self::HasDefaultTtl => Ok(Outcome::of(keyspace.has_default_ttl(timeout).await)),
             Self::Acquire { key, ttl, wait, label } => {
                 let acquire = with!(keyspace.lease(key, *ttl), wait(*wait), label(label));
                 Ok(Outcome::Lease(Lease::new(acquire.await?)))

@@ -52,7 +52,8 @@ def test_update_can_keep_the_ttl(client: atoll.Client, key: bytes, keyspace: str
     first = expiry_after(3600, keep_ttl=True)
     assert first is not None
     assert expiry_after(600, keep_ttl=True) == first
-    assert expiry_after(None, keep_ttl=False) is None
+    assert expiry_after(None, keep_ttl=False) == first
+    keys.update(key, union(b"a"), remove_ttl=True)
     assert expiry_after(600, keep_ttl=True) is None
 
 

@@ -6,7 +6,7 @@ import { AtollError, hasCode, invalid } from "./errors.js";
 import { Flight } from "./failover.js";
 import type { Reply, Request } from "./gateway.js";
 import { effectOf, isSkipped, requestId, type Step } from "./operations.js";
-import { type Selector, settingsOf } from "./selector.js";
+import { type Selector, type Settings, settingsOf } from "./selector.js";
 import { inTurn, type Session } from "./session.js";
 import { type Params, parse, type WireLookup, type WireResult } from "./wire.js";
 
@@ -47,7 +47,7 @@ export function send<R>({ selector, keyspace, level, deadline, traceparent }: Sc
   return new Flight(selector, { ...request, keyspace, params, traceparent }, deadline).run();
 }
 
-export function settings(scope: Scope): Promise<{ conflict: string }> {
+export function settings(scope: Scope): Promise<Settings> {
   return send(scope, settingsOf(scope.keyspace));
 }
 

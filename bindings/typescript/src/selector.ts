@@ -147,8 +147,14 @@ export class Selector {
   }
 }
 
-export function settingsOf(keyspace: string): Request<{ conflict: string }> {
-  const decode: Request<{ conflict: string }>["decode"] = ({ body }) => parse(body);
+export interface Settings {
+  conflict: string;
+  /** The default TTL. */
+  ttl_seconds: number | null;
+}
+
+export function settingsOf(keyspace: string): Request<Settings> {
+  const decode: Request<Settings>["decode"] = ({ body }) => parse(body);
   return { operation: "settings", method: "GET", keyspace, route: "", effect: "read", decode };
 }
 

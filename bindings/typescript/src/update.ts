@@ -6,6 +6,7 @@ import { Entry, type Format } from "./entry.js";
 import { AtollError, hasCode, invalid } from "./errors.js";
 import { type Condition, type Step, stepOf } from "./operations.js";
 import { runOne, type Scope, settings } from "./scope.js";
+import type { Settings } from "./selector.js";
 import { bytesOf, refuseUnknown } from "./wire.js";
 
 /** Return it from an update to leave the key as it is. */
@@ -26,16 +27,21 @@ type Decision<T> = T | typeof KEEP | typeof DELETE;
 export type Updater<T> = (values: T[]) => Decision<T> | Promise<Decision<T>>;
 
 export interface UpdateOptions {
-  /** The TTL of the result. With `keepTtl`, it applies only to a new key. */
+  /** The TTL of the result. Without it and a default TTL of the keyspace, the result keeps the expiry that was read. */
   ttlMs?: number;
-  /** Keep the remaining TTL, as measured by this machine's clock. A key without one gets the keyspace's default. */
+  /** Always keep the expiry; `ttlMs` then applies only to a new key. A key without one gets the keyspace's default. */
   keepTtl?: boolean;
+  /** Make the result permanent, even if the keyspace has a default TTL. */
+  removeTtl?: boolean;
 }
 
 export class Update<T> {
   #writes = 0;
   /** Whether the latest read may have omitted siblings. */
   #mayHaveMore = false;
+  /** The latest expiry of that read, as text, because a `Date` would drop its microseconds. */
+  #expiresAt: string | undefined;
+  #settings: Settings | undefined;
 
   constructor(
     private readonly scope: Scope,
@@ -44,14 +50,16 @@ export class Update<T> {
     private readonly change: Updater<T>,
     private readonly options: UpdateOptions,
   ) {
-    const { ttlMs, keepTtl, ...unknown } = options;
+    const { ttlMs, keepTtl, removeTtl, ...unknown } = options;
     refuseUnknown(unknown);
+    if (removeTtl && (keepTtl || ttlMs !== undefined))
+      throw invalid("`removeTtl` excludes `ttlMs` and `keepTtl`; omit one of them");
   }
 
   /** Returns whether it has written. */
   async run(): Promise<boolean> {
     const found = await this.#read();
-    const isSerial = found.exists ? found.version !== null : (await settings(this.scope)).conflict === "serial";
+    const isSerial = found.exists ? found.version !== null : (await this.#keyspace()).conflict === "serial";
     if (isSerial) return this.#compareAndSet(found);
     try {
       await this.#merge(found);
@@ -95,7 +103,23 @@ export class Update<T> {
     const found = await runOne({ ...scope, level }, { op: "get", key, params: {} });
     const bytes = (found.values ?? []).reduce((sum, value) => sum + (value.body ?? bytesOf(value, "value")).length, 0);
     this.#mayHaveMore = bytes >= PARTIAL_BYTES_MIN;
+    const expiries = (found.values ?? []).map(({ expires_at }) => expires_at);
+    this.#expiresAt = expiries.every(Boolean) ? expiries.sort().at(-1) : undefined;
     return new Entry(key, found, format);
+  }
+
+  async #keyspace(): Promise<Settings> {
+    this.#settings ??= await settings(this.scope);
+    return this.#settings;
+  }
+
+  /** Returns when the result expires, or undefined if a TTL decides that. */
+  async #expiry(): Promise<string | undefined> {
+    const { ttlMs, keepTtl, removeTtl } = this.options;
+    if (removeTtl) return "never";
+    if (keepTtl || !this.#expiresAt) return this.#expiresAt;
+    const isRenewed = ttlMs !== undefined || Boolean((await this.#keyspace()).ttl_seconds);
+    return isRenewed ? undefined : this.#expiresAt;
   }
 
   /** Returns the number of siblings, or undefined if another write came first. */
@@ -118,8 +142,8 @@ export class Update<T> {
     if (value === undefined) throw invalid("the update function returned undefined; return a value, KEEP or DELETE");
     if (value === KEEP || (value === DELETE && !found.exists)) return undefined;
     if (value === DELETE) return stepOf({ op: "delete", key, ...condition }, format.codec);
-    const leftMs = found.expiresAt && Math.max(1, found.expiresAt.getTime() - Date.now());
-    const ttlMs = options.keepTtl && found.exists ? leftMs : options.ttlMs;
-    return stepOf({ op: "set", key, value, ttlMs, flags: found.flags, ...condition }, format.codec);
+    const ttlMs = options.keepTtl && found.exists ? undefined : options.ttlMs;
+    const step = stepOf({ op: "set", key, value, ttlMs, flags: found.flags, ...condition }, format.codec);
+    return { ...step, params: { ...step.params, expires_at: await this.#expiry() } };
   }
 }

@@ -4,13 +4,18 @@ import { createInterface } from "node:readline";
 import { AtollError, BatchError, Client, DELETE, json, KEEP, requestId, Session, text } from "atoll";
 
 /** @typedef {"op" | "keyspace" | "key" | "value" | "field" | "ttl" | "renew" | "condition" | "context"} Argument */
-/** @typedef {Record<Argument | "max" | "once" | "mode" | "cursor" | "operations", string>} Request */
+/** @typedef {Record<Argument | "expiry" | "max" | "once" | "mode" | "cursor" | "operations", string>} Request */
 /** @typedef {import("atoll").Keyspace<Uint8Array>} Keys */
 
 const ABORTED = new Error("aborted");
 
 /** @type {Record<string, string>} */
-const KINDS = { "condition-failed": "condition", "out-of-bounds": "condition", "outcome-unknown": "unknown" };
+const KINDS = {
+  "invalid-request": "invalid",
+  "condition-failed": "condition",
+  "out-of-bounds": "condition",
+  "outcome-unknown": "unknown",
+};
 
 /** @type {(result: unknown) => string} */
 function show(result) {
@@ -92,6 +97,7 @@ function calls(client, r, options) {
   const value = Buffer.from(r.value, "latin1");
   const field = Buffer.from(r.field, "latin1");
   const [ttlMs, renewTtlMs] = [r.ttl, r.renew].map((seconds) => Number(seconds) * 1000 || undefined);
+  const [keepTtl, removeTtl] = ["keep", "remove"].map((word) => r.expiry.includes(word));
   const [cursor, once] = [r.cursor || undefined, r.once || undefined];
   const [max, condition] = [r.max ? BigInt(r.max) : undefined, conditionOf(r.condition)];
   return {
@@ -102,7 +108,7 @@ function calls(client, r, options) {
     put: () => keys.set(key, value, { context: r.context }),
     delete: () => keys.delete(key, condition),
     touch: () => keys.touch(key, ttlMs ?? 0),
-    update: async () => [await lists.update(key, updater(r), { keepTtl: true })],
+    update: async () => [await lists.update(key, updater(r), { ttlMs, keepTtl, removeTtl })],
     add: () => keys.add(key, BigInt(r.value), { max, once }).then(({ sum, repeated }) => [sum, repeated]),
     "edit-set": () => keys.edit(key, { type: "set", insert: [field] }),
     remove: () => keys.edit(key, { type: "set", remove: [field] }),

@@ -197,6 +197,11 @@ impl Snapshot {
         self.keyspaces.by_name(name).map(|keyspace| ExpectedKeyspace::of(keyspace))
     }
 
+    /// Whether a keyspace is known to have a default TTL.
+    pub(crate) fn has_default_ttl(&self, keyspace: &Name) -> bool {
+        self.keyspaces.by_name(keyspace).is_some_and(|keyspace| keyspace.ttl.is_some())
+    }
+
     /// Whether a keyspace is known to be serial.
     pub(crate) fn is_serial(&self, keyspace: &Name) -> bool {
         self.keyspaces.by_name(keyspace).is_some_and(|keyspace| keyspace.id.is_serial())

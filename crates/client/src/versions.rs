@@ -342,3 +342,8 @@ pub(crate) fn system_time(micros: u64) -> SystemTime {
     // A time beyond what the system can represent is shown as the epoch.
     UNIX_EPOCH.checked_add(Duration::from_micros(micros)).unwrap_or(UNIX_EPOCH)
 }
+
+/// The inverse of [`system_time`]. Times before 1970 become 0, and those beyond 64 bits [`WallTime::MAX`].
+pub(crate) fn wall_time(time: SystemTime) -> WallTime {
+    WallTime::default().after(time.duration_since(UNIX_EPOCH).unwrap_or_default())
+}

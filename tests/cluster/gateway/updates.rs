@@ -20,6 +20,10 @@ async fn batches_and_updates_apply_conditionally_and_once() {
     additions_count_once(&gateway).await;
     misplaced_members_are_refused(&gateway).await;
     an_ignored_header_is_reported(&gateway).await;
+    for kind in ["siblings", "lww", "merged", "serial"] {
+        atoll(&cluster.cli(), &format!("keyspace create {kind} --kind {kind} --ttl 1h")).await;
+        a_put_sets_an_expiry_time(&gateway, kind).await;
+    }
     let client = cluster.client().await;
     for keyspace in ["shop", "exact"] {
         updates_keep_flags_and_collections(&client.keyspace(keyspace)).await;
@@ -107,6 +111,23 @@ async fn an_ignored_header_is_reported(gateway: &Gateway) {
         assert_eq!(gateway.send(&with_id, "").await.header("atoll-ignored"), expected, "{request}");
         assert_eq!(gateway.send(request, "").await.header("atoll-ignored"), "", "{request}");
     }
+}
+
+async fn a_put_sets_an_expiry_time(gateway: &Gateway, keyspace: &str) {
+    const LATER: &str = "2999-01-31T18:00:00.123456Z";
+    let key = format!("/v1/keyspaces/{keyspace}/keys/k?timeout=30s");
+    for (expires_at, expected) in [(LATER, LATER), ("never", "")] {
+        gateway.send(&format!("PUT {key}&expires_at={expires_at}&flags=2"), "v").await.is(204);
+        let read = gateway.get(&key).await.is(200);
+        assert_eq!((read.header("atoll-expires-at"), read.header("atoll-flags")), (expected, "2"));
+    }
+    for wrong in ["expires_at=tomorrow", "expires_at=never&ttl=1h"] {
+        gateway.send(&format!("PUT {key}&{wrong}"), "v").await.refused(400, "invalid-request");
+    }
+    let expired =
+        json!({"op": "set", "key": "k", "value": "v", "expires_at": "2001-01-01T00:00:00Z"});
+    assert_eq!(codes(&batch(gateway, keyspace, json!([expired])).await), ["ok"]);
+    gateway.get(&key).await.is(404);
 }
 
 async fn updates_keep_flags_and_collections(keyspace: &Keyspace) {

@@ -21,7 +21,7 @@ type request map[string]string
 
 var (
 	ctx   = context.Background()
-	kinds = map[atoll.Code]string{atoll.ErrConditionFailed: "condition", atoll.ErrOutOfBounds: "condition", atoll.ErrOutcomeUnknown: "unknown"}
+	kinds = map[atoll.Code]string{atoll.ErrInvalid: "invalid", atoll.ErrConditionFailed: "condition", atoll.ErrOutOfBounds: "condition", atoll.ErrOutcomeUnknown: "unknown"}
 )
 
 func main() {
@@ -39,7 +39,7 @@ func main() {
 			client, err = atoll.New(atoll.Config{Gateways: strings.Split(r["gateways"], ","), Password: r["password"]})
 		case "update":
 			lists := open(client, session, r, atoll.JSON[[]string]()).WithNewest()
-			results, err = one(lists.Update(ctx, r.bytes("key"), r.decide, atoll.KeepTTL()))
+			results, err = one(lists.Update(ctx, r.bytes("key"), r.decide, r.options()...))
 		case "transact":
 			results, err = r.transact(open(client, session, r, atoll.JSON[int64]()))
 		default:
@@ -241,6 +241,11 @@ func (r request) options() (options []atoll.Option) {
 		"condition": cmp.Or(named[r["condition"]], atoll.IfVersion(version)),
 	} {
 		if r[name] != "" {
+			options = append(options, option)
+		}
+	}
+	for word, option := range map[string]atoll.Option{"keep": atoll.KeepTTL(), "remove": atoll.RemoveTTL()} {
+		if strings.Contains(r["expiry"], word) {
 			options = append(options, option)
 		}
 	}

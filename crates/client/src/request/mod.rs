@@ -21,6 +21,7 @@ use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::serial::{Change, Precondition};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::types::FieldEdit;
@@ -75,6 +76,27 @@ macro_rules! conditions {
         /// [`Versions::version`](crate::Versions::version) can be passed directly.
         pub fn if_version(self, version: impl Into<Option<crate::Version>>) -> Self {
             self.only_if(crate::Precondition::unchanged(version.into()))
+        }
+    };
+}
+
+/// The type and expiry of the value of a put or set.
+macro_rules! value_options {
+    () => {
+        /// Sets an absolute expiry time, evaluated against the nodes' clocks. Takes precedence over
+        /// [`ttl`](Self::ttl).
+        pub fn expires_at(mut self, at: std::time::SystemTime) -> Self {
+            let (value_type, _) = self.write.type_and_expiry();
+            self.write.body = PutBody::value(value_type, Some(crate::versions::wall_time(at)));
+            self
+        }
+
+        /// Sets the value's type, as returned by a read [with types](crate::Get::with_types).
+        /// Defaults to [`ValueType::PLAIN`].
+        pub fn value_type(mut self, value_type: ValueType) -> Self {
+            let (_, expires_at) = self.write.type_and_expiry();
+            self.write.body = PutBody::value(value_type, expires_at);
+            self
         }
     };
 }
@@ -154,6 +176,15 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn default_deadline(&self) -> Duration {
         self.profile.deadline
+    }
+
+    /// Whether the keyspace has a default TTL in the client's topology. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn has_default_ttl(&self, timeout: Duration) -> bool {
+        let Ok(name) = &self.name else { return false };
+        let limits = Limits::begin(&self.profile, timeout);
+        Box::pin(self.dispatcher.keyspace(name, &limits)).await.is_some()
+            && self.dispatcher.snapshot().has_default_ttl(name)
     }
 
     /// What `bytes` of values count for in a window, if they are written at `level` or the default
@@ -519,6 +550,14 @@ impl Write {
             quorum: QuorumKind::Strict,
             condition: Precondition::Always,
             expected: None,
+        }
+    }
+
+    fn type_and_expiry(&self) -> (ValueType, Option<WallTime>) {
+        match self.body {
+            PutBody::Value | PutBody::Tombstone => (ValueType::PLAIN, None),
+            PutBody::ValueUntil(at) => (ValueType::PLAIN, Some(at)),
+            PutBody::Typed(value_type, expires_at) => (value_type, expires_at),
         }
     }
 

@@ -39,7 +39,7 @@ impl Keyspace {
             (self.dispatcher.snapshot(), vec![Overwrite::NotBegun; puts.len()]);
         let Ok(keyspace) = &self.name else { return results };
         let mut by_node = BTreeMap::<_, Vec<Item<'_>>>::new();
-        for ((target, write), result) in puts.into_iter().map(Put::into_parts).zip(&mut results) {
+        for (Put { target, write }, result) in puts.into_iter().zip(&mut results) {
             let key = Key { keyspace, key: &target.key, token: None };
             let first =
                 snapshot.own_dc().and_then(|dc| snapshot.replicas(key, dc).first().copied());

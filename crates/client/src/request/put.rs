@@ -1,10 +1,9 @@
 //! The put request.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{PutBody, QuorumKind};
 use bytes::Bytes;
 
@@ -40,18 +39,17 @@ use crate::versions::{Versions, Written};
 /// A put that may have been applied is never retried automatically, because the retry could add a
 /// sibling. If [`Error::may_have_applied`](crate::Error::may_have_applied) is true, either read the
 /// key before writing again or retry with the *same* context, which at worst creates a sibling with
-/// an equal value.
+/// an equal value. A serial or merged keyspace refuses that retry if the first put was applied.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Put {
     pub(super) target: Target,
     pub(super) write: Write,
-    value_type: ValueType,
 }
 
 impl Put {
     pub(super) fn new(target: Target, value: Bytes) -> Self {
-        Self { target, write: Write::value(value, None), value_type: ValueType::PLAIN }
+        Self { target, write: Write::value(value, None) }
     }
 
     /// Replaces the versions covered by `context`, which comes from an earlier read or write of
@@ -83,14 +81,6 @@ impl Put {
         self
     }
 
-    /// Sets an absolute expiry time, evaluated against the nodes' clocks. Takes precedence over
-    /// [`ttl`](Self::ttl).
-    pub fn expires_at(mut self, at: SystemTime) -> Self {
-        let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.write.body = PutBody::ValueUntil(WallTime::default().after(since_epoch));
-        self
-    }
-
     /// Allows a sloppy quorum: while a replica is down, another node in its datacenter may store
     /// the write as a hint and acknowledge it. Off by default.
     ///
@@ -114,19 +104,7 @@ impl Put {
         self.only_if(crate::Precondition::Absent)
     }
 
-    /// Sets the value's type, as returned by a read [with types](crate::Get::with_types). Defaults
-    /// to [`ValueType::PLAIN`].
-    pub fn value_type(mut self, value_type: ValueType) -> Self {
-        self.value_type = value_type;
-        self
-    }
-
-    pub(super) fn into_parts(self) -> (Target, Write) {
-        let expires_at =
-            if let PutBody::ValueUntil(at) = self.write.body { Some(at) } else { None };
-        (self.target, Write { body: PutBody::value(self.value_type, expires_at), ..self.write })
-    }
-
+    value_options!();
     conditions!();
     limits!();
 }
@@ -136,7 +114,7 @@ impl IntoFuture for Put {
     type IntoFuture = RequestFuture<Written>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (target, write) = self.into_parts();
+        let Self { target, write } = self;
         Box::pin(async move { target.put(write, target.begin()).await })
     }
 }

@@ -78,12 +78,7 @@ impl Set {
         self.only_if(crate::Precondition::Absent)
     }
 
-    /// Sets the value's type. See [`Put::value_type`](crate::Put::value_type).
-    pub fn value_type(mut self, value_type: ValueType) -> Self {
-        self.write.body = PutBody::value(value_type, None);
-        self
-    }
-
+    value_options!();
     conditions!();
     limits!();
 

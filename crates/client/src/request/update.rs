@@ -13,7 +13,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
@@ -25,7 +25,7 @@ use bytes::Bytes;
 use super::{Keyspace, Limits, RequestFuture, Target, Write};
 use crate::context::Context;
 use crate::error::{BoxError, Error};
-use crate::versions::{Value, Versions};
+use crate::versions::{Value, Versions, wall_time};
 
 /// Maximum rounds per update. At two requests of 50 ms each, five rounds use half the default
 /// deadline. A key that still conflicts is too contended for merging.
@@ -70,8 +70,9 @@ pub enum Decision<T = Bytes> {
 /// In a serial keyspace the update is atomic. It uses compare-and-set on the version that it read,
 /// and retries until it succeeds or the deadline expires.
 ///
-/// The result has the keyspace's default TTL, unless you call [`keep_ttl`](Self::keep_ttl) or
-/// [`ttl`](Self::ttl). It keeps the memcached flags of the newest value.
+/// The result keeps the expiry time that was read, or gets the keyspace's default TTL if there is
+/// one. [`ttl`](Self::ttl), [`keep_ttl`](Self::keep_ttl) and [`remove_ttl`](Self::remove_ttl) change
+/// that. It keeps the memcached flags of the newest value.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace, score: u64) -> Result<(), atoll_client::Error> {
@@ -130,8 +131,19 @@ struct Plan {
     target: Target,
     read_level: Level,
     ttl: Option<Duration>,
-    keeps_ttl: bool,
+    expiry: Expiry,
     flags: Flags,
+}
+
+/// What happens to the expiry time that was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expiry {
+    /// It is kept, unless the update or the keyspace has a TTL.
+    Default,
+    Keep,
+    Remove,
+    /// Both of these were asked for.
+    Contradictory,
 }
 
 /// What happens to memcached flags.
@@ -158,11 +170,19 @@ macro_rules! options {
             self
         }
 
-        /// Keeps the expiry time that was read, like `KEEPTTL` in Redis. Of siblings, the latest is kept.
+        /// Keeps the expiry time that was read, even if the keyspace has a default TTL. Of siblings,
+        /// the latest is kept.
         ///
         /// If a value has no expiry, neither has the result, unless the keyspace has a default TTL.
         pub fn keep_ttl(mut self) -> Self {
-            self.plan.keeps_ttl = true;
+            self.plan.expiry = self.plan.expiry.and(Expiry::Keep);
+            self
+        }
+
+        /// Makes the result permanent, even if the keyspace has a default TTL. Cannot be combined
+        /// with [`ttl`](Self::ttl) or [`keep_ttl`](Self::keep_ttl).
+        pub fn remove_ttl(mut self) -> Self {
+            self.plan.expiry = self.plan.expiry.and(Expiry::Remove);
             self
         }
 
@@ -222,13 +242,31 @@ impl Update {
     options!();
 }
 
+impl Expiry {
+    fn and(self, other: Self) -> Self {
+        if self == Self::Default || self == other { other } else { Self::Contradictory }
+    }
+}
+
 impl Plan {
     fn new(keyspace: &Keyspace, key: &[u8], flags: Flags) -> Self {
         let target: Target = keyspace.target(key, keyspace.profile.write_level);
-        Self { target, read_level: keyspace.profile.read_level, ttl: None, keeps_ttl: false, flags }
+        Self {
+            target,
+            read_level: keyspace.profile.read_level,
+            ttl: None,
+            expiry: Expiry::Default,
+            flags,
+        }
     }
 
     async fn run(self, mut decide: Decider<'_>) -> Result<Updated, Error> {
+        if matches!((self.expiry, self.ttl), (Expiry::Contradictory, _) | (Expiry::Remove, Some(_)))
+        {
+            return Err(Error::message(
+                &"`remove_ttl` excludes `ttl` and `keep_ttl`; omit one of them",
+            ));
+        }
         let limits = self.target.begin();
         // Admission checks the write at the level of the read.
         let limits =
@@ -245,7 +283,7 @@ impl Plan {
             // Any value that is left after deleting a partial reply needs a round of its own.
             let values_max = u16::from(decision != Decision::Delete || !found.may_have_more());
             let write: Write = match decision {
-                Decision::Put(value) => self.replacement(&found, value),
+                Decision::Put(value) => self.replacement(&found, value, limits).await,
                 Decision::Delete if !found.is_none() => Write::tombstone(None),
                 Decision::Delete | Decision::Keep => {
                     return Ok(Updated { context, rounds, has_written: rounds > 1 });
@@ -293,7 +331,7 @@ impl Plan {
                 }
             }
             let write: Write = match decision? {
-                Decision::Put(value) => self.replacement(&found, value),
+                Decision::Put(value) => self.replacement(&found, value, limits).await,
                 Decision::Delete => Write::tombstone(None),
                 Decision::Keep => {
                     let context: Context = found.context().clone();
@@ -327,17 +365,21 @@ impl Plan {
     }
 
     /// The write that replaces `old` with `value`, without a context.
-    fn replacement(&self, old: &Versions, value: Bytes) -> Write {
+    async fn replacement(&self, old: &Versions, value: Bytes, limits: Limits) -> Write {
         let value_type: ValueType = old.newest().map_or(ValueType::PLAIN, Value::value_type);
-        let write = Write::value(value, None);
-        if !self.keeps_ttl || old.is_none() {
-            return Write { body: PutBody::value(value_type, None), ttl: self.ttl, ..write };
-        }
-        let latest = old.values().iter().try_fold(Duration::ZERO, |latest, value| {
-            Some(latest.max(value.expires_at()?.duration_since(UNIX_EPOCH).ok()?))
-        });
-        let expiry = latest.map(|since_epoch| WallTime::default().after(since_epoch));
-        Write { body: PutBody::value(value_type, expiry), ..write }
+        let expiries: Option<Vec<SystemTime>> =
+            old.values().iter().map(Value::expires_at).collect();
+        let latest: Option<WallTime> = expiries.into_iter().flatten().max().map(wall_time);
+        let is_renewed = || self.target.keyspace.has_default_ttl(limits.left());
+        let (expires_at, ttl) = match self.expiry {
+            Expiry::Remove => (Some(WallTime::MAX), None),
+            Expiry::Keep if !old.is_none() => (latest, None),
+            Expiry::Default if self.ttl.is_none() && latest.is_some() && !is_renewed().await => {
+                (latest, None)
+            }
+            _ => (None, self.ttl),
+        };
+        Write { body: PutBody::value(value_type, expires_at), ttl, ..Write::value(value, None) }
     }
 }
 

@@ -77,6 +77,8 @@ pub(super) struct BatchOperation {
     flags: Option<u32>,
     /// For a put, touch, add or edit: as the parameter `ttl`.
     ttl: Option<Ttl>,
+    /// For a put: as the parameter `expires_at`.
+    expires_at: Option<String>,
     /// For an add or edit: as the parameter `renew_ttl`.
     renew_ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
@@ -388,6 +390,7 @@ impl BatchOperation {
         options.set(Param::Key, &bytes_of("key", self.key, self.key_base64)?)?;
         for (param, text) in [
             (Param::Ttl, self.ttl.map(Ttl::into_text)),
+            (Param::ExpiresAt, self.expires_at),
             (Param::RenewTtl, self.renew_ttl.map(Ttl::into_text)),
             (Param::Context, self.context),
             (Param::Flags, self.flags.map(|flags| flags.to_string())),

@@ -114,15 +114,18 @@ pub(super) fn prepare(
     value: Bytes,
 ) -> Result<(BatchRequest, Option<EditRequest>), Problem> {
     let key = key_of(options)?;
+    if options.ttl.is_some() && options.expires_at.is_some() {
+        return Err(Problem::invalid("give only one of `ttl` and `expires_at`"));
+    }
     let request: BatchRequest = match (operation, &options.replaces) {
         (Operation::Put, Replaces::Current) => {
-            configured!(keyspace.set(key, value), options, ttl, value_type; sloppy).into()
+            configured!(keyspace.set(key, value), options, ttl, expires_at, value_type; sloppy).into()
         }
         (Operation::Put, Replaces::Nothing) => {
-            configured!(keyspace.put(key, value), options, ttl, value_type; sloppy).into()
+            configured!(keyspace.put(key, value), options, ttl, expires_at, value_type; sloppy).into()
         }
         (Operation::Put, Replaces::Seen(seen)) => {
-            configured!(keyspace.put(key, value).after(seen), options, ttl, value_type; sloppy)
+            configured!(keyspace.put(key, value).after(seen), options, ttl, expires_at, value_type; sloppy)
                 .into()
         }
         (Operation::Delete, Replaces::Current) => {

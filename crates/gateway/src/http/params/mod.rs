@@ -8,7 +8,7 @@ mod tests;
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_client::{
     Client, Context, Cursor, Level, Precondition, RequestId, Session, SessionToken, TraceContext,
@@ -16,7 +16,9 @@ use atoll_client::{
 };
 use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
 use atoll_protocol::scan::{Order, SEGMENTS_MAX, Segment};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::types::{Part, RankOrder};
+use atoll_protocol::units::parse_timestamp;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use serde_json::{Value, json};
@@ -49,6 +51,7 @@ pub(super) enum Param {
     Level,
     Timeout,
     Ttl,
+    ExpiresAt,
     Context,
     Session,
     Sloppy,
@@ -82,6 +85,7 @@ pub(super) struct Options {
     pub(super) level: Option<Level>,
     pub(super) timeout: Option<Duration>,
     pub(super) ttl: Option<Duration>,
+    pub(super) expires_at: Option<SystemTime>,
     pub(super) renew_ttl: Option<Duration>,
     pub(super) replaces: Replaces,
     pub(super) session: Option<SessionStart>,
@@ -161,6 +165,7 @@ impl Param {
             Self::Level => "level",
             Self::Timeout => "timeout",
             Self::Ttl => "ttl",
+            Self::ExpiresAt => "expires_at",
             Self::Context => "context",
             Self::Session => "session",
             Self::Sloppy => "sloppy",
@@ -205,6 +210,9 @@ impl Param {
                 "Seconds, or a number with a unit, such as `500ms`. Default: 1s, for scans and feeds 10s. Clamped to the range from 100ms to 60s."
             }
             Self::Ttl => "Time to live: seconds, or a number with a unit, such as `30m`.",
+            Self::ExpiresAt => {
+                "Instead of `ttl`: when the value expires by the nodes' clocks (RFC 3339), or `never`, which overrides a default TTL."
+            }
             Self::Context => {
                 "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing. In a serial or merged keyspace, the write fails if the key has changed since."
             }
@@ -256,6 +264,9 @@ impl Param {
                 json!({"type": "string", "enum": Level::NAMED.into_iter().chain(others).collect::<Vec<_>>()})
             }
             Self::Timeout | Self::Ttl | Self::RenewTtl => matching("[1-9][0-9]{0,9}(ms|s|m|h|d)?"),
+            Self::ExpiresAt => {
+                json!({"type": "string", "anyOf": [{"format": "date-time"}, {"const": "never"}]})
+            }
             Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
             Self::Session => matching(&format!("new|{TOKEN_PATTERN}")),
             Self::Cursor => matching(TOKEN_PATTERN),
@@ -352,6 +363,10 @@ impl Options {
             }
             Param::Timeout => self.timeout = Some(duration()?.clamp(TIMEOUT_MIN, TIMEOUT_MAX)),
             Param::Ttl => self.ttl = Some(duration()?),
+            Param::ExpiresAt => {
+                let expected = "`never` or a time such as 2027-01-31T18:00:00Z";
+                self.expires_at = Some(parse_expiry(text).ok_or_else(|| wrong(expected))?);
+            }
             Param::Context if text == "none" => self.replaces = Replaces::Nothing,
             Param::Context => {
                 let seen = parse_token(text).ok_or_else(|| wrong(EXPECTED_CONTEXT))??;
@@ -467,6 +482,13 @@ fn parse_duration(text: &str) -> Option<Duration> {
     // The limit of the command line. Later times cannot be printed as dates.
     let century = Duration::from_hours(100 * 365 * 24);
     Some(Duration::from_millis(count * millis).min(century))
+}
+
+fn parse_expiry(text: &str) -> Option<SystemTime> {
+    match text {
+        "never" => Some(UNIX_EPOCH + Duration::from_micros(WallTime::MAX.as_micros())),
+        time => parse_timestamp(time).ok(),
+    }
 }
 
 /// `None` if `text` does not have the form of a token; an error if it has, but is damaged.

@@ -39,10 +39,13 @@ pub struct SerialReply {
 }
 
 impl PutBody {
-    /// Returns the body for a value, using the oldest variant that can represent it.
+    /// Returns the body for a value, using the oldest variant that can represent it. A value that expires at [`WallTime::MAX`]
+    /// is permanent, whatever the keyspace's default TTL.
     pub fn value(value_type: ValueType, expires_at: Option<WallTime>) -> Self {
         match value_type {
-            ValueType::PLAIN => expires_at.map_or(Self::Value, Self::ValueUntil),
+            ValueType::PLAIN if expires_at != Some(WallTime::MAX) => {
+                expires_at.map_or(Self::Value, Self::ValueUntil)
+            }
             _ => Self::Typed(value_type, expires_at),
         }
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Fitness, Liveness, PutDecision};
 use atoll_protocol::record::CellBody;
+use atoll_protocol::time::WallTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, PutBody, PutRequest, QuorumKind};
 use bytes::Bytes;
@@ -157,6 +158,9 @@ fn cell_of(
     match put.body {
         PutBody::Value => (CellBody::Value(value), after),
         PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+        PutBody::Typed(value_type, Some(WallTime::MAX)) => {
+            (CellBody::of_type(value_type, value), None)
+        }
         PutBody::Typed(value_type, until) => {
             (CellBody::of_type(value_type, value), until.map(Expiry::At).or(after))
         }
