@@ -5,6 +5,7 @@ package atoll
 // Invariants:
 //   - A function's result is returned only if all its gets belonged to one state of the keyspace.
 //   - The function runs again only after a failed check, which has written nothing.
+//   - Nothing is committed if the function returns with a get in flight.
 
 import (
 	"cmp"
@@ -12,6 +13,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -28,12 +30,13 @@ const (
 // Transaction is what the function of [Keyspace.Transact] reads and writes through. It is valid until the function
 // returns, and safe for concurrent use.
 type Transaction[T any] struct {
-	keyspace Keyspace[T]
-	mutex    sync.Mutex
-	reads    map[string]Entry[T]
-	writes   map[string]operation
-	refusal  error // of the first invalid write, which fails the commit even if the function ignores it
-	hasEnded bool
+	keyspace     Keyspace[T]
+	mutex        sync.Mutex
+	reads        map[string]Entry[T]
+	writes       map[string]operation
+	refusal      error // of the first invalid write, which fails the commit even if the function ignores it
+	getsInFlight int
+	hasEnded     bool
 }
 
 // Transact runs function as a transaction on up to 100 keys of a serial keyspace, at [Quorum].
@@ -41,6 +44,8 @@ type Transaction[T any] struct {
 // Its writes take effect together, and only if no key that it has read has changed. Otherwise it runs again, so it
 // must have no other effects. If it returns an error, nothing is written, and Transact returns that error. The
 // timeout covers all rounds; if other writers keep changing the keys until then, the error is [ErrConditionFailed].
+//
+// The function must wait for its goroutines. If it returns with a get in flight, the error is [ErrInvalid].
 func (k Keyspace[T]) Transact(ctx context.Context, function func(ctx context.Context, tx *Transaction[T]) error) error {
 	ctx, cancel := context.WithTimeout(ctx, k.scope.timeout)
 	defer cancel()
@@ -48,6 +53,8 @@ func (k Keyspace[T]) Transact(ctx context.Context, function func(ctx context.Con
 	for bound := roundPauseMin; ctx.Err() == nil; bound = min(2*bound, roundPauseMax) {
 		tx := &Transaction[T]{keyspace: k.WithLevel(Quorum), reads: map[string]Entry[T]{}, writes: map[string]operation{}}
 		failure := function(ctx, tx)
+		// A goroutine that the function has just started gets a chance to begin its get.
+		runtime.Gosched()
 		reads, writes, refusal := tx.end()
 		var err error
 		if failure = cmp.Or(failure, refusal); failure == nil && len(writes) > 0 {
@@ -73,6 +80,8 @@ func (k Keyspace[T]) Transact(ctx context.Context, function func(ctx context.Con
 // Get returns the value, including this transaction's own writes. It fails with [ErrNotFound] if the key is missing,
 // which the function may handle. A key is read only once.
 func (t *Transaction[T]) Get(ctx context.Context, key string) (none T, err error) {
+	t.countGet(1)
+	defer t.countGet(-1)
 	entry, isKnown, err := t.lookUp(key, nil)
 	if err == nil && !isKnown {
 		if entry, err = t.keyspace.Read(ctx, key); err == nil {
@@ -100,6 +109,12 @@ func (t *Transaction[T]) Set(key string, value T, options ...Option) error {
 // Delete deletes the key when the transaction commits. It fails only if the transaction has ended.
 func (t *Transaction[T]) Delete(key string) error {
 	return t.buffer(newOperation("delete", key, nil))
+}
+
+func (t *Transaction[T]) countGet(change int) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	t.getsInFlight += change
 }
 
 // lookUp returns what the transaction sees. It first records found, unless that is nil or the key has been read.
@@ -140,6 +155,9 @@ func (t *Transaction[T]) end() (reads map[string]Entry[T], writes map[string]ope
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	t.hasEnded = true
+	if t.refusal == nil && t.getsInFlight > 0 {
+		t.refusal = ErrInvalid.with("the function returned with a get in flight, so nothing was written; wait for its goroutines")
+	}
 	return t.reads, t.writes, t.refusal
 }
 

@@ -154,3 +154,19 @@ func TestTheTimeoutEndsConflicts(t *testing.T) {
 	}), atoll.ErrConditionFailed)
 	expect(t, rounds > 1 && rounds < 200, true)
 }
+
+func TestAFunctionThatReturnsWithAGetInFlightWritesNothing(t *testing.T) {
+	arrived, release, late := make(chan struct{}), make(chan struct{}), make(chan error)
+	keys := gateways(t, "a", func(w http.ResponseWriter, r *http.Request) {
+		close(arrived)
+		<-release
+		versioned("5", 1)(w, r)
+	})
+	expectError(t, keys.Transact(ctx, func(_ context.Context, tx *transaction) error {
+		go func() { late <- errorOf(tx.Get(ctx, "tea")) }()
+		<-arrived
+		return tx.Set("order", "1 tea")
+	}), atoll.ErrInvalid)
+	close(release)
+	expectError(t, <-late, atoll.ErrInvalid)
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{BatchResult, Context, Error, ErrorCode, Level, Resolution};
+use atoll_client::{BatchResult, Context, Error, ErrorCode, Level, Resolution, Transaction};
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use serde_json::json;
@@ -93,6 +93,35 @@ async fn a_context_is_a_condition() {
     keys.set("k", "last").deadline(PATIENCE).await.unwrap();
     let foreign = keys.batch().with(keys.put("other", "v").after(&unwritten)).atomic().await;
     assert!(foreign.unwrap_err().to_string().contains("another key"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_fails_if_its_function_leaves_work_unfinished() {
+    let cluster = Cluster::single().await;
+    serial(&cluster).await;
+    let keys = cluster.client().await.keyspace("s");
+    let take_stock = |tx: Transaction| {
+        tx.set("order", "1 tea");
+        async move { tx.get("tea").await.map(|_| tx.set("tea", "4")) }
+    };
+    let unawaited = keys.transact_within(PATIENCE, async |tx| Ok::<_, Error>(take_stock(tx)));
+    let detached = keys.transact_within(PATIENCE, async |tx| {
+        let (release, released) = tokio::sync::oneshot::channel::<()>();
+        let rest = take_stock(tx);
+        tokio::spawn(async move { (released.await, rest.await) });
+        Ok::<_, Error>(release)
+    });
+    for error in [unawaited.await.err(), detached.await.err()].map(Option::unwrap) {
+        assert!(error.to_string().contains("still holds"), "{error}");
+    }
+    let found = async || {
+        join_all(["order", "tea"].map(|key| keys.get(key).deadline(PATIENCE).into_future())).await
+    };
+    assert!(found().await.into_iter().all(|found| found.unwrap().is_none()));
+
+    let awaited = async |tx| tokio::spawn(take_stock(tx)).await.unwrap();
+    keys.transact_within(PATIENCE, awaited).await.unwrap();
+    assert!(found().await.into_iter().all(|found| !found.unwrap().is_none()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,11 +5,14 @@ It follows the Rust SDK's loop, which cannot be used: the function must run on t
 Invariants
 - A function's result is returned only if all its gets belonged to one state of the keyspace.
 - The function runs again only after a failed check, which has written nothing.
+- Nothing is committed if the function has left work unfinished.
 - One deadline covers all rounds, including the time in the function.
 """
 
 import random
 import time
+from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from ._base import Call, Target
@@ -26,6 +29,8 @@ PAUSE_SECONDS_MIN = 0.002
 PAUSE_SECONDS_MAX = 0.256
 # The resolution of a request's timeout.
 LEFT_SECONDS_MIN = 0.001
+# Results whose code runs only when they are awaited or iterated.
+LAZY_TYPES = (Generator, AsyncGenerator, Coroutine, map, filter)
 
 
 class Rounds:
@@ -66,6 +71,19 @@ class Round:
         # The value, or None for a deletion, and the TTL.
         self._writes: dict[bytes, tuple[bytes | None, Duration | None]] = {}
         self._is_open = True
+        self._is_used_late = False
+        self._gets_in_flight: set[object] = set()
+
+    @contextmanager
+    def getting(self) -> Iterator[None]:
+        """Count a get as in flight, until it ends or is cancelled."""
+        get = object()
+        self._gets_in_flight.add(get)
+        try:
+            yield
+            self._check_open()
+        finally:
+            self._gets_in_flight.remove(get)
 
     def get(self, key: Data) -> Call[bytes | None]:
         key = to_bytes(key)
@@ -83,6 +101,22 @@ class Round:
 
     def close(self) -> None:
         self._is_open = False
+
+    def check_finished(self, result: object) -> None:
+        """Raise if a part of the function, which has returned result, has not run."""
+        if isinstance(result, Coroutine):
+            result.close()
+        if isinstance(result, LAZY_TYPES):
+            raise InvalidError(
+                f"the function returned a {type(result).__name__} object, whose code has not run, "
+                "so nothing was written; do all the work inside the function, "
+                "and use AsyncClient for an async def"
+            )
+        if self._gets_in_flight or self._is_used_late:
+            raise InvalidError(
+                "the function ended before its tasks or threads, so nothing was written; "
+                "wait for them inside the function"
+            )
 
     def commit(self) -> Call[None]:
         """Raise ConditionFailedError if a key has changed since it was read."""
@@ -120,6 +154,7 @@ class Round:
 
     def _check_open(self) -> None:
         if not self._is_open:
+            self._is_used_late = True
             raise InvalidError("the transaction has ended; use it only inside its function")
 
 

@@ -361,7 +361,8 @@ class Keyspace(FeedSource[Feed]):
         """Run function as a transaction on up to 100 keys of a serial keyspace; return its result.
 
         Its writes take effect together, and only if no key that it has read has changed. Otherwise
-        it runs again, so it must have no other effects. If it raises, nothing is written.
+        it runs again, so it must have no other effects. If it raises, nothing is written. The same
+        holds, with InvalidError, if it ends with a get in flight or returns code that has not run.
 
         timeout covers all rounds. It defaults to that of keyspace(), or else to at least 5 s. If
         other writers keep changing the keys until then, this raises ConditionFailedError.
@@ -379,6 +380,10 @@ class Keyspace(FeedSource[Feed]):
                 if conflict is None:
                     raise
             else:
+                current.close()
+                # Work that the function has only scheduled starts now, and is noticed.
+                sleep(0)
+                current.check_finished(result)
                 if (conflict := self._conflict_of(current, current.commit())) is None:
                     return result
             sleep(rounds.pause_after(conflict))
@@ -610,7 +615,8 @@ class Transaction:
 
     def get(self, key: Data) -> bytes | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
-        return self._keyspace._run(self._round.get(key))
+        with self._round.getting():
+            return self._keyspace._run(self._round.get(key))
 
     def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""

@@ -149,3 +149,53 @@ def test_threads_and_tasks_lose_no_increment(keys: atoll.Keyspace, key: bytes) -
         asyncio.run(tasks())
         list(done)
     assert keys.get_many([key, key + b"a"], level="QUORUM") == [b"12", b"6"]
+
+
+def test_a_function_whose_code_has_not_run_is_refused(keys: atoll.Keyspace, key: bytes) -> None:
+    def generator(tx: atoll.Transaction):
+        yield tx.set(key, "x")
+
+    async def coroutine(tx: atoll.Transaction) -> None:
+        tx.set(key, "x")
+
+    async def async_generator(tx: atoll.Transaction):
+        yield tx.set(key, "x")
+
+    def half(tx: atoll.Transaction):
+        tx.set(key, "x")
+        return map(tx.delete, [key + b"a"])
+
+    for function in (generator, coroutine, async_generator, half):
+        for handle in (keys, keys.with_codec(atoll.TEXT)):
+            with pytest.raises(atoll.InvalidError, match="has not run"):
+                handle.transact(function)
+    assert keys.get(key) is None
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_a_function_that_ends_before_its_task_is_refused(
+    keys: atoll.Keyspace, key: bytes, has_started: bool
+) -> None:
+    tasks = []
+
+    async def detach(tx: atoll.AsyncTransaction) -> None:
+        tx.set(key, "x")
+        tasks.append(asyncio.create_task(tx.get(key + b"a")))
+        if has_started:
+            await asyncio.sleep(0)
+
+    async def cancel(tx: atoll.AsyncTransaction) -> None:
+        await detach(tx)
+        tasks[-1].cancel()
+
+    async def run() -> None:
+        async with atoll.AsyncClient(timeout=30) as client:
+            with pytest.raises(atoll.InvalidError, match="ended before its tasks"):
+                await client.keyspace("serial").transact(detach)
+            with pytest.raises(atoll.InvalidError, match="has ended"):
+                await tasks[0]
+            assert keys.get(key) is None
+            await client.keyspace("serial").transact(cancel)
+
+    asyncio.run(run())
+    assert keys.get(key) == b"x"

@@ -3,7 +3,10 @@
 // Invariants:
 // - A function's result is returned only if all its gets belonged to one state of the keyspace.
 // - The function runs again only after a failed check, which has written nothing.
+// - Nothing is committed if the function has left work unfinished.
 
+import { setImmediate } from "node:timers/promises";
+import { isGeneratorObject } from "node:util/types";
 import { type Data, toBuffer } from "./codecs.js";
 import { Entry, type Format } from "./entry.js";
 import { AtollError, hasCode, invalid } from "./errors.js";
@@ -40,6 +43,7 @@ export async function transact<T, R>(
     const [ended] = (await deadline.race([Promise.allSettled([(async () => run(round))()])])) ?? [];
     round.close();
     if (!ended) break;
+    if (ended.status === "fulfilled") await round.checkFinished(ended.value);
     try {
       await (ended.status === "fulfilled" ? round.commit() : round.verify());
     } catch (error) {
@@ -62,6 +66,9 @@ class Round<T> implements Transaction<T> {
   readonly #reads = new Map<string, Entry<T>>();
   readonly #writes = new Map<string, Step>();
   #isOpen = true;
+  #getsInFlight = 0;
+  /** Whether the function had a get in flight when it ended, or has used the transaction since. */
+  #isUnfinished = false;
 
   constructor(scope: Scope, format: Format<T>) {
     this.#scope = scope;
@@ -72,7 +79,8 @@ class Round<T> implements Transaction<T> {
     const key = toBuffer(data);
     const name = this.#nameOf(key);
     if (!this.#writes.has(name) && !this.#reads.has(name)) {
-      const found = await runOne(this.#scope, { op: "get", key, params: {} });
+      this.#getsInFlight++;
+      const found = await runOne(this.#scope, { op: "get", key, params: {} }).finally(() => this.#getsInFlight--);
       if (!this.#reads.has(name)) this.#reads.set(name, new Entry(key, found, this.#format));
     }
     const write = this.#writes.get(name);
@@ -92,6 +100,19 @@ class Round<T> implements Transaction<T> {
 
   close(): void {
     this.#isOpen = false;
+    this.#isUnfinished = this.#getsInFlight > 0;
+  }
+
+  /** Throws if a part of the function, which has returned `result`, has not run. */
+  async checkFinished(result: unknown): Promise<void> {
+    if (isGeneratorObject(result))
+      throw invalid("the function returned a generator, so nothing was written; pass a plain or async function");
+    // Callbacks that wait only for keys that were read earlier run now, and find the transaction closed.
+    await setImmediate();
+    if (this.#isUnfinished)
+      throw invalid(
+        "the function ended before its gets, so nothing was written; await each get, with for…of or Promise.all instead of forEach",
+      );
   }
 
   /** Throws `condition-failed` if a key has changed since it was read. */
@@ -125,7 +146,8 @@ class Round<T> implements Transaction<T> {
   }
 
   #nameOf(key: Buffer): string {
-    if (!this.#isOpen) throw invalid("the transaction has ended; use it only inside its function, and await each get");
-    return key.toString("latin1");
+    if (this.#isOpen) return key.toString("latin1");
+    this.#isUnfinished = true;
+    throw invalid("the transaction has ended; use it only inside its function, and await each get");
   }
 }

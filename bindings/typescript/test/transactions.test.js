@@ -142,3 +142,38 @@ test("a transaction cannot be used after its function", async (t) => {
   assert.throws(() => tx.set("a", "x"), { message: /has ended/ });
   await assert.rejects(tx.get("a"), { message: /has ended/ });
 });
+
+test("a function that ends before its gets writes nothing", async (t) => {
+  const { keys, received } = await gateways(t, found("5", 1), found("5", 1));
+  // In the second transaction, the gets need no request.
+  for (const isKnown of [false, true]) {
+    /** @type {Promise<unknown>} */
+    let rest = Promise.resolve();
+    const run = keys.transact(async (tx) => {
+      if (isKnown) await tx.get("tea");
+      tx.set("order", "1 tea");
+      const takeStock = async () => {
+        for (let item = 0; item < 20; item++) tx.set("tea", `${await tx.get("tea")}-`);
+      };
+      rest = assert.rejects(takeStock(), { message: /has ended/ });
+    });
+    await assert.rejects(run, { message: /ended before its gets/, mayHaveApplied: false });
+    await rest;
+  }
+  assert.deepEqual(
+    received.map(({ request }) => request.method),
+    ["GET", "GET"],
+  );
+});
+
+test("a generator function is refused", async (t) => {
+  const { keys } = await gateways(t);
+  const plain = keys.transact(function* (tx) {
+    yield tx.set("a", "x");
+  });
+  await assert.rejects(plain, { message: /generator/ });
+  const asynchronous = keys.transact(async function* (tx) {
+    yield tx.set("a", "x");
+  });
+  await assert.rejects(asynchronous, { message: /generator/ });
+});

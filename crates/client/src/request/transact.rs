@@ -1,6 +1,8 @@
 //! Transactions as functions: their gets become checks, and their writes are buffered.
 //!
-//! Invariant: a function's result or error is returned only if all its gets belonged to one state of the keyspace.
+//! Invariants
+//! - A function's result or error is returned only if all its gets belonged to one state of the keyspace.
+//! - Nothing is committed while anything can still use the transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use crate::error::Error;
 /// The upper bounds of the random pauses before a function runs again.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(256));
 
-/// The reads and writes of one call of a function in [`Keyspace::transact`]. Cheap to clone.
+/// The reads and writes of one call of a function in [`Keyspace::transact`]. Cheap to clone,
+/// but no clone may outlive the function.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Transaction {
@@ -67,7 +70,8 @@ impl Keyspace {
     ///
     /// # Errors
     /// The function's own error, those of an [atomic batch](AtomicBatch), or
-    /// [`Error::NotCommitted`] if other writers kept changing its keys.
+    /// [`Error::NotCommitted`] if other writers kept changing its keys. [`Error::Invalid`] if a task
+    /// or a future still holds the [`Transaction`] when the function has ended.
     pub async fn transact<T, E: From<Error>, F: Future<Output = Result<T, E>>>(
         &self,
         function: impl FnMut(Transaction) -> F,
@@ -88,6 +92,10 @@ impl Keyspace {
         loop {
             let transaction = Transaction { keyspace: self.clone(), limits, state: Arc::default() };
             let result = function(transaction.clone()).await;
+            if result.is_ok() && Arc::strong_count(&transaction.state) > 1 {
+                let problem = "the function has ended while a task or future still holds its transaction, so nothing was written; await it, or drop it, inside the function";
+                return Err(Error::message(&problem).into());
+            }
             let mut state = std::mem::take(&mut *transaction.state.lock());
             if result.is_err() {
                 state.writes.clear();
