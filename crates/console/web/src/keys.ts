@@ -3,7 +3,6 @@
 import type { BatchResult, Keyspace, Value } from "./api";
 import { type Content, type Key, keyBytes, valueBytes } from "./bytes";
 import { ApiError, call, type Scope } from "./client";
-import { secondsUntil } from "./format";
 
 const TIMEOUT = "10s";
 
@@ -27,9 +26,10 @@ export async function writeKey(
   sources: Value[],
 ): Promise<void> {
   const request = basedOn(scope, key, read);
+  const expires_at = await currentExpiry(scope, key, read, sources);
   await call("PUT /v1/keyspaces/{keyspace}/keys", {
     ...request,
-    query: { ...request.query, ttl: remainingTtl(sources), flags: sources[0]?.flags },
+    query: { ...request.query, expires_at, flags: sources[0]?.flags },
     body: new Blob([valueBytes(content)]),
   }).catch(explain);
 }
@@ -57,10 +57,26 @@ function basedOn({ keyspace, level }: Scope, key: Key, { context, version }: Bat
   return { keyspace, ifMatch: version, query: { key: keyBytes(key), level, timeout: TIMEOUT, context } };
 }
 
-/** The result lives as long as the longest-lived value that it was made from. */
-function remainingTtl(sources: Value[]): string | undefined {
-  const longest = Math.max(...sources.map(({ expires_at }) => (expires_at ? secondsUntil(expires_at) : Infinity)));
-  return Number.isFinite(longest) ? `${Math.max(1, Math.ceil(longest))}s` : undefined;
+/**
+ * The latest expiry of `sources`, or of the values that have replaced them.
+ * The key is read again, because a touch extends the expiry without changing the context or version.
+ */
+async function currentExpiry(scope: Scope, key: Key, read: BatchResult, sources: Value[]) {
+  const values = (await readKey(scope, key)).values ?? [];
+  const remaining = values.filter((value) => includes(sources, value));
+  const newer = values.filter((value) => !includes(read.values ?? [], value));
+  const current = remaining.length > 0 ? remaining : newer;
+  if (current.length === 0)
+    throw new Error("The value has expired or was deleted since it was read, so nothing was written.");
+  // Times have a fixed width, and "never" sorts after them.
+  const expiries = current.map(({ expires_at }) => expires_at ?? "never");
+  return expiries.sort().at(-1);
+}
+
+function includes(values: Value[], { written_at, value, value_base64 }: Value): boolean {
+  return values.some(
+    (other) => other.written_at === written_at && other.value === value && other.value_base64 === value_base64,
+  );
 }
 
 function explain(error: unknown): never {

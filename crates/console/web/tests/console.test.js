@@ -5,6 +5,7 @@ import { executablePath } from "../scripts/lib/browser.js";
 import { access } from "./access.js";
 import { clients } from "./clients.js";
 import { data } from "./data.js";
+import { expiry } from "./expiry.js";
 import { start, stop } from "./fixture.js";
 import { operations } from "./operations.js";
 import { pages } from "./pages.js";
@@ -16,6 +17,7 @@ describe("console", { skip: !executablePath && "browser tests skipped: chromium 
   describe("pages", pages);
   describe("data", data);
   describe("values", values);
+  describe("expiry", expiry);
   describe("access", access);
   describe("clients", clients);
   describe("operations", operations);

@@ -46,9 +46,7 @@ export function ValueEditor({ scope, item, edit: { read, value, original }, hint
     <Form class="stack" onSubmit={() => action.run(save)}>
       <TextEditor label="New value" draft={draft} onChange={setDraft} />
       <small>{hint}</small>
-      {keyspace.ttl_seconds !== null && !value?.expires_at && (
-        <p class="note warn">{value && "This value has no expiry. "}Saving applies the keyspace's default TTL.</p>
-      )}
+      {keyspace.ttl_seconds !== null && !value && <small>The key gets the keyspace's default TTL.</small>}
       <Outcome action={action} />
       <div class="row end">
         <Button onClick={onClose}>Cancel</Button>
