@@ -5,6 +5,7 @@ import { executablePath } from "../scripts/lib/browser.js";
 import { access } from "./access.js";
 import { clients } from "./clients.js";
 import { data } from "./data.js";
+import { drafts } from "./drafts.js";
 import { expiry } from "./expiry.js";
 import { start, stop } from "./fixture.js";
 import { operations } from "./operations.js";
@@ -18,6 +19,7 @@ describe("console", { skip: !executablePath && "browser tests skipped: chromium 
   describe("data", data);
   describe("values", values);
   describe("expiry", expiry);
+  describe("drafts", drafts);
   describe("access", access);
   describe("clients", clients);
   describe("operations", operations);

@@ -7,11 +7,13 @@ export interface Action {
   error?: string;
   /** Runs `work` unless the action is busy. If it returns a string, that becomes the message. */
   run: (work: () => Promise<unknown>) => void;
+  /** Forgets the outcome, unless the action is busy. */
+  clear: () => void;
 }
 
 /** The progress and outcome of something that the user started. */
 export function useAction(): Action {
-  const [state, setState] = useState<Omit<Action, "run">>({});
+  const [state, setState] = useState<Omit<Action, "run" | "clear">>({});
   function run(work: () => Promise<unknown>) {
     if (state.busy) return;
     setState({ busy: true });
@@ -20,5 +22,5 @@ export function useAction(): Action {
       (error) => setState({ error: messageOf(error) }),
     );
   }
-  return { ...state, run };
+  return { ...state, run, clear: () => setState((last) => (last.busy ? last : {})) };
 }

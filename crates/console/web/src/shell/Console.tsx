@@ -4,6 +4,7 @@ import { useEffect } from "preact/hooks";
 import type { ConsoleSession } from "../api";
 import { clock } from "../format";
 import { useCluster } from "../hooks/useCluster";
+import { discardDrafts } from "../hooks/useDraft";
 import { href, useRoute } from "../hooks/useRoute";
 import { AccessPage } from "../pages/access/AccessPage";
 import { ActivityPage } from "../pages/activity/ActivityPage";
@@ -49,6 +50,8 @@ export function Console({ session, onLogOut }: { session: ConsoleSession; onLogO
       document.title = "Atoll";
     };
   }, [current, params.keyspace]);
+
+  useEffect(() => discardDrafts, []);
 
   return (
     <>

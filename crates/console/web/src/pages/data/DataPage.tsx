@@ -17,7 +17,7 @@ function keyIn({ key, key_base64 }: Params): Key | undefined {
 export function DataPage({ session, overview }: PageProps) {
   const selected = keyIn(useRoute().params);
   const [version, setVersion] = useState(0);
-  const rescan = () => setVersion(version + 1);
+  const rescan = () => setVersion((last) => last + 1);
   return (
     <WithKeyspace dc={session.dc}>
       {({ all, chosen, scope }) => (
@@ -26,7 +26,7 @@ export function DataPage({ session, overview }: PageProps) {
             <KeyBrowser choice={{ all, chosen, scope }} selected={selected} version={version} onRescan={rescan} />
             {selected ? (
               <KeyDetail
-                key={JSON.stringify(scope) + keyId(selected)}
+                key={JSON.stringify([scope.keyspace, keyId(selected)])}
                 scope={scope}
                 item={selected}
                 keyspace={chosen}

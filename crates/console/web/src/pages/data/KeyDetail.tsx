@@ -1,15 +1,17 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Keyspace } from "../../api";
-import { type Key, keyBytes, keyName } from "../../bytes";
+import { contentOf, type Key, keyBytes, keyName } from "../../bytes";
 import { call, type Scope } from "../../client";
+import { useAction } from "../../hooks/useAction";
+import { useDraft } from "../../hooks/useDraft";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
-import { deleteKey, readKey } from "../../keys";
+import { createKey, deleteKey, readKey, writeKey } from "../../keys";
 import { oldestFirst } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Confirm } from "../../ui/Confirm";
 import { Button } from "../../ui/controls";
-import { Loaded } from "../../ui/feedback";
+import { Loaded, Outcome } from "../../ui/feedback";
 import { conflictMode } from "../../ui/keyspaces";
 import { ValueView } from "../../ui/ValueView";
 import { ReplicaVersions } from "./ReplicaVersions";
@@ -34,8 +36,11 @@ interface Props {
 export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
   const { writable } = keyspace;
   const newerWrites = NEWER_WRITES[conflictMode(keyspace)] ?? "";
-  const [edit, setEdit] = useState<Edit | null>(null);
-  const [version, setVersion] = useState(0);
+  const [edit, setEdit] = useDraft<Edit>("data", scope.keyspace, item);
+  // Not in the editor, which can be closed while its write is in flight.
+  const saving = useAction();
+  const [refreshes, setRefreshes] = useState(0);
+  const version = `${scope.level} ${refreshes}`;
   const panel = useRef<HTMLDivElement | null>(null);
   const name = keyName(item);
   const replicas = useResource(
@@ -45,7 +50,7 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
   );
   const read = useResource(() => readKey(scope, item), { version });
   const editable = useMemo(() => read.data && editOf(read.data), [read.data]);
-  const refresh = () => setVersion(version + 1);
+  const refresh = () => setRefreshes((last) => last + 1);
 
   // On a phone, this panel is below the list.
   useEffect(() => {
@@ -55,9 +60,26 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
   async function remove() {
     if (!read.data?.values?.length) return;
     await deleteKey(scope, item, read.data);
-    setEdit(null);
+    switchEdit(undefined);
     refresh();
     onListChange();
+  }
+
+  function switchEdit(next: Edit | undefined) {
+    setEdit(next);
+    saving.clear();
+  }
+
+  async function save({ read, value, draft }: Edit) {
+    try {
+      if (value) await writeKey(scope, item, read, contentOf(draft), [value]);
+      else await createKey(scope, item, read, contentOf(draft), keyspace);
+      setEdit(undefined);
+    } finally {
+      // A failed write may have been applied too.
+      refresh();
+      if (!value) onListChange();
+    }
   }
 
   return (
@@ -68,7 +90,7 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
           <>
             <Button onClick={refresh}>Refresh</Button>
             {writable && editable && (
-              <Button disabled={edit !== null} onClick={() => setEdit(editable)}>
+              <Button disabled={edit !== undefined || saving.busy} onClick={() => switchEdit(editable)}>
                 {editable.value ? "Edit" : "Create"}
               </Button>
             )}
@@ -105,18 +127,18 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
         </Loaded>
         {edit && (
           <ValueEditor
-            scope={scope}
-            item={item}
             edit={edit}
             hint={`Saving ${edit.value ? "replaces the value" : "creates the key"}. ${newerWrites}`}
             keyspace={keyspace}
-            onClose={() => {
-              setEdit(null);
+            onChange={(draft) => setEdit({ ...edit, draft })}
+            onSave={() => saving.run(() => save(edit))}
+            onCancel={() => {
+              switchEdit(undefined);
               refresh();
-              if (!edit.value) onListChange();
             }}
           />
         )}
+        <Outcome action={saving} />
         <Loaded from={replicas}>{(data) => <ReplicaVersions {...data} />}</Loaded>
       </Card>
     </div>
