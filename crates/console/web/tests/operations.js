@@ -11,6 +11,19 @@ async function weightOf(name) {
 }
 
 export function operations() {
+  it("says that a factor of 0 deletes a copy", () =>
+    asAdmin(async (page) => {
+      await visit(page, "Topology");
+      await page.getByLabel("Change", { exact: true }).selectOption("Change a replication factor");
+      for (const [name, text] of Object.entries({ Keyspace: "shop", Datacenter: "us", Replicas: "0" }))
+        await page.getByRole("textbox", { name }).fill(text);
+      await button(page, "Add to plan").click();
+      await button(page, "Apply the plan to demo").click();
+      const dialog = page.getByRole("dialog");
+      await dialog.getByText("The copy of shop in us is deleted.").waitFor();
+      await button(dialog, "Cancel").click();
+    }));
+
   it("shows a plan before it applies it", () =>
     asAdmin(async (page) => {
       await visit(page, "Topology");

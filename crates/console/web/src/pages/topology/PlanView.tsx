@@ -18,12 +18,14 @@ interface Props {
 /** The plan is never refreshed by itself, so what is applied is what was reviewed. */
 export function PlanView({ staged, topology, onApplied }: Props) {
   const changes = combine(staged);
+  const losses = staged.flatMap(({ loss }) => loss ?? []).join(" ");
   const plan = useResource(() => call("POST /v1/admin/topology/plan", { body: changes }));
   return (
     <Loaded from={plan}>
       {(data) => (
         <>
           <Effects plan={data} />
+          {losses && <p class="note warn">{losses}</p>}
           <div class="row end">
             {data.epoch < topology.epoch && (
               <>
@@ -36,7 +38,7 @@ export function PlanView({ staged, topology, onApplied }: Props) {
               title={`Apply the plan to ${topology.cluster}`}
               name={topology.cluster}
               disabled={data.epoch < topology.epoch}
-              consequence={`${staged.map(({ text }) => text).join(". ")}. This moves about ${bytes(data.bytes)}.`}
+              consequence={`${staged.map(({ text }) => text).join(". ")}. ${losses} This moves about ${bytes(data.bytes)}.`}
               onConfirm={(confirm) =>
                 call("POST /v1/admin/topology/apply", { body: { changes, epoch: data.epoch, confirm } }).then(onApplied)
               }

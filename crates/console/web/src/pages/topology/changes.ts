@@ -7,6 +7,8 @@ export interface Change {
   option: keyof TopologyChanges;
   value: string;
   text: string;
+  /** A sentence about the data that it deletes. */
+  loss?: string;
 }
 
 /** A choice if it has `options`, and text otherwise. */
@@ -65,6 +67,7 @@ export const KINDS: Record<string, Kind> = {
       option: "factor",
       value: `${keyspace}:${dc}=${factor}`,
       text: `Set the replication factor of ${keyspace} in ${dc} to ${factor}`,
+      loss: Number(factor) === 0 ? `The copy of ${keyspace} in ${dc} is deleted.` : undefined,
     }),
   },
   "Restore earlier weights": {
