@@ -23,7 +23,7 @@ def test_three_nodes_keep_their_data_when_recreated(container, network):
 
     nodes = up()
     nodes[0].run("sh", "-c", "atoll set hello world --deadline 30s")
-    password = nodes[0].run("sh", "-c", "atoll password create web --deadline 30s")
+    password = nodes[0].run("sh", "-c", "atoll password create trial --deadline 30s")
     port = project.services["node-2"]["ports"][1]["target"]
     wait_for("database 0", lambda: redis_increments(nodes[1].address, port, password))
     assert [node.stop() for node in nodes] == [0, 0, 0]

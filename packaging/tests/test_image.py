@@ -66,9 +66,10 @@ def test_a_trial_node_serves_and_keeps_its_data(container):
     mounts = [new_volume()]
     node = container(mounts=mounts, read_only=True)
     (mounts[0][0] / "lost+found").mkdir()
-    node.start().wait_until_succeeds(*CHECK)
+    node.start().wait_until_succeeds(HEALTH)
     node.run(*SET)
-    password = node.run("atoll", "password", "create", "web", "--deadline=30s")
+    password = node.run("atoll", "password", "create", "trial", "--deadline=30s")
+    stranger = node.run("atoll", "password", "create", "web", "--deadline=30s")
     assert node.stop() == 0
 
     node = container(mounts=mounts).start()
@@ -76,6 +77,7 @@ def test_a_trial_node_serves_and_keeps_its_data(container):
     key = (node.address, 7480, "/v1/keyspaces/default/keys/hello?timeout=20s")
     assert request(*key, headers={"Authorization": f"Bearer {password}"}) == (200, "world")
     assert request(*key)[0] == 401
+    assert request(*key, headers={"Authorization": f"Bearer {stranger}"})[0] == 404
     wait_for("database 0", lambda: redis_increments(node.address, 6379, password))
 
 

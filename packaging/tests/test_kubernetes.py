@@ -54,6 +54,8 @@ def test_nodes_start_in_any_order_and_survive_new_addresses(release, api):
     wait_for_new_addresses(release, old)
     release.assert_data()
 
+    assert release.atoll("keyspace default-access") == "new keyspaces are closed"
+    release.atoll("keyspace grant default web read")
     login = ["--oauth2-bearer", release.atoll("password create web")]
     curl = ["curl", "-f", "--retry", "8", "--cacert", "/etc/atoll/certs/ca.crt"]
     url = "https://atoll-gateway:7480/v1/keyspaces/default/keys/key-7"

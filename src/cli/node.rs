@@ -22,7 +22,7 @@ use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::healing::data_dir::Founding;
 use atoll_node::runtime::env::{Env, RealEnv, spare_processors, stop_at_panics};
 use atoll_node::server::config::{Config, ConfigFile, GatewayConfig, ScaleConfig, check_log_level};
-use atoll_node::server::node::{NodeOptions, Wan};
+use atoll_node::server::node::{NodeOptions, Purpose, Wan};
 use atoll_node::store::meta::FirstStart;
 use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_quic::Stamp;
@@ -89,6 +89,10 @@ impl NodeArgs {
         self.workers.map_or_else(|| spare_processors(1), usize::from)
     }
 
+    fn purpose(&self) -> Purpose {
+        if self.dev_dir.is_some() { Purpose::Development } else { Purpose::Production }
+    }
+
     /// Whether this node may found a cluster. Logs if one option overrides the other.
     fn founding(&self) -> Founding {
         if (self.new_cluster, self.cluster_exists) == (FirstStart::NewCluster, Founding::Forbidden)
@@ -128,7 +132,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     args.adjust(&mut config.scale);
     let mut level = LogLevel::begin(&args, filter, &config);
     let mut stops = Stops::listen(args.watch_stdin.then(watch_stdin))?;
-    let options = NodeOptions { faults: args.allow_faults, wan: args.wan };
+    let options = NodeOptions { faults: args.allow_faults, wan: args.wan, purpose: args.purpose() };
     if args.new_cluster == FirstStart::NewCluster {
         atoll_node::server::node::declare_new_cluster(&config)?;
     }

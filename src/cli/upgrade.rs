@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 
 use atoll_admin::text::listed;
 use atoll_client::{Client, Name, Role};
-use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::topology::{ClusterVersion, DefaultAccess};
 use atoll_protocol::wire::large::is_large;
-use atoll_protocol::wire::methods::{Build, FinalizeUpgrade, GetBuild, GetUpgrade, UpgradeStatus};
+use atoll_protocol::wire::methods::{
+    Build, FinalizeUpgrade, GetBuild, GetPolicy, GetUpgrade, UpgradeStatus,
+};
 use atoll_protocol::wire::{NodeReport, NodeState};
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
@@ -24,6 +26,12 @@ use super::summary::{AllArg, group_by};
 
 /// The nodes that are asked at once, so that a few unreachable ones do not delay the search.
 const REQUESTS_IN_FLIGHT: usize = 8;
+
+const CLOSED_NOTE: &str = "new keyspaces are closed, and existing ones keep their access. Give a client access with \
+                           `atoll keyspace grant NAME CLIENT write`, or run `atoll keyspace default-access open`";
+
+const OPEN_NOTE: &str =
+    "new keyspaces are open to all clients; `atoll keyspace default-access closed` changes that";
 
 #[derive(Debug, Args)]
 pub(super) struct UpgradeArgs {
@@ -42,7 +50,8 @@ enum UpgradeCommand {
     },
     /// Enable the formats and features of the new release; no node can be rolled back afterwards
     ///
-    /// Every member must be running the new release. Asks for the cluster name, and needs the profile's admin certificate.
+    /// Every member must be running the new release. Asks for the cluster name, and needs the profile's admin certificate. Unless
+    /// the topology file has `default_access`, keyspaces that are created afterwards are closed to clients without a grant.
     Finalize {
         /// Give the cluster name to skip the confirmation prompt
         #[arg(long, value_name = "CLUSTER")]
@@ -135,6 +144,13 @@ async fn finalize(
     } else {
         *status =
             client.call_node(newest, &FinalizeUpgrade::default()).await.map_err(Error::change)?;
+        // The upgrade is finalized even if this fails.
+        if let Ok(policy) = client.call_node(newest, &GetPolicy::default()).await {
+            console.talk(match policy.default_access {
+                DefaultAccess::Closed => CLOSED_NOTE,
+                _ => OPEN_NOTE,
+            });
+        }
     }
     Ok(survey)
 }

@@ -23,7 +23,7 @@ use atoll_node::server::config::{
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::{Addresses, Node, Topology, TopologyFile};
+use atoll_protocol::topology::{Addresses, DefaultAccess, Node, Topology, TopologyFile};
 
 use super::layout::{
     ADMIN, CLIENT, Layout, RESERVED_NAMES, make_private_directory, write_atomically,
@@ -216,7 +216,7 @@ fn parse(path: &Path, text: &str) -> Result<TopologyFile, DevError> {
     let file = TopologyFile::parse(text)
         .map_err(|problems| DevError::Topology { path: path.to_path_buf(), problems })?;
     let unsupported = |key| Err(DevError::UnsupportedKey { path: path.to_path_buf(), key });
-    if file.default_access.is_some() {
+    if file.default_access == Some(DefaultAccess::Closed) {
         return unsupported("default_access");
     }
     if file.node.iter().any(|node| node.local_address.is_some()) {

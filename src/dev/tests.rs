@@ -340,6 +340,8 @@ fn the_keys_of_real_clusters_are_refused() {
         let expected = format!("does not support `{key}`");
         assert!(error.is_usage() && error.to_string().contains(&expected), "{error}");
     }
+    std::fs::write(&path, format!("default_access = \"open\"\n{TWO_DCS}")).unwrap();
+    prepare(&parent.path().join("open"), Some(&path), NOW, 3600).unwrap();
 }
 
 #[test]

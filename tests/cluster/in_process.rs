@@ -5,7 +5,7 @@ use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::healing::data_dir::Founding;
 use atoll_node::runtime::env::RealEnv;
 use atoll_node::server::config::ConfigFile;
-use atoll_node::server::node::{LocalConnector, Node, NodeOptions, Wan};
+use atoll_node::server::node::{LocalConnector, Node, NodeOptions, Purpose, Wan};
 use atoll_protocol::identity::Role;
 use futures_util::future::{join_all, try_join_all};
 
@@ -16,7 +16,8 @@ async fn start() -> (Cluster, Node) {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     assert!(cluster.stop(0).await.success());
     let config = ConfigFile::load(&cluster.config("eu-0")).unwrap();
-    let options = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
+    let options =
+        NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real, purpose: Purpose::Production };
     let node = options
         .start(RealEnv::create(), &config.node, config.network, Founding::Allowed)
         .await

@@ -114,6 +114,7 @@ mod backups;
 mod files;
 mod batches;
 mod altered;
+mod default_access;
 mod grants;
 mod residency;
 mod serial;

@@ -4,7 +4,7 @@
 //!
 //! 1. The nodes start on the release's `archive`, at its cluster `version`. The last node receives the `hints` that the others have for it.
 //! 2. The checks in `contents` compare the data with what the release has written, and resume its cursors.
-//! 3. The upgrade is finalized, all nodes restart, and the checks run again.
+//! 3. The upgrade is finalized, which closes only new keyspaces. All nodes restart, and the checks run again.
 //! 4. Each of the `backups` is restored into a new cluster.
 //!
 //! To add a release, store a small cluster and a backup in `tests/fixtures`, and add a row.
@@ -95,6 +95,7 @@ async fn upgrade(
     check_contents: impl AsyncFn(&Cluster, Stage),
 ) {
     let mut cluster = Cluster::unpack(archive).await;
+    cluster.omit_default_access();
     gateways::configure(&cluster);
     verify_stores(&cluster).await;
     if hints > 0 {
@@ -127,6 +128,7 @@ async fn finalize(cluster: &Cluster, version: ClusterVersion) {
     let finalized = cli.ok(&finalize).await.json();
     assert_eq!(finalized["state"], "finalized", "{finalized}");
     assert_eq!(finalized["version"], json!(ClusterVersion::LATEST));
+    assert_eq!(cli.ok(&["keyspace", "default-access"]).await.text(), "new keyspaces are closed\n");
 }
 
 async fn status(cluster: &Cluster) -> Value {

@@ -756,6 +756,16 @@ atoll_seeded_bug::mutants! {
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "a wiped initial node serves as the whole cluster until a peer contacts it";
 
+    /// A new cluster keeps the open access of its first topology (`control/topology/closing`).
+    /// Circumstance: a topology file without `default_access`.
+    NewClusterStartsOpen = "new-cluster-starts-open", "Atoll 2027-01", "P10", Tests("atoll_node", "topology::closing::"),
+        "any client can delete the keys of a new keyspace";
+
+    /// Finalization closes the existing keyspaces too (`control/topology/closing`).
+    /// Circumstance: an upgraded cluster has clients without grants.
+    FinalizationClosesExisting = "finalization-closes-existing", "Atoll design", "P11", Tests("atoll_node", "topology::closing::"),
+        "running applications lose their keyspaces";
+
     /// An empty founder ignores that it has refused a peer as too old (`healing/data_dir/founding`).
     /// Circumstance: an upgrade replaces two of three machines, and skips a release.
     FoundsBesideOldPeer = "founds-beside-old-peer", "Atoll design", "P1", Tests("scenarios", "lifecycle::empty_founders"),

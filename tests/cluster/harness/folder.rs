@@ -30,6 +30,9 @@ pub(crate) const CLUSTER: &str = "reef";
 /// Time that a request may take: a second is much, but this machine may be busy with something else.
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 
+/// The line of the topology file by which the tests' clients need no grants.
+const OPEN: &str = "default_access = \"open\"\n";
+
 /// A node as it is planned.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
@@ -105,6 +108,12 @@ impl Folder {
 
     pub(crate) fn topology(&self) -> PathBuf {
         self.path("topology.toml")
+    }
+
+    /// Removes `default_access` from the topology file, which is then like those of the chart and Terraform.
+    pub(crate) fn omit_default_access(&self) {
+        let text = fs::read_to_string(self.topology()).unwrap();
+        fs::write(self.topology(), text.replace(OPEN, "")).unwrap();
     }
 
     pub(crate) fn certificates(&self) -> PathBuf {
@@ -212,7 +221,7 @@ impl Folder {
     }
 
     fn topology_text(&self) -> String {
-        let mut text = format!("cluster = \"{}\"\npartitions = 16\n", self.name);
+        let mut text = format!("cluster = \"{}\"\npartitions = 16\n{OPEN}", self.name);
         let mut dcs: Vec<&str> = self.members.iter().map(|member| member.dc.as_str()).collect();
         dcs.dedup();
         for dc in dcs {

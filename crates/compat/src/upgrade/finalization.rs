@@ -77,6 +77,17 @@ async fn check_data_types(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// A keyspace that is created after the finalization must be closed. Gives the client access to it.
+pub(super) async fn create_with_grant(cluster: &Cluster, name: &str) -> Result<()> {
+    cluster.atoll(Build::Old, &format!("keyspace create {name}")).await?;
+    let shown = cluster.atoll(Build::Old, &format!("keyspace show {name} -o json")).await?;
+    if is_needed() && serde_json::from_str::<Value>(&shown)?.get("access") != Some(&json!("closed"))
+    {
+        return Err(format!("a new keyspace is open after the finalization: {shown}").into());
+    }
+    cluster.atoll(Build::Old, &format!("keyspace grant {name} client write")).await.map(drop)
+}
+
 /// Tries the old build on the data of `node`, and then on a blank disk. Leaves the node stopped, with its data.
 pub(super) async fn check_old_node_is_refused(
     cluster: &Cluster,

@@ -20,9 +20,8 @@ pub(super) struct Loadgen {
 }
 
 impl Loadgen {
-    pub(super) async fn start(cluster: &Cluster, name: &'static str) -> Result<Self> {
-        // Not `lww`: there the earlier of two concurrent puts can win, which loadgen counts as a stale read.
-        cluster.atoll(Build::Old, &format!("keyspace create {name}")).await?;
+    /// The keyspace `name` must not be `lww`: there the earlier of two concurrent puts can win, which counts as a stale read.
+    pub(super) fn start(cluster: &Cluster, name: &'static str) -> Result<Self> {
         let line = format!("{COMMAND} --keyspace {name} --out {name}");
         let mut command = cluster.programs(Build::Old).command(&cluster.home, &line);
         let process = Process::spawn(&mut command, &cluster.home.join("loadgen.log"))?;

@@ -8,6 +8,7 @@
 //!
 //! If both builds have the same cluster version, finalizing changes nothing, and an old node must still run.
 //!
+//! The workloads have no grants, so their keyspaces and Redis databases must stay open.
 //! Every acknowledged write is verified after each step. If the test fails, its directory is kept.
 
 mod backups;
@@ -70,7 +71,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         cluster.atoll(Build::Old, command).await?;
     }
     transactions::create(&cluster)?;
-    let loadgen = Loadgen::start(&cluster, "load").await?;
+    cluster.atoll(Build::Old, "keyspace create load").await?;
+    let loadgen = Loadgen::start(&cluster, "load")?;
     let writers: Vec<_> =
         WORKLOADS.iter().map(|workload| Writer::new(&cluster, workload)).collect();
     let mut upgrade = Upgrade { cluster: &cluster, writers: &writers, loadgen, nodes };
@@ -163,7 +165,8 @@ impl Upgrade<'_> {
     async fn run_old_clients(&mut self) -> Result<()> {
         let cluster = self.cluster;
         self.loadgen.finish(cluster).await?;
-        self.loadgen = Loadgen::start(cluster, "load-finalized").await?;
+        finalization::create_with_grant(cluster, "load-finalized").await?;
+        self.loadgen = Loadgen::start(cluster, "load-finalized")?;
         commands::check(cluster, "finalized").await?;
         backups::check(cluster, "finalized", [Build::Old, Build::New]).await?;
         self.verify("the old clients work with the finalized cluster").await

@@ -24,6 +24,17 @@ use crate::telemetry::Tracer;
 use crate::telemetry::conditions::Conditions;
 use crate::telemetry::counters::Counters;
 
+/// When this node proposes to close new keyspaces to clients without a grant (`control/topology/closing.rs`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Closing {
+    /// Its topology file has `default_access`, or it belongs to `atoll dev`.
+    Never,
+    /// When an operator finalizes cluster version 8. Clients may already be using the cluster without grants.
+    AtFinalization,
+    /// Also in the first decision of a new cluster. The data directory has never served a client without a grant.
+    AtFounding,
+}
+
 /// The dependencies of a node's parts. Cheap to clone.
 #[derive(Clone)]
 pub struct Deps {
@@ -51,6 +62,8 @@ pub struct Deps {
     pub replica: Replica,
     /// The replica's purge frontiers.
     pub frontiers: FrontierStore,
+    /// When this node closes new keyspaces.
+    pub closing: Closing,
 }
 
 impl Deps {

@@ -54,6 +54,7 @@ pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
         peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0)),
         cluster,
         frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
+        closing: Closing::Never,
         meta,
         replica,
         env,

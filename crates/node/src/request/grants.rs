@@ -85,7 +85,8 @@ pub(super) fn check_right(
     })
 }
 
-fn unknown(name: &Name) -> Failure {
+/// The failure for a keyspace that does not exist, or is hidden.
+pub(super) fn unknown(name: &Name) -> Failure {
     Invalid::UnknownKeyspace { name: name.clone() }.into()
 }
 

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
+use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Failure;
 
 use crate::cluster::membership::Detection;
@@ -127,6 +129,11 @@ impl ServiceParts {
             ServingState::Undecided => Err(self.not_serving("it is starting")),
             _ => Ok(()),
         }
+    }
+
+    /// Whether all keyspaces are hidden from `caller`, because the cluster is new and has not recorded yet that they are closed.
+    pub(super) fn hides_all_keyspaces(&self, topology: &Topology, caller: &Identity) -> bool {
+        matches!(caller.role, Role::Client { .. }) && self.epochs.starts_closed(topology)
     }
 
     /// Waits for the first peer connections after startup, so that live peers are not reported to clients as down.

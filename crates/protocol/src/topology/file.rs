@@ -23,7 +23,7 @@ pub struct TopologyFile {
     /// each node that the largest datacenter may ever have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<i64>,
-    /// Who may use a new keyspace; default `open`.
+    /// Who may use a new keyspace. Without it, the first topology is open, and the nodes close the cluster by an edit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_access: Option<DefaultAccess>,
     /// The datacenters.

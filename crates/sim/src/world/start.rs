@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_node::cluster::net::{Faults, Transport};
 use atoll_node::control::autoscale::ScalingParts;
+use atoll_node::deps::Closing;
 use atoll_node::healing::handoff::HandoffLimits;
 use atoll_node::healing::purge::PurgePacing;
 use atoll_node::healing::repair::RepairPacing;
@@ -128,6 +129,7 @@ impl World {
             topology: data.topology,
             own,
             keyspaces: data.keyspaces,
+            closing: Closing::Never,
             credentials: None,
             facts,
             durability: durability(knobs),

@@ -57,7 +57,11 @@ impl Epochs {
         let unable = self.unable_to_vote(&left).await;
         let serving = left.iter().map(|(node, _)| *node).filter(|node| !unable.contains(node));
         let serving: Vec<_> = serving.collect();
-        let forced = newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
+        let mut forced =
+            newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
+        if let Some(edit) = self.closing_at_founding(&newest) {
+            forced = forced.after(&[edit])?;
+        }
         let forced = self.install(forced).await?.topology.clone();
         if !left
             .iter()

@@ -18,6 +18,7 @@
 //! - A node votes only while it serves reads, because an emptied data directory may have lost earlier votes.
 
 mod candidates;
+mod closing;
 mod decide;
 mod follow;
 mod force;

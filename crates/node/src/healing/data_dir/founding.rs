@@ -22,7 +22,7 @@ use atoll_protocol::topology::DirectoryVersion;
 use atoll_protocol::wire::Hello;
 
 use super::Directory;
-use crate::deps::Deps;
+use crate::deps::{Closing, Deps};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::FirstStart;
 
@@ -194,6 +194,7 @@ impl Directory {
         let deps = &self.inner.deps;
         let start = *self.inner.first_start.lock();
         start.is_some_and(|start| start != FirstStart::WithOlderRelease)
+            && deps.closing != Closing::AtFinalization
             && deps.peers.latest_epoch() == Epoch(1)
             && deps.replica.standing() != ServingState::Filling
             && self.inner.own.lock().directory.is_original()

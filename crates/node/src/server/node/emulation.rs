@@ -14,7 +14,7 @@ use crate::cluster::net::{EmulatedLinks, EmulatedPeer, FaultPolicy};
 use crate::deps::Deps;
 use crate::runtime::join::join_all;
 
-const NO_EMULATION: NodeOptions = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
+const NO_EMULATION: (FaultPolicy, Wan) = (FaultPolicy::Refused, Wan::Real);
 
 /// The links of node `own`.
 pub(super) async fn links(
@@ -23,7 +23,7 @@ pub(super) async fn links(
     options: NodeOptions,
     emulator: Arc<LinkEmulator>,
 ) -> EmulatedLinks {
-    let peers = if options == NO_EMULATION {
+    let peers = if (options.faults, options.wan) == NO_EMULATION {
         BTreeMap::new()
     } else {
         peers(topology, own, options.wan).await
@@ -33,7 +33,7 @@ pub(super) async fn links(
 
 /// Updates `links` whenever the topology changes.
 pub(super) fn follow_topology(deps: &Deps, links: Arc<EmulatedLinks>, options: NodeOptions) {
-    if options == NO_EMULATION {
+    if (options.faults, options.wan) == NO_EMULATION {
         return;
     }
     let cluster = deps.cluster.clone();

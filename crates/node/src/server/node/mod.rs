@@ -83,7 +83,7 @@ pub use local::LocalConnector;
 pub use opening::StartState;
 pub use pace::Pacing;
 pub use parts::NodeParts;
-pub use start::{NodeOptions, Wan};
+pub use start::{NodeOptions, Purpose, Wan};
 pub use topology::load_topology;
 
 /// How long requests that arrive during shutdown are held before they are rejected. Clients need time to retry at another node.

@@ -12,7 +12,7 @@ use crate::cluster::net::{Faults, Peers, Transport};
 use crate::cluster::state::Cluster;
 use crate::control::autoscale::ScalingParts;
 use crate::control::pki::reload::Loaded;
-use crate::deps::Deps;
+use crate::deps::{Closing, Deps};
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::purge::PurgePacing;
 use crate::healing::repair::RepairPacing;
@@ -49,6 +49,8 @@ pub struct NodeParts {
     pub own: (NodeIndex, DcIndex),
     /// The keyspaces as stored.
     pub keyspaces: KeyspaceMap,
+    /// When it closes new keyspaces.
+    pub closing: Closing,
     /// Its certificates, if its network has any.
     pub credentials: Option<Loaded>,
     /// Facts about the process.
@@ -101,6 +103,7 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
         peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence)),
         cluster: Arc::new(cluster),
         frontiers,
+        closing: parts.closing,
         replica,
         env: env.clone(),
     }

@@ -24,6 +24,7 @@ use super::{Node, NodeParts, Pacing, reset_secret, topology};
 use crate::cluster::net::{FaultPolicy, QuicTransport};
 use crate::control::autoscale::{Command, Provider, RequestCap, ScalingParts};
 use crate::control::pki::reload::Loaded;
+use crate::deps::Closing;
 use crate::healing::data_dir::Founding;
 use crate::healing::handoff::HandoffLimits;
 use crate::healing::purge::PurgePacing;
@@ -46,6 +47,17 @@ pub struct NodeOptions {
     pub faults: FaultPolicy,
     /// Whether it emulates the topology's round-trip times.
     pub wan: Wan,
+    /// What its cluster is for.
+    pub purpose: Purpose,
+}
+
+/// What a cluster is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Its topology file decides whether new keyspaces are open.
+    Production,
+    /// It belongs to `atoll dev`, whose keyspaces are open.
+    Development,
 }
 
 /// Whether the topology's round-trip times are emulated.
@@ -86,6 +98,10 @@ impl NodeOptions {
         let emulator = Arc::new(LinkEmulator::new(env.random_u64()));
         let faults = Arc::new(emulation::links(&topology, own.0, self, emulator.clone()).await);
         let endpoint = bind(&env, config, network, credentials.clone(), emulator)?;
+        let closing = match self.purpose {
+            Purpose::Production => topology::closing(config, &data.meta, &topology)?,
+            Purpose::Development => Closing::Never,
+        };
         let life = data.begin_incarnation(&env)?;
         let admin = AdminSocket::bind(config.admin).await;
         let facts = ProcessFacts {
@@ -109,6 +125,7 @@ impl NodeOptions {
             topology,
             own,
             keyspaces: data.keyspaces,
+            closing,
             facts,
             durability: config.storage.durability,
             pacing: Pacing::new(&storage, config.storage.compaction_bytes_per_second_max),

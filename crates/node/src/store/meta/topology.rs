@@ -5,6 +5,7 @@
 //! epoch, topology/1   the topology of the founding file, as earlier releases store it
 //! first-start         how a founder's directory was created
 //! refused-peers       the peers that a founder awaits because their release was too old
+//! starts-closed       present if a founder's directory has never served a client without a grant
 //! vote                what this node has promised and accepted as a voter
 //! ```
 
@@ -29,6 +30,9 @@ const FIRST_START: &str = "first-start";
 
 /// Key of the [`RefusedPeers`]. Older releases ignore it.
 const REFUSED_PEERS: &str = "refused-peers";
+
+/// Key of a founder's directory that was created from a topology file without `default_access`. Older releases ignore it.
+const STARTS_CLOSED: &str = "starts-closed";
 
 /// The peers that were refused as too old and may have the cluster's data, with their epochs. They matter only at epoch 1.
 pub(crate) type RefusedPeers = BTreeMap<Name, Epoch>;
@@ -60,6 +64,14 @@ impl Meta {
     /// [`MetaError`].
     pub fn store_first_start(&self, start: FirstStart) -> Result<(), MetaError> {
         self.write(FIRST_START, &start)
+    }
+
+    pub(crate) fn starts_closed(&self) -> Result<bool, MetaError> {
+        Ok(self.read(STARTS_CLOSED)?.unwrap_or_default())
+    }
+
+    pub(crate) fn store_starts_closed(&self) -> Result<(), MetaError> {
+        self.write(STARTS_CLOSED, &true)
     }
 
     pub(crate) fn refused_peers(&self) -> Result<RefusedPeers, MetaError> {

@@ -400,7 +400,8 @@ impl Epochs {
         if !topology.has_known_voters()
             && let Some(directories) = self.first_directories(topology)
         {
-            edits.insert(0, Edit::Directories(directories));
+            let first = [Some(Edit::Directories(directories)), self.closing_at_founding(topology)];
+            edits.splice(..0, first.into_iter().flatten());
             if self.is_founding(topology) {
                 edits.extend(self.founding_edits());
             }

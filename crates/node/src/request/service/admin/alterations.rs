@@ -159,6 +159,10 @@ impl AdminService {
     pub(super) fn keyspaces_for(&self, identity: &Identity) -> Reply {
         let view = self.parts.deps.cluster.view();
         let topology = &view.topology;
+        if self.parts.hides_all_keyspaces(topology, identity) {
+            return Reply::Keyspaces(Vec::new());
+        }
+        let starts_closed = self.parts.epochs.starts_closed(topology);
         let dropped = topology.dropped_keyspaces();
         let dropped = dropped.filter_map(|(id, _)| view.keyspaces.by_id(id));
         let dropped = dropped.map(|definition| definition.as_changed(topology));
@@ -166,6 +170,9 @@ impl AdminService {
         let seen = all.filter_map(|keyspace| {
             let right = right_to(topology, keyspace.id, identity)?;
             let mut report = report(keyspace, topology);
+            if starts_closed {
+                report.grants.get_or_insert_default();
+            }
             let is_dropped = report.dropped_until.is_some();
             if right < Right::Administer {
                 // Hide the grants of other clients.

@@ -5,7 +5,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{SectionEdit, Topology};
+use atoll_protocol::topology::{DefaultAccess, SectionEdit, Topology};
 use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_audit, merge_traffic};
 use atoll_protocol::wire::methods::{
@@ -121,7 +121,9 @@ fn policy(context: &Context, topology: &Topology) -> ClientPolicy {
     let caller: &Identity = &context.caller;
     let mut policy = ClientPolicy::default();
     policy.is_complete = caller.is_admin();
-    policy.default_access = topology.default_access();
+    let starts_closed = context.admin.parts.epochs.starts_closed(topology);
+    policy.default_access =
+        if starts_closed { DefaultAccess::Closed } else { topology.default_access() };
     policy.closed =
         context.admin.parts.deps.cluster.view().in_use.iter().map(|keyspace| keyspace.id).collect();
     policy.closed.retain(|id| {

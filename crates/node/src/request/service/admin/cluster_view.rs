@@ -38,7 +38,9 @@ fn answer(
 ) -> Result<(Reply, Bytes), DocumentError> {
     let (view, answered_by) = (parts.deps.cluster.view(), parts.facts.node.clone());
     let topology = &*view.topology;
-    let keyspaces = if hides_keyspaces(topology, client) {
+    let keyspaces = if parts.hides_all_keyspaces(topology, client) {
+        view.in_use.only(|_| false)
+    } else if hides_keyspaces(topology, client) {
         view.in_use.only(|keyspace| right_to(topology, keyspace.id, client).is_some())
     } else {
         view.in_use.clone()

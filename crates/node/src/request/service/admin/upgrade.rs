@@ -23,14 +23,21 @@ impl Handler for FinalizeUpgrade {
     async fn handle(&self, context: &Context) -> Result<UpgradeStatus, ChangeError> {
         let Context { admin, deadline, .. } = context;
         admin.parts.wait_for_peers(*deadline).await;
+        let closing = |view: &View| {
+            let latest = status(context, &view.topology).latest;
+            admin.parts.epochs.closing_at_finalization(view, latest)
+        };
+        let view = admin.parts.deps.cluster.view();
+        if closing(&view).is_some() {
+            check_members(&status(context, &view.topology))?;
+            learn_all_keyspaces(context, &view.topology).await?;
+        }
         let plan = |view: &View| {
             let status = status(context, &view.topology);
             check_members(&status)?;
             let edit = SectionEdit::Finalize { version: status.latest }.to_edit();
-            Ok(Plan {
-                edits: (!status.is_finalized()).then_some(edit).into_iter().collect(),
-                ..Plan::default()
-            })
+            let edits = [(!status.is_finalized()).then_some(edit), closing(view)];
+            Ok(Plan { edits: edits.into_iter().flatten().collect(), ..Plan::default() })
         };
         let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;
         admin.spread(&topology, *deadline).await;
@@ -40,6 +47,20 @@ impl Handler for FinalizeUpgrade {
 
 fn status(context: &Context, topology: &Topology) -> UpgradeStatus {
     context.admin.parts.epochs.upgrade_status(topology)
+}
+
+/// Fetches the definitions of every member. A keyspace that this node does not know would be closed like a new one.
+async fn learn_all_keyspaces(context: &Context, topology: &Topology) -> Result<(), Rejection> {
+    let Context { admin, deadline, .. } = context;
+    let (now, own) = (admin.parts.deps.env.mono(), admin.parts.deps.cluster.own());
+    let heard = admin.keyspaces.exchange_with_all(now.after(deadline.since(now) / 2)).await;
+    let mut silent = topology.node_indices().filter(|node| *node != own && !heard.contains(node));
+    let Some(node) = silent.find_map(|node| topology.node(node)) else { return Ok(()) };
+    let detail = format!(
+        "the upgrade was not finalized: {} did not list its keyspaces in time. Repeat the command with a longer --deadline",
+        node.name
+    );
+    Err(Rejection::new(Reason::NeedsUpgrade, detail))
 }
 
 fn check_members(status: &UpgradeStatus) -> Result<(), Rejection> {

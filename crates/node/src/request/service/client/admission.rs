@@ -24,7 +24,7 @@ use super::load::KeyRequest;
 use crate::cluster::state::View;
 use crate::request::accounts::{Demand, Load, Slot};
 use crate::request::coordinator::overloaded;
-use crate::request::grants::check_grant;
+use crate::request::grants::{check_grant, unknown};
 use crate::telemetry::request_latency::RequestKind;
 
 /// The properties of a request that admission checks.
@@ -195,6 +195,9 @@ impl ClientService {
                     return Err(self.parts.not_serving(
                         "it has founded a second cluster with this name; see `atoll status`",
                     ));
+                }
+                if self.parts.hides_all_keyspaces(&view.topology, caller) {
+                    return Err(unknown(keyspace));
                 }
                 check_grant(view, caller, keyspace, *right)?;
                 (request.class == Class::Data).then_some((keyspace, *right))

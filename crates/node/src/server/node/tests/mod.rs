@@ -22,7 +22,7 @@ use atoll_quic::{
 use bytes::Bytes;
 use tempfile::TempDir;
 
-use super::{Node, NodeOptions, StartError, Wan};
+use super::{Node, NodeOptions, Purpose, StartError, Wan};
 use crate::cluster::net::FaultPolicy;
 use crate::control::pki::issue::{self, Validity};
 use crate::healing::data_dir::Founding;
@@ -62,7 +62,8 @@ impl Cluster {
     async fn start(dcs: &[(&str, usize)]) -> Self {
         let folder = TempDir::new().unwrap();
         let env = RealEnv::create();
-        let mut toml = "cluster = \"test\"\npartitions = 16\n".to_owned();
+        let mut toml =
+            "cluster = \"test\"\npartitions = 16\ndefault_access = \"open\"\n".to_owned();
         let mut plan = Vec::new();
         for (dc, count) in dcs {
             toml += &format!("[[dc]]\nname = \"{dc}\"\n");
@@ -200,7 +201,8 @@ impl Cluster {
 }
 
 async fn start(env: Env, config: &Config) -> Result<Node, StartError> {
-    let options = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
+    let options =
+        NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real, purpose: Purpose::Production };
     options.start(env, config, NetworkConfig::default(), Founding::Allowed).await
 }
 

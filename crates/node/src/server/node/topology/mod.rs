@@ -1,15 +1,16 @@
 //! Which topology a node starts with: the one in its data directory, or else that of its file.
 //!
 //! The file is used only to found a cluster. Afterwards `atoll topology` makes changes and the file is ignored, except for a
-//! warning at startup if it differs.
+//! warning at startup if it differs, and for whether it has `default_access`.
 
 use std::path::Path;
 
-use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::topology::{Node, Topology, TopologyFile};
 
 use super::data::META;
 use super::error::StartError;
+use crate::deps::Closing;
 use crate::server::config::Config;
 use crate::store::meta::{Meta, MetaError};
 
@@ -30,6 +31,23 @@ pub(super) fn choose(config: &Config) -> Result<Topology, StartError> {
         );
     }
     Ok(stored)
+}
+
+/// When the node closes new keyspaces. Call this before the first incarnation begins: it marks a founder's new directory.
+pub(super) fn closing(
+    config: &Config,
+    meta: &Meta,
+    topology: &Topology,
+) -> Result<Closing, MetaError> {
+    // The file may no longer exist.
+    let text = atoll_quic::read_config_file(&config.topology).unwrap_or_default();
+    if TopologyFile::parse(&text).is_ok_and(|file| file.default_access.is_some()) {
+        return Ok(Closing::Never);
+    }
+    if topology.epoch() == Epoch(1) && meta.directory()?.is_none() {
+        meta.store_starts_closed()?;
+    }
+    Ok(if meta.starts_closed()? { Closing::AtFounding } else { Closing::AtFinalization })
 }
 
 /// The nodes of `file` that differ in `cluster` or are missing from it. Nodes added since the founding are ignored.
