@@ -122,10 +122,10 @@ def traffic(cluster: Cluster, size: Size) -> Figures:
 def plan(cluster: Cluster, size: Size) -> Figures:
     """CPU time of planning one more node; only the voters run"""
     founders = size.found(cluster)
-    cluster.start(founders[:1])
+    cluster.start(founders[:1], "--new-cluster")
     cluster.until("the first node", lambda: cluster.report("topology", "show"))
     voters = {row["node"] for row in cluster.report("topology", "show")["nodes"] if row["voter"]}
-    cluster.start(node for node in founders[1:] if node.name in voters)
+    cluster.start((node for node in founders[1:] if node.name in voters), "--new-cluster")
     cluster.wait_finalized()
     yield "cluster version", cluster.report("upgrade", "status")["version"]
     wait_quiet(cluster)

@@ -3,7 +3,6 @@
 import random
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
 from control_plane import ApiError
 from network import request
 from release import ZONES
@@ -31,15 +30,31 @@ def test_nodes_start_in_any_order_and_survive_new_addresses(release, api):
         assert request(address, 7401, "/readyz")[0] == 503
         assert request(address, 7401, "/trafficz")[0] == 503
         release.kubelet.held = {third}
-        wait_for("two ready nodes", lambda: len(release.addresses()) == 2)
-        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": first}}
-        with pytest.raises(ApiError, match="disruption budget"):
-            api.call("POST", f"{release.kubelet.prefix}/pods/{first}/eviction", eviction)
+        release.wait_for_log(second, "met a member or every founder")
+        assert release.addresses() == {}
         release.kubelet.held = set()
         installed.result()
     racks = {node["node"]: node["rack"] for node in release.topology()["nodes"]}
     assert racks == {name: release.pod(name).spec["nodeName"].split(".")[0] for name in SEEDS}
     release.load()
+
+    old = {third: release.pod(third).address}
+    release.kubelet.held = {third}
+    release.shell(f"kubectl delete pod/{third}")
+    wait_for("two ready nodes", lambda: len(release.addresses()) == 2)
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": first}}
+    dry_run = f"{release.kubelet.prefix}/pods/{first}/eviction?dryRun=All"
+
+    def is_refused():
+        try:
+            api.call("POST", dry_run, eviction)
+        except ApiError as error:
+            return "disruption budget" in str(error)
+        return False
+
+    wait_for("the disruption budget to refuse an eviction", is_refused)
+    release.kubelet.held = set()
+    wait_for_new_addresses(release, old)
 
     for killed in ([first], SEEDS):
         old = {name: release.pod(name).address for name in killed}

@@ -68,5 +68,13 @@ def test_the_program_and_the_unit_need_no_other_package(machine):
     assert machine.run("sh", "-c", script) == "reloaded"
 
 
+def test_the_node_can_record_its_cluster_outside_the_data_volume(machine):
+    perform(machine, "install")
+    unit = (machine.root / "usr/lib/systemd/system/atoll.service").read_text()
+    assert re.search("^ExecStart=.* --record-cluster formed$", unit, re.MULTILINE)
+    (state,) = re.findall("^ReadWritePaths=-(.*)", unit, re.MULTILINE)
+    assert machine.run("stat", "--format=%n %U", state) == "/etc/atoll/state atoll"
+
+
 def test_the_maintainer_has_a_mail_address():
     assert re.fullmatch(r"[^<>]+ <\S+@\S+>", run("dpkg-deb", "--field", PACKAGE, "Maintainer"))

@@ -6,6 +6,7 @@
 //! - Neither a CA's key nor another node's files are installed.
 //! - After a joining folder is installed, the node cannot found a cluster, even if it keeps its configuration.
 //! - A kept configuration loses `join = true` only for a rebuild, on an empty data directory (`rebuilt.rs`).
+//! - Only the first installation of a rebuilt folder deletes the node's record of its cluster.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -18,6 +19,7 @@ use clap::Args;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
+use super::cluster_record::ClusterRecord;
 use super::config::validate;
 use super::exit::Error;
 use super::files::{self, Draft, PRIVATE, PUBLIC};
@@ -103,6 +105,7 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
         drafts.push(Draft::owned(&target, next.as_bytes(), PUBLIC, Some(&owner))?);
     }
     if let Some(marker) = marker {
+        ClusterRecord::of(&args.config_dir, &config.node.node).remove()?;
         let path = args.config_dir.join(rebuilt::MARKER);
         drafts.push(Draft::owned(&path, marker.as_bytes(), PUBLIC, Some(&owner))?);
     }

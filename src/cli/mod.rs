@@ -22,6 +22,7 @@ mod audit;
 mod backup;
 mod cert;
 mod client;
+mod cluster_record;
 mod common;
 mod config;
 mod confirm;

@@ -30,7 +30,9 @@ use clap::{ArgAction, Args};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
+use super::cluster_record::{ClusterRecord, RecordWhen};
 use super::exit::Error;
+use super::files;
 use super::flags::flag;
 use super::log::{self, Filter, LEVEL_DEFAULT, LogFormat};
 use crate::dev::{WORKERS_VARIABLE, own_binary};
@@ -56,8 +58,9 @@ pub(super) struct NodeArgs {
     /// Shut down when stdin is closed, as on SIGTERM
     #[arg(long)]
     watch_stdin: bool,
-    /// Declare that the cluster does not exist yet, so that an empty founder serves without waiting 5 s to be contacted. Use it
-    /// only for a first start, never in a service definition. Overrides --cluster-exists
+    /// Declare that the cluster does not exist yet, so that an empty founder waits neither 5 s nor for the other founders. It also
+    /// ends the wait after meeting a peer whose release is too old. Use it only if no node has data, never in a service definition.
+    /// Overrides --cluster-exists and the node's record of its cluster
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(FirstStart::FromFile, FirstStart::NewCluster))]
     new_cluster: FirstStart,
     /// Declare that the cluster exists, so that an empty founder waits until a member contacts it. In a service definition, set
@@ -65,6 +68,9 @@ pub(super) struct NodeArgs {
     #[arg(long, env = "ATOLL_CLUSTER_EXISTS", hide_env_values = true)]
     #[arg(action = ArgAction::SetTrue, value_parser = flag(Founding::Allowed, Founding::Forbidden))]
     cluster_exists: Founding,
+    /// When a founder records its cluster in the directory `state` beside the configuration. The record acts like --cluster-exists
+    #[arg(long, value_enum, value_name = "WHEN", default_value_t = RecordWhen::Grown)]
+    record_cluster: RecordWhen,
     /// Number of worker threads that serve requests [default: number of CPUs minus one]
     #[arg(long, value_name = "COUNT", env = WORKERS_VARIABLE, hide_env_values = true)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=WORKERS_MAX))]
@@ -93,16 +99,24 @@ impl NodeArgs {
         if self.dev_dir.is_some() { Purpose::Development } else { Purpose::Production }
     }
 
-    /// Whether this node may found a cluster. Logs if one option overrides the other.
-    fn founding(&self) -> Founding {
-        if (self.new_cluster, self.cluster_exists) == (FirstStart::NewCluster, Founding::Forbidden)
-        {
-            tracing::warn!(
-                "--new-cluster overrides ATOLL_CLUSTER_EXISTS: with a new data directory, this node founds a cluster"
-            );
-            return Founding::Allowed;
+    /// Whether this node may found a cluster. Logs if `--new-cluster` overrides that its cluster exists.
+    fn founding(&self, record: &ClusterRecord) -> Founding {
+        let evidence = if self.cluster_exists == Founding::Forbidden {
+            Some("ATOLL_CLUSTER_EXISTS".to_owned())
+        } else {
+            record.path.exists().then(|| record.path.display().to_string())
+        };
+        match (self.new_cluster, evidence) {
+            (FirstStart::NewCluster, None) => Founding::Declared,
+            (FirstStart::NewCluster, Some(evidence)) => {
+                tracing::warn!(
+                    "--new-cluster overrides {evidence}: with a new data directory, this node founds a cluster"
+                );
+                Founding::Declared
+            }
+            (_, None) => Founding::Allowed,
+            (_, Some(_)) => Founding::Forbidden,
         }
-        self.cluster_exists
     }
 
     /// Has a node of `atoll dev` scale with its supervisor.
@@ -149,16 +163,21 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     }
     let engine = script_engine(&gateway, env.clone());
     let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
-    let node = options.start(env, &config, network, args.founding()).await?;
+    let record = ClusterRecord::of(files::parent(&args.config), &config.node);
+    let founding = args.founding(&record);
+    let node = options.start(env, &config, network, founding).await?;
     node.install_script_engine(engine);
     let console = web_console(&node.gateway_host(), args.dev_dir.as_deref().map(dev_cluster));
     let gateway = gateway
         .map(|bound| bound.with_console(console).serve(node.gateway_host()))
         .transpose()
         .map_err(Error::Gateway)?;
+    let mut must_record =
+        founding != Founding::Forbidden && !config.join && options.purpose == Purpose::Production;
     let reason = loop {
         tokio::select! {
             reason = &mut stop => break reason,
+            () = record.write_when(&node, args.record_cluster), if must_record => must_record = false,
             _ = hangups.recv() => {
                 tracing::info!("SIGHUP: loading certificates and log level again");
                 node.reload();
@@ -173,10 +192,18 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
         if let Some(gateway) = gateway {
             gateway.stop().await;
         }
-        node.stop().await
+        Ok(node.stop().await?)
     };
+    unless_asked_again(stopped, &mut stops).await
+}
+
+/// Waits until the node has `stopped`, or for a second signal.
+async fn unless_asked_again(
+    stopped: impl Future<Output = Result<(), Error>>,
+    stops: &mut Stops,
+) -> Result<(), Error> {
     tokio::select! {
-        stopped = stopped => Ok(stopped?),
+        stopped = stopped => stopped,
         reason = stops.next_signal() => {
             tracing::error!(reason, "asked again while stopping: ending at once");
             let source = io::Error::from(io::ErrorKind::Interrupted);

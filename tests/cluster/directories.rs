@@ -73,11 +73,11 @@ async fn an_emptied_node_answers_no_reads_before_it_has_caught_up() {
     assert_eq!(cluster.cli().ok(&get).await.stdout, b"value", "the emptied node has it again");
 }
 
-/// P3: an emptied node that reaches no other one cannot tell itself from one of a new cluster. It takes writes, but no reads, also after
+/// P3: an emptied node that reaches no other one cannot tell itself from one of a new cluster. It serves nothing, also after
 /// another start.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn an_emptied_node_that_is_alone_answers_no_reads() {
+async fn an_emptied_node_that_is_alone_serves_nothing() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
     put(&client.keyspace("default"), "k", Level::All).await;
@@ -88,18 +88,23 @@ async fn an_emptied_node_that_is_alone_answers_no_reads() {
     fs::remove_dir_all(cluster.path("eu-0")).unwrap();
     let get = ["get", "k", "--level", "ONE", "-o", "raw", "--deadline", "5s"];
     for start in ["first", "second"] {
-        cluster.restart(0).await;
-        until("the node says why it answers no reads", async || {
+        let mut node = spawn_node(&cluster.config("eu-0"), &cluster.log(start), &[]);
+        node.prints(&["waiting for the cluster"]).await;
+        until("the node says why it serves nothing", async || {
             let status = cluster.cli().run(&["status"]).await;
-            let is_told = status.text().contains("the data directory is new");
+            let is_told = status.to_string().contains("data directory is new");
             if is_told { Ok(()) } else { Err(status.to_string()) }
         })
         .await;
         cluster.cli().run(&get).await.expect_code(4);
-        cluster.cli().ok(&["put", start, "value", "--level", "ONE"]).await;
-        cluster.kill(0);
+        cluster
+            .cli()
+            .run(&["put", start, "value", "--level", "ONE", "--deadline", "2s"])
+            .await
+            .expect_code(4);
+        node.kill();
     }
-    for index in 0..3 {
+    for index in [1, 2, 0] {
         cluster.restart(index).await;
     }
     content(&cluster).await;

@@ -40,9 +40,19 @@ async fn retire_founders(cluster: &mut Cluster, cli: &Cli) {
     }
 }
 
+/// Reinstalls a founder's machine: it loses its data directory, and its record of the cluster.
 async fn erase(cluster: &mut Cluster, index: usize) {
     assert!(cluster.stop(index).await.success());
-    fs::remove_dir_all(cluster.path(&cluster.members[index].id)).unwrap();
+    erase_machine(cluster, index);
+}
+
+fn erase_machine(cluster: &Cluster, index: usize) {
+    let id = &cluster.members[index].id;
+    fs::remove_dir_all(cluster.path(id)).unwrap();
+    let record = cluster.path(&format!("state/{id}.cluster-exists"));
+    if record.exists() {
+        fs::remove_file(record).unwrap();
+    }
 }
 
 /// Starts a founder from its original configuration.
@@ -181,7 +191,7 @@ async fn founds_nothing(cluster: &Cluster, reason: &str) {
     let write = via(cluster, 0).run(&["set", "k", "lost", "--level", "ONE"]).await;
     assert_ne!(write.code, Some(0), "{write}");
     founder.kill();
-    fs::remove_dir_all(cluster.path("eu-0")).unwrap();
+    erase_machine(cluster, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -243,4 +253,66 @@ async fn a_founder_of_an_existing_cluster_founds_another_only_on_request() {
     let founder = start(&["--new-cluster"]);
     founder.prints(&["--new-cluster overrides ATOLL_CLUSTER_EXISTS"]).await;
     succeeds(&cluster.cli(), &["set", "k", "v"]).await;
+}
+
+/// Checks that the emptied `founders` neither report `k` as missing nor accept a write.
+async fn serve_nothing(cluster: &Cluster, founders: &[Process]) {
+    for founder in founders {
+        founder.prints(&["waiting for the cluster"]).await;
+    }
+    for command in [&["get", "k"][..], &["set", "other", "lost"]] {
+        let command = [command, &["--level", "ONE", "--deadline", "2s"]].concat();
+        via(cluster, 0).run(&command).await.expect_code(4);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn two_emptied_founders_wait_for_the_third() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let cli = cluster.cli();
+    decided(&cli).await;
+    cli.ok(&["set", "k", "original", "--level", "ALL"]).await;
+    cluster.stop_all().await;
+    let founders = [0, 1].map(|index| {
+        erase_machine(&cluster, index);
+        start(&cluster, index)
+    });
+    serve_nothing(&cluster, &founders).await;
+    founders[0].prints(&["--new-cluster", "It waits for", "eu-2"]).await;
+
+    cluster.restart(2).await;
+    replicas_equal(&cluster.client().await, "k", 3).await;
+    succeeds(&cli, &["get", "k", "--level", "ALL"]).await;
+    assert_eq!(value(&cli, "k").await, "original");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_emptied_sole_founder_of_a_grown_cluster_starts_no_second_one() {
+    let mut cluster = Cluster::single().await;
+    let (newcomer, mut process, cli) = grow(&cluster).await;
+    cli.ok(&["topology", "factor", "default", "eu=2"]).await;
+    cluster.node(0).prints(&["recorded that the cluster exists"]).await;
+    assert!(process.terminate().await.success());
+    cluster.stop_all().await;
+    fs::remove_dir_all(cluster.path("eu-0")).unwrap();
+    let founder = [start(&cluster, 0)];
+    serve_nothing(&cluster, &founder).await;
+
+    let _process = newcomer.start();
+    succeeds(&cli, &["get", "k", "--level", "ALL"]).await;
+    assert_eq!(value(&cli, "k").await, "original");
+}
+
+/// The package's unit passes this option.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_formed_cluster_is_not_founded_again_when_all_its_volumes_are_missing() {
+    let mut cluster =
+        Cluster::start(Seats::one().await, &[("eu", 1)], &["--record-cluster", "formed"]).await;
+    cluster.node(0).prints(&["recorded that the cluster exists"]).await;
+    cluster.stop_all().await;
+    fs::remove_dir_all(cluster.path("eu-0")).unwrap();
+    serve_nothing(&cluster, &[start(&cluster, 0)]).await;
 }

@@ -756,6 +756,16 @@ atoll_seeded_bug::mutants! {
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "a wiped initial node serves as the whole cluster until a peer contacts it";
 
+    /// An empty founder serves after its wait, although it has not met every founder (`healing/data_dir/founding`).
+    /// Circumstance: two of three founders restart without their volumes, before the third.
+    FoundsWithoutAllFounders = "founds-without-all-founders", "Atoll 2027-01", "P3", Tests("atoll_node", "healing::data_dir::"),
+        "two nodes serve an empty store";
+
+    /// An emptied node trusts the verdicts of emptied peers, although the topology records another directory (`healing/data_dir`).
+    /// Circumstance: it gets the topology from a node that is being refilled, and reaches no other member.
+    EmptiedPeersConfirm = "emptied-peers-confirm", "Atoll design", "P3", Tests("atoll_node", "healing::data_dir::"),
+        "an empty replica answers reads";
+
     /// A new cluster keeps the open access of its first topology (`control/topology/closing`).
     /// Circumstance: a topology file without `default_access`.
     NewClusterStartsOpen = "new-cluster-starts-open", "Atoll 2027-01", "P10", Tests("atoll_node", "topology::closing::"),

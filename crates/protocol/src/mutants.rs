@@ -294,7 +294,7 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
 
     /// A node with a new data directory serves reads before it has reached any peer (`protocol/directory`).
     /// Circumstance: an emptied disk, and a start while no other node can be reached.
-    LoneDirectoryServes = "lone-directory-serves", "Atoll 2026-12", "P3", Tests("scenarios", "a_wiped_node_that_reaches_no_node"),
+    LoneDirectoryServes = "lone-directory-serves", "Atoll 2026-12", "P3", Tests("atoll_protocol", "directory::serving::"),
         "an emptied data directory answers reads while no other node can be reached";
 
     /// A node that refills its data directory serves reads once it has caught up with only one other replica (`repair`).

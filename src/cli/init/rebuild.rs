@@ -24,6 +24,7 @@ use super::options::{NodeOptions, NodePorts, Ports};
 use super::topology::Source;
 use super::{InitArgs, Record, check_ca, check_new_cluster, next, node_options, read_record};
 use crate::cli::cert::add_missing_hosts;
+use crate::cli::cluster_record::ClusterRecord;
 use crate::cli::exit::Error;
 use crate::cli::files::{self, PRIVATE, PUBLIC};
 use crate::cli::install::without_join;
@@ -88,6 +89,7 @@ pub(super) async fn rebuild(
             console.talk(format!("note: {name} has a new folder with default settings"));
         }
         let folder = node.folder(out);
+        ClusterRecord::of(&folder, &node.member.name).remove()?;
         let certificate = Config::load(&folder.join(CONFIG)).map_err(Error::Config)?.certificate;
         // The saved members are unchanged only if this run repeats a finished one.
         if members != saved || rebuilt::marker_of(&folder, &certificate).is_none() {

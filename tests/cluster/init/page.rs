@@ -19,7 +19,6 @@ ssh() (
   case "$*" in
     'atoll install '*) "$@" --config-dir etc --data-dir "$PWD/data" ;;
     'systemctl start atoll') atoll node --watch-stdin --config etc/atoll.toml <&3 & echo $! >pid ;;
-    *ATOLL_CLUSTER_EXISTS=true*) ;;
     *) exit 1 ;;
   esac
 )

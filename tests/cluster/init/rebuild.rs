@@ -160,3 +160,24 @@ async fn only_a_rebuild_on_an_empty_disk_clears_join() {
     desk.ok("cert renew --offline --ca-dir shop/certs shop/eu-3/certs/eu-3.crt").await;
     assert!(install("eu-3").await, "this is a renewal");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn only_the_first_installation_of_a_rebuilt_folder_clears_the_record_of_the_cluster() {
+    let desk = Desk::new(1).await;
+    let record = "etc/state/eu-1.cluster-exists";
+    let keeps_record = async || {
+        desk.bash(&format!("mkdir -p etc/certs etc/state; touch {record}")).await;
+        desk.ok("install shop/eu-1 --config-dir etc --data-dir data").await;
+        desk.path(record).exists()
+    };
+    assert!(keeps_record().await);
+    desk.bash("cp -r etc/state shop/eu-1").await;
+    desk.ok(REBUILD).await;
+    assert!(
+        !desk.path("shop/eu-1/state/eu-1.cluster-exists").exists(),
+        "the folder can run in place"
+    );
+    assert!(!keeps_record().await);
+    assert!(keeps_record().await, "a rebuild counts once");
+}

@@ -46,6 +46,12 @@ impl Topology {
         self.voters().iter().all(|&voter| self.member(voter).directory.is_some())
     }
 
+    /// Whether the cluster has a member that its topology file does not list.
+    #[doc(hidden)]
+    pub fn has_grown(&self) -> bool {
+        self.node_indices().any(|node| self.member(node).added.is_some())
+    }
+
     /// Whether too many voters have had their data directories replaced for a quorum to remain. Such voters may have lost their
     /// votes. `present` lists the nodes' current directories, where known.
     pub fn has_forgotten(&self, present: &[(NodeIndex, DirectoryVersion)]) -> bool {

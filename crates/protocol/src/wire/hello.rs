@@ -65,8 +65,7 @@ impl Hello {
     /// The message of a node with `topology` and `features`.
     pub fn new(topology: &Topology, features: Features) -> Self {
         let (ancestry, required) = (topology.ancestry(), topology.cluster_version().features());
-        let has_grown = topology.node_indices().any(|node| topology.member(node).added.is_some());
-        let growth = if has_grown { Growth::Grown } else { Growth::None };
+        let growth = if topology.has_grown() { Growth::Grown } else { Growth::None };
         Self { ancestry, features, required, growth, ..Self::unsent(ancestry.epoch) }
     }
 

@@ -1,8 +1,9 @@
 //! Cluster bootstrap: a founding node with a new data directory may be creating a cluster, or may have lost its disk long after
 //! the cluster has grown. This module tells the two cases apart.
 //!
-//! 1. The other founders may be missing, or just as empty. So the founder waits a few seconds to be contacted by a member, and
-//!    serves no requests meanwhile. The wait ends early if it learns a later topology, or that its directory is outdated.
+//! 1. The other founders may be missing, or just as empty. So the founder waits a few seconds to be contacted by a member, and then
+//!    until it has met every founder. It serves no requests meanwhile. The wait ends early if it learns a later topology, or if a
+//!    member finds its directory outdated.
 //! 2. A hello with a later epoch from a node outside the topology file proves that the cluster exists. The wait then has no time
 //!    limit, however long it takes to fetch the topology.
 //! 3. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
@@ -10,7 +11,9 @@
 //! 4. A peer whose release is too old is refused, and so cannot say whether the cluster exists. A founder that has met one waits for
 //!    the cluster's topology, also after a restart. If that peer is at epoch 1, its upgrade ends the wait too.
 //!
-//! Invariant: under [`Founding::Forbidden`] or beside a refused peer, neither time nor another waiting founder ends the wait.
+//! Invariants
+//! - Unless the operator declares a new cluster, none is founded without a founder that may have the data of the existing one.
+//! - Under [`Founding::Forbidden`] or beside a refused peer, neither time nor another waiting founder ends the wait.
 
 use std::time::Duration;
 
@@ -31,8 +34,16 @@ use crate::store::meta::FirstStart;
 /// redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
-const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is set: this node serves nothing until a member of the \
-                        cluster reaches it. Check DNS and the network. If no node has data, start all founders once with --new-cluster";
+const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is set or this node has recorded its cluster: it serves \
+                        nothing until a member reaches it. Check DNS and the network. If no node has data, start all founders once \
+                        with `atoll node --new-cluster`";
+
+const MEETING: &str = "the data directory is new, and this node serves nothing until it has met a member or every founder. Start all \
+                       nodes of the topology file. If no node has data, you can instead restart the running ones once with \
+                       `atoll node --new-cluster`";
+
+/// The maximum number of missing founders that are listed by name.
+const NAMED_MAX: usize = 3;
 
 const PEER_TOO_OLD: &str = "it has refused a node whose release is too old, and which may have the cluster's data (release-too-old). \
                             Upgrade that node. If its data is permanently lost, restart this one with --new-cluster";
@@ -41,7 +52,9 @@ const PEER_TOO_OLD: &str = "it has refused a node whose release is too old, and 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Founding {
-    /// It does so unless a member contacts it within [`FOUNDING_WAIT`].
+    /// The operator has declared that the cluster does not exist, so it does so at once.
+    Declared,
+    /// It does so after [`FOUNDING_WAIT`], once it has met every founder, unless a member contacts it.
     Allowed,
     /// The cluster exists already, so it waits for a member without a time limit.
     Forbidden,
@@ -51,8 +64,10 @@ pub enum Founding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
     None,
-    /// A founder waits for incoming connections until this time.
+    /// A sole founder waits for incoming connections until this time.
     Founding(MonoTime),
+    /// One of several founders waits until this time, and until it has met all others.
+    Meeting(MonoTime),
     /// A founder knows that the cluster exists, and waits for its topology.
     Contacted,
     /// The operator has declared that the cluster exists. The node waits for a member, and then continues in this state.
@@ -65,18 +80,34 @@ pub(super) enum Hold {
 
 impl Hold {
     /// The initial hold: a founder with a new data directory waits to be contacted if the cluster may already exist.
-    pub(super) fn at_start(deps: &Deps, stored: ServingState, start: Option<FirstStart>) -> Self {
+    pub(super) fn at_start(
+        deps: &Deps,
+        stored: ServingState,
+        start: Option<FirstStart>,
+        founding: Founding,
+    ) -> Self {
         let topology = &deps.cluster.view().topology;
         let may_exist =
-            start.map_or(topology.nodes().len() == 1, |start| start == FirstStart::FromFile);
+            start.map_or(topology.nodes().len() == 1, |start| start != FirstStart::NewCluster);
         if may_exist
+            && founding != Founding::Declared
             && topology.epoch() == Epoch(1)
             && stored == ServingState::Unconfirmed
             && !seeded_bug(Mutant::FounderServesAtOnce)
         {
-            Self::Founding(deps.env.mono().after(FOUNDING_WAIT))
+            Self::since(deps, deps.env.mono())
         } else {
             Self::None
+        }
+    }
+
+    /// The hold of an empty founder whose process has started at `started`.
+    fn since(deps: &Deps, started: MonoTime) -> Self {
+        let until = started.after(FOUNDING_WAIT);
+        if deps.cluster.others().next().is_none() || seeded_bug(Mutant::FoundsWithoutAllFounders) {
+            Self::Founding(until)
+        } else {
+            Self::Meeting(until)
         }
     }
 
@@ -84,7 +115,11 @@ impl Hold {
         match self {
             Self::None => false,
             Self::Founding(until) => now < until,
-            Self::Contacted | Self::Awaiting(_) | Self::PeerTooOld | Self::Rejoining => true,
+            Self::Meeting(_)
+            | Self::Contacted
+            | Self::Awaiting(_)
+            | Self::PeerTooOld
+            | Self::Rejoining => true,
         }
     }
 }
@@ -121,11 +156,9 @@ impl Directory {
             Hold::Awaiting(standing) => {
                 (standing, self.is_remembered_by_member() || self.has_serving_peers(), Hold::None)
             }
-            Hold::PeerTooOld => (
-                ServingState::Undecided,
-                true,
-                Hold::Founding(self.inner.started.after(FOUNDING_WAIT)),
-            ),
+            Hold::PeerTooOld => {
+                (ServingState::Undecided, true, Hold::since(&self.inner.deps, self.inner.started))
+            }
             _ => return,
         };
         let Deps { cluster, conditions, peers, replica, .. } = &self.inner.deps;
@@ -143,11 +176,49 @@ impl Directory {
         *hold = next;
     }
 
+    /// Ends [`Hold::Meeting`] if the node has heard from its cluster, or if no founder can have that cluster's data.
+    pub(super) fn end_meeting(&self, hold: &mut Hold) {
+        let Hold::Meeting(until) = *hold else { return };
+        let Deps { env, cluster, conditions, peers, replica, .. } = &self.inner.deps;
+        let cluster_exists = peers.epoch() > Epoch(1)
+            || replica.standing() == ServingState::Filling
+            || self.is_remembered_by_member();
+        if !cluster_exists && env.mono() < until {
+            return;
+        }
+        let mut awaited = self.inner.others.opinions();
+        awaited.retain(|(_, opinion)| {
+            !matches!(opinion, Opinion::Said(Verdict::Confirmed | Verdict::Unknown))
+        });
+        if cluster_exists || awaited.is_empty() || self.has_serving_peers() || cluster.is_removed()
+        {
+            conditions.clear(ConditionKind::Filling, "");
+            *hold = Hold::None;
+            return;
+        }
+        let view = cluster.view();
+        let names = awaited.iter().take(NAMED_MAX).map(|(node, _)| view.label(*node).to_string());
+        let more = if awaited.len() > NAMED_MAX { " and others" } else { "" };
+        let detail =
+            format!("{MEETING}. It waits for {}{more}", names.collect::<Vec<_>>().join(", "));
+        conditions.raise(ConditionKind::Filling, "", detail);
+    }
+
+    /// Whether this directory has never served, and the topology records another one. The peers' verdicts cannot show that if they
+    /// are all as new.
+    pub(super) fn is_unconfirmed_replacement(&self) -> bool {
+        let cluster = &self.inner.deps.cluster;
+        let stored = self.inner.own.lock().directory.standing;
+        stored == ServingState::Unconfirmed
+            && self.replaces(cluster.view().topology.member(cluster.own()).directory)
+            && !seeded_bug(Mutant::EmptiedPeersConfirm)
+    }
+
     /// Whether a peer knows an earlier directory of this node. A waiting founder does not count: it may have met only an empty one.
     fn is_remembered_by_member(&self) -> bool {
         let others = &self.inner.others;
         others.opinions().into_iter().any(|(node, opinion)| {
-            matches!(opinion, Opinion::Said(Verdict::Outdated { .. }))
+            matches!(opinion, Opinion::Said(Verdict::Outdated { .. } | Verdict::Rival))
                 && others.standing(node) != ServingState::Undecided
         })
     }
@@ -168,9 +239,13 @@ impl Directory {
         named.is_some_and(|named| named.id != own.id && named.generation >= own.generation)
     }
 
-    /// Whether the node waits for a member because it must not found a cluster.
+    /// Whether the node waits for other nodes without a time limit, because it must not found a cluster.
     pub(crate) fn awaits_cluster(&self) -> bool {
-        matches!(*self.inner.hold.lock(), Hold::Awaiting(_) | Hold::PeerTooOld)
+        match *self.inner.hold.lock() {
+            // The node may have met all founders, and end the hold at its next poll.
+            Hold::Meeting(_) => self.inner.deps.conditions.has(ConditionKind::Filling),
+            hold => matches!(hold, Hold::Awaiting(_) | Hold::PeerTooOld),
+        }
     }
 
     /// Records when the data directory was first used.
@@ -258,7 +333,8 @@ impl Directory {
     /// Why a node that is [on hold](Self::is_on_hold) serves nothing.
     pub(crate) fn hold_reason(&self) -> &'static str {
         if self.inner.too_old.lock().is_empty() {
-            "its data directory is new, and it waits for calls from an existing cluster"
+            "its data directory is new, and it waits for other nodes. Start them; if no node has data, restart this one once with \
+             `atoll node --new-cluster`"
         } else {
             PEER_TOO_OLD
         }
@@ -267,7 +343,7 @@ impl Directory {
     fn await_upgrade(&self) {
         let Deps { conditions, replica, .. } = &self.inner.deps;
         let mut hold = self.inner.hold.lock();
-        if matches!(*hold, Hold::None | Hold::Founding(_)) {
+        if matches!(*hold, Hold::None | Hold::Founding(_) | Hold::Meeting(_)) {
             *hold = Hold::PeerTooOld;
             replica.set_standing(ServingState::Undecided);
             conditions.raise(ConditionKind::Filling, "", PEER_TOO_OLD);
@@ -297,11 +373,12 @@ impl Directory {
         let topology = &deps.cluster.view().topology;
         // Once the initial wait has ended, only a sole founder still counts as new. One of several founders may simply have
         // missed the later epochs, but no epoch can have been decided without a sole founder.
-        let is_new = matches!(*hold, Hold::Founding(_) | Hold::Contacted)
+        let is_new = matches!(*hold, Hold::Founding(_) | Hold::Meeting(_) | Hold::Contacted)
             && topology.epoch() == Epoch(1)
             && (hold.is_active(deps.env.mono()) || topology.nodes().len() == 1);
         if is_new {
             *hold = Hold::Contacted;
+            deps.conditions.clear(ConditionKind::Filling, "");
             deps.replica.set_standing(ServingState::Undecided);
             self.inner.changed.notify_one();
         }

@@ -194,7 +194,7 @@ impl Directory {
             deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
         let too_old =
             deps.meta.refused_peers().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
-        let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start));
+        let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start, founding));
         let inner = Inner {
             deps,
             repair,
@@ -294,20 +294,19 @@ impl Directory {
         // Keep the lock until the serving state is set, so that this cannot override a concurrent decision to suspend serving.
         let mut hold = self.inner.hold.lock();
         self.end_awaiting(&mut hold);
+        self.end_meeting(&mut hold);
         let now = deps.replica.standing();
-        let stored = self.inner.own.lock().directory.standing;
         let opinions = self.opinions();
-        let next = if deps.cluster.is_removed() && self.is_unused() {
-            // A removed node must not start serving from an unused directory, so that it can still join if it is added again.
-            ServingState::Unconfirmed
-        } else {
-            standing(now, stored, &opinions)
-        };
+        let next = self.next_standing(now, &opinions);
         let cluster_exists = deps.peers.epoch() > Epoch(1) || next == ServingState::Filling;
         let has_ended = match *hold {
             Hold::Founding(_) => cluster_exists,
             Hold::Contacted => cluster_exists || deps.cluster.is_removed(),
-            Hold::None | Hold::Awaiting(_) | Hold::PeerTooOld | Hold::Rejoining => false,
+            Hold::None
+            | Hold::Meeting(_)
+            | Hold::Awaiting(_)
+            | Hold::PeerTooOld
+            | Hold::Rejoining => false,
         };
         if has_ended {
             *hold = Hold::None;
@@ -348,6 +347,21 @@ impl Directory {
         }
         // This sets the state only in memory; `fill.rs` persists it before a refill. A crash before that just repeats the check.
         deps.replica.set_standing(next);
+    }
+
+    /// The serving state that follows `now`, given the peers' `opinions` and the topology.
+    fn next_standing(&self, now: ServingState, opinions: &[Opinion]) -> ServingState {
+        if self.inner.deps.cluster.is_removed() && self.is_unused() {
+            // A removed node must not start serving from an unused directory, so that it can still join if it is added again.
+            return ServingState::Unconfirmed;
+        }
+        let stored = self.inner.own.lock().directory.standing;
+        let next = standing(now, stored, opinions);
+        if next == ServingState::Serving && next != now && self.is_unconfirmed_replacement() {
+            ServingState::Filling
+        } else {
+            next
+        }
     }
 
     /// Each peer's verdict on this node's data directory, or `Unreachable` if it has sent none and cannot be reached.

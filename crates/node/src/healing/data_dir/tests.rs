@@ -196,6 +196,61 @@ async fn a_late_founder_joins_a_cluster_that_has_formed_without_it() {
     assert_eq!(hear(&directory, Verdict::Unknown, ServingState::Serving), ServingState::Serving);
 }
 
+/// One of three founders, with a new directory and default settings, after [`FOUNDING_WAIT`].
+fn after_its_wait(deps: &Deps) -> Directory {
+    deps.meta.store_first_start(FirstStart::FromFile).unwrap();
+    let directory =
+        open(deps, ServingState::Unconfirmed, ServingState::Undecided, Founding::Allowed);
+    if let Hold::Founding(until) | Hold::Meeting(until) = &mut *directory.inner.hold.lock() {
+        *until = deps.env.mono();
+    }
+    directory
+}
+
+#[tokio::test]
+async fn an_empty_founder_waits_for_a_member_or_for_every_founder() {
+    use ServingState::{Filling, Serving, Undecided};
+    let new = Opinion::Said(Verdict::Unknown);
+    let outdated = Opinion::Said(Verdict::Outdated { generation: 1 });
+    // The second founder is as empty. Columns: the third one's verdict and state, and the expected state.
+    for (opinion, theirs, expected) in [
+        (Opinion::Unreachable, Undecided, Undecided),
+        (outdated, Undecided, Undecided),
+        (outdated, Serving, Filling),
+        (new, Undecided, Serving),
+        (new, Serving, Serving),
+    ] {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        let directory = after_its_wait(&deps);
+        directory.inner.others.take_opinion(NodeIndex(1), new, Undecided);
+        directory.inner.others.take_opinion(NodeIndex(2), opinion, theirs);
+        directory.apply_verdicts();
+        assert_eq!(deps.replica.standing(), expected, "{opinion:?} {theirs:?}");
+        assert_eq!(directory.awaits_cluster(), expected == Undecided);
+    }
+}
+
+#[tokio::test]
+async fn a_declared_cluster_ends_the_wait_of_a_directory_that_was_started_before() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    assert!(after_its_wait(&deps).is_on_hold());
+    let declared =
+        open(&deps, ServingState::Unconfirmed, ServingState::Undecided, Founding::Declared);
+    assert!(!declared.is_on_hold());
+}
+
+#[tokio::test]
+async fn an_emptied_founder_is_refilled_although_only_emptied_peers_have_judged_it() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    let directory = after_its_wait(&deps);
+    let recorded = DirectoryVersion { id: DirectoryId(9), generation: 0 };
+    change(&deps, Edit::Directories((0..3).map(|node| (NodeIndex(node), recorded)).collect()));
+    assert_eq!(hear(&directory, Verdict::Unknown, ServingState::Filling), ServingState::Filling);
+}
+
 /// The hello of a node of 0.1.3.
 fn too_old(epoch: u64) -> Hello {
     let mut hello = Hello::unsent(Epoch(epoch));

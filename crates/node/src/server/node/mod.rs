@@ -139,6 +139,15 @@ impl Node {
         self.deps.cluster.view().topology.clone()
     }
 
+    /// Resolves once the node's topology satisfies `condition`.
+    pub async fn wait_for_topology(&self, condition: impl Fn(&Topology) -> bool) {
+        let mut topology = self.topology();
+        while !condition(&topology) {
+            self.deps.cluster.later_epoch(topology.epoch()).await;
+            topology = self.topology();
+        }
+    }
+
     /// Whether the node has the definition of this keyspace.
     pub fn knows_keyspace(&self, id: KeyspaceId) -> bool {
         self.deps.cluster.view().keyspaces.by_id(id).is_some()

@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Topology;
@@ -25,7 +26,7 @@ use crate::cluster::net::{FaultPolicy, QuicTransport};
 use crate::control::autoscale::{Command, Provider, RequestCap, ScalingParts};
 use crate::control::pki::reload::Loaded;
 use crate::deps::Closing;
-use crate::healing::data_dir::Founding;
+use crate::healing::data_dir::{FOUNDING_WAIT, Founding};
 use crate::healing::handoff::HandoffLimits;
 use crate::healing::purge::PurgePacing;
 use crate::healing::repair::RepairPacing;
@@ -70,8 +71,8 @@ pub enum Wan {
 }
 
 impl NodeOptions {
-    /// Starts the node that `config` describes. Blocks on disk while it does. If `founding` is forbidden, the returned node may still be
-    /// waiting for its cluster.
+    /// Starts the node that `config` describes. Blocks on disk while it does. A founder with a new data directory may
+    /// still be waiting for other nodes when this returns.
     ///
     /// # Errors
     /// [`StartError`]; nothing was listened on, and nothing of the data directory was changed unless it is ours.
@@ -104,15 +105,7 @@ impl NodeOptions {
         };
         let life = data.begin_incarnation(&env)?;
         let admin = AdminSocket::bind(config.admin).await;
-        let facts = ProcessFacts {
-            data_dir: Some(config.data_dir.clone()),
-            node: config.node.clone(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            pid: std::process::id(),
-            admin: admin.as_ref().map(AdminSocket::address),
-            started: env.mono(),
-            boot: data.boot(),
-        };
+        let facts = process_facts(&env, config, admin.as_ref(), data.boot());
         let (tracer, spans) = tracer(&env, config, data.syncs.clone());
         let parts = NodeParts {
             env,
@@ -146,14 +139,46 @@ impl NodeOptions {
         emulation::follow_topology(&node.deps, faults, self);
         export_telemetry(&node, config, spans);
         node.founded().await;
-        let state = if node.directory.awaits_cluster() { WAITING } else { "serving" };
-        tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "{state}");
+        log_start(&node, config);
         Ok(node)
     }
 }
 
-/// The state in the log of a founder that awaits its cluster.
-const WAITING: &str = "waiting for the cluster";
+/// Logs that the node serves: at once, or when it has stopped waiting for its cluster.
+fn log_start(node: &Node, config: &Config) {
+    let (deps, name, listen) = (node.deps.clone(), config.node.clone(), config.listen);
+    let cluster = deps.cluster.clone();
+    let log = move |state: &str| {
+        tracing::info!(node = %name, %listen, epoch = %cluster.view().topology.epoch(), "{state}");
+    };
+    if !node.directory.awaits_cluster() {
+        return log("serving");
+    }
+    log("waiting for the cluster");
+    node.deps.tasks.spawn_until_stopped("start-log", async move {
+        while deps.replica.standing() == ServingState::Undecided {
+            deps.replica.decided(deps.env.mono().after(FOUNDING_WAIT)).await;
+        }
+        log("serving");
+    });
+}
+
+fn process_facts(
+    env: &Env,
+    config: &Config,
+    admin: Option<&AdminSocket>,
+    boot: u64,
+) -> ProcessFacts {
+    ProcessFacts {
+        data_dir: Some(config.data_dir.clone()),
+        node: config.node.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        pid: std::process::id(),
+        admin: admin.map(AdminSocket::address),
+        started: env.mono(),
+        boot,
+    }
+}
 
 fn hint_limits(config: &Config) -> HandoffLimits {
     HandoffLimits { bytes_max: config.handoff.hint_bytes_max, age_max: config.handoff.hint_age_max }

@@ -84,7 +84,9 @@ impl Cluster {
                 rack: name(&format!("r{}", id.split('-').next_back().unwrap())),
                 node: name(&id),
             });
-            let node = start(cluster.env.clone(), &cluster.config(&id, address)).await;
+            let config = cluster.config(&id, address);
+            super::declare_new_cluster(&config).unwrap();
+            let node = start(cluster.env.clone(), &config).await;
             cluster.nodes.push((id, address, Some(node.unwrap())));
         }
         cluster.issue(Role::Client { name: name("app") });
