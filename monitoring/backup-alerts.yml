@@ -17,12 +17,12 @@ groups:
           summary: '{{ $labels.instance }} reports no complete backup for {{ $value | humanizeDuration }}'
           runbook_url: docs/recover/alerts.md#atollbackupoverdue
       - alert: AtollBackupPartial
-        expr: atoll_backup_missing_keyspaces > 0
+        expr: atoll_backup_missing_keyspaces > 0 or atoll_backup_uncovered_datacenters > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'the last backup on {{ $labels.instance }} lacks {{ $value }} keyspaces'
+          summary: 'the last backup on {{ $labels.instance }} lacks keyspaces, or the latest writes of a datacenter'
           runbook_url: docs/recover/alerts.md#atollbackuppartial
       # A schedule leaves out the keyspaces whose residency rule excludes its location. Another one must have them.
       - alert: AtollKeyspaceNotBackedUp

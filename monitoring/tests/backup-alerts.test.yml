@@ -129,7 +129,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
             exp_annotations:
-              summary: the last backup on ops lacks 2 keyspaces
+              summary: the last backup on ops lacks keyspaces, or the latest writes of a datacenter
               runbook_url: docs/recover/alerts.md#atollbackuppartial
       - alertname: AtollBackupOverdue
         eval_time: 30m
@@ -160,3 +160,21 @@ tests:
               summary: new cannot restore the writes of the last 5m 0s
               runbook_url: docs/recover/alerts.md#atollbackupchangesbehind
       - { alertname: AtollBackupChangesBehind, eval_time: 31m }
+  - name: backups without the quorum of one datacenter are partial, but not overdue
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_missing_keyspaces{job="atoll-backup",instance="ops"}', values: '0x40' }
+      - { series: 'atoll_backup_uncovered_datacenters{job="atoll-backup",instance="ops"}', values: '0x9 1x19 0x10' }
+      - { series: 'atoll_backup_last_success_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '1+60x40' }
+      - { series: 'atoll_backup_interval_seconds{job="atoll-backup",instance="ops"}', values: '600x40' }
+    alert_rule_test:
+      - { alertname: AtollBackupPartial, eval_time: 9m }
+      - alertname: AtollBackupPartial
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: the last backup on ops lacks keyspaces, or the latest writes of a datacenter
+              runbook_url: docs/recover/alerts.md#atollbackuppartial
+      - { alertname: AtollBackupOverdue, eval_time: 29m }
+      - { alertname: AtollBackupPartial, eval_time: 35m }

@@ -97,6 +97,8 @@ pub struct Cluster {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) host: Arc<dyn Host>,
     pub(crate) level: Level,
+    /// No level was chosen, so backups scan at `EACH_QUORUM`.
+    pub(crate) has_default_level: bool,
     retry_for: Duration,
     last_success: Mutex<MonoTime>,
     next_notice: Mutex<MonoTime>,
@@ -113,14 +115,17 @@ pub struct Cluster {
 impl Cluster {
     /// A cluster that is read and written at `level`. A request that keeps failing for `retry_for` ends the command.
     ///
+    /// The default level is `QUORUM`, except that backups scan at `EACH_QUORUM` where they can.
+    ///
     /// # Errors
     /// The level reads only one replica.
     pub fn new(
         transport: Arc<dyn Transport>,
         host: Arc<dyn Host>,
-        level: Level,
+        level: Option<Level>,
         retry_for: Duration,
     ) -> Result<Self, Error> {
+        let (has_default_level, level) = (level.is_none(), level.unwrap_or(Level::Quorum));
         if matches!(level, Level::One | Level::LocalOne) {
             return Err(Error::invalid(
                 format!("at {level}, a single replica could lack acknowledged writes"),
@@ -131,6 +136,7 @@ impl Cluster {
             transport,
             host,
             level,
+            has_default_level,
             retry_for,
             last_success: Mutex::new(MonoTime::ZERO),
             next_notice: Mutex::new(MonoTime::ZERO),

@@ -31,6 +31,7 @@ mod clock;
 mod repository;
 mod format;
 mod reader;
+mod coverage;
 mod record;
 mod cluster;
 mod rate;

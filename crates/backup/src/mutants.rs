@@ -67,4 +67,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a transaction commits during a pass, behind its decision key.
     WholeAfterOneQuietPass = "whole-after-one-quiet-pass", "backups Atoll 2027-01", "P12", Tests("atoll_backup", "whole"),
         "a restore to a whole mark tears a transaction";
+
+    /// A default backup scans at `QUORUM` (`coverage`).
+    /// Circumstance: a write at `LOCAL_QUORUM` that has not left its datacenter.
+    BackupSkipsDatacenter = "backup-skips-datacenter", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "coverage"),
+        "a backup lacks acknowledged writes, and reports success";
 }

@@ -11,6 +11,7 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use crate::cluster::{Cluster, SendError};
+use crate::coverage::Coverage;
 use crate::error::Error;
 use crate::rate::RateLimiter;
 use crate::record::{Record, Value, size_of};
@@ -27,6 +28,8 @@ pub(crate) struct Reader<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) keyspace: &'a Keyspace,
     pub(crate) limiter: &'a RateLimiter,
+    /// Present in the scan of a backup at the default level.
+    pub(crate) coverage: Option<&'a Coverage>,
 }
 
 /// A scan of one segment.
@@ -40,6 +43,15 @@ pub(crate) struct Pages<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Reads at the level of `cluster`.
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        keyspace: &'a Keyspace,
+        limiter: &'a RateLimiter,
+    ) -> Self {
+        Self { cluster, keyspace, limiter, coverage: None }
+    }
+
     pub(crate) fn pages(self, segment: Segment, detail: RecordDetail) -> Pages<'a> {
         Pages {
             reader: self,
@@ -104,6 +116,14 @@ impl<'a> Reader<'a> {
             };
             cluster.read(request, Request::Records, TypedRead::Records)
         };
+        if let Some(coverage) =
+            self.coverage.filter(|coverage| coverage.needs_each_quorum(keyspace))
+        {
+            match read(Level::EachQuorum).await {
+                Err(error) if coverage.fall_back(keyspace, &error) => {}
+                result => return result,
+            }
+        }
         match read(cluster.level).await {
             Err(SendError::Failed(Failure::Invalid(Invalid::Level { .. })))
                 if cluster.level.is_local() =>
@@ -116,7 +136,7 @@ impl<'a> Reader<'a> {
 
     /// One request; the records, and the cursor of the next page.
     async fn read(self, selection: RecordSelection) -> Result<(Vec<Record>, Option<Bytes>), Error> {
-        let Self { cluster, keyspace, limiter } = self;
+        let Self { cluster, keyspace, limiter, .. } = self;
         let began = cluster.host.mono();
         let (reply, mut payload, is_tagged) = match self.request(selection).await {
             Ok((Reply::Records(reply), payload, is_tagged)) => (reply, payload, is_tagged),

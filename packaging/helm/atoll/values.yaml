@@ -159,7 +159,7 @@ backup:
   # An existing PersistentVolumeClaim, instead of S3. Backups are stored in its folder `repository`.
   # Create it on storage that survives the loss of the cluster.
   existingClaim: ""
-  # More options for `atoll backup create`, such as [--level=EACH_QUORUM].
+  # More options for `atoll backup create`, such as [--follow].
   extraArgs: []
   env: []
   podAnnotations: {}

@@ -257,7 +257,7 @@ impl Runner<'_> {
         }
         pruned.transpose()?;
         console.flush()?;
-        check_complete(manifest)
+        check_complete(manifest).and(check_covered(manifest))
     }
 
     async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
@@ -284,5 +284,19 @@ fn check_complete(manifest: &Manifest) -> Result<(), Error> {
         )
     };
     let fix = "see the warnings and `atoll status`; their earlier backups are kept. A keyspace that has lost only its global majority can be read with --level LOCAL_QUORUM";
+    Err(atoll_backup::Error::new(ErrorKind::Unavailable, cause, fix).into())
+}
+
+fn check_covered(manifest: &Manifest) -> Result<(), Error> {
+    if manifest.uncovered.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<_> = manifest.uncovered.iter().map(|dc| format!("`{dc}`")).collect();
+    let cause = format!(
+        "backup {} is saved, but may lack writes that were acknowledged in {}",
+        manifest.id,
+        names.join(", ")
+    );
+    let fix = "check `atoll status`, and back up again when every datacenter has its quorum. To accept such backups, add --level QUORUM";
     Err(atoll_backup::Error::new(ErrorKind::Unavailable, cause, fix).into())
 }

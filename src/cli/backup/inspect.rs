@@ -1,6 +1,6 @@
 //! `atoll backup list` and `verify`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_backup::{ErrorKind, Manifest, MissingKeyspace, VerifyReport};
@@ -53,6 +53,7 @@ pub(super) struct Summary {
     all_keyspaces: bool,
     status: &'static str,
     missing: Vec<MissingKeyspace>,
+    uncovered: BTreeSet<Name>,
     keyspaces: Vec<serde_json::Value>,
     keys: u64,
     passwords: usize,
@@ -83,6 +84,7 @@ impl Summary {
             all_keyspaces: manifest.selection.is_empty(),
             status: if manifest.partial.is_some() { "partial" } else { "complete" },
             missing: manifest.missing().to_vec(),
+            uncovered: manifest.uncovered.clone(),
             keyspaces: keyspaces.collect(),
             keys: manifest.keys(),
             passwords: manifest.passwords.len(),

@@ -37,6 +37,8 @@ pub(super) struct Metrics<'f> {
     failures: Cell<u32>,
     /// The keyspaces that the last backup could not read.
     missing: Cell<usize>,
+    /// The datacenters that the last backup did not cover.
+    uncovered: Cell<usize>,
     /// The samples of `atoll_backup_resident_keyspace_included`.
     residents: std::cell::RefCell<Vec<String>>,
 }
@@ -54,12 +56,14 @@ impl<'f> Metrics<'f> {
             last: Cell::default(),
             failures: Cell::default(),
             missing: Cell::default(),
+            uncovered: Cell::default(),
             residents: Default::default(),
         }
     }
 
     pub(super) fn finished(&self, manifest: &Manifest) {
         self.missing.set(manifest.missing().len());
+        self.uncovered.set(manifest.uncovered.len());
         let sample = |(keyspace, is_included)| {
             format!("{RESIDENT}{{keyspace=\"{keyspace}\"}} {}\n", u8::from(is_included))
         };
@@ -116,6 +120,10 @@ impl<'f> Metrics<'f> {
         if path != "/metrics" {
             return response.status(StatusCode::NOT_FOUND).body("use /metrics\n".to_owned());
         }
+        response.body(self.page())
+    }
+
+    fn page(&self) -> String {
         let ((started, finished, added_bytes), seconds) =
             (self.last.get(), |at| between(WallTime::default(), at).as_secs_f64());
         let metrics = [
@@ -144,6 +152,12 @@ impl<'f> Metrics<'f> {
                 "Keyspaces that the last backup or the follower could not read.",
                 self.missing.get().max(self.follower.map_or(0, Follower::missing_keyspaces)) as f64,
             ),
+            (
+                "uncovered_datacenters",
+                "gauge",
+                "Datacenters whose LOCAL_QUORUM writes the last backup may lack.",
+                self.uncovered.get() as f64,
+            ),
             ("interval_seconds", "gauge", "The value of --every.", self.interval.as_secs_f64()),
             (
                 "start_timestamp_seconds",
@@ -168,7 +182,7 @@ impl<'f> Metrics<'f> {
             "# HELP {RESIDENT} {help}\n# TYPE {RESIDENT} gauge\n{}",
             self.residents.borrow().concat()
         );
-        response.body(lines.chain([residents]).chain(self.follower.map(uncovered)).collect())
+        lines.chain([residents]).chain(self.follower.map(uncovered)).collect()
     }
 }
 

@@ -29,9 +29,9 @@ const RATE_MIN: u64 = 10_000;
 /// How to reach the cluster, and at which level.
 #[derive(Debug, Args)]
 pub(super) struct ClusterArgs {
-    /// Consistency level. To cover writes at LOCAL_QUORUM that have not left their datacenter, back up at EACH_QUORUM
-    #[arg(long, value_name = "LEVEL", default_value_t = Level::Quorum)]
-    level: Level,
+    /// Consistency level [default: QUORUM; a backup scans at EACH_QUORUM, and exits with 4 if it has to fall back to QUORUM]
+    #[arg(long, value_name = "LEVEL")]
+    level: Option<Level>,
     #[command(flatten)]
     connect: ConnectArgs,
     /// The datacenter of the repository, which only `create` takes.

@@ -3,6 +3,7 @@
 mod data_types;
 mod disasters;
 mod interrupted;
+mod outages;
 mod parts;
 mod point_in_time;
 mod quotas;

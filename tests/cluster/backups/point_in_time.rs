@@ -11,11 +11,11 @@ use crate::harness::{Cli, Cluster, Process, Seats, http, until};
 pub(super) const FOLLOW: &str = "backup create --every 1h --follow --metrics 127.0.0.1:0";
 
 /// These times have a fixed width, so they compare as text.
-fn now() -> String {
+pub(super) fn now() -> String {
     format_time(RealEnv::create().wall())
 }
 
-async fn periods(cli: &Cli, keyspace: &str) -> Vec<Value> {
+pub(super) async fn periods(cli: &Cli, keyspace: &str) -> Vec<Value> {
     let listed = run(cli, "backup list --windows -o json").await.expect_code(0).json();
     listed
         .as_array()
@@ -29,18 +29,18 @@ async fn periods(cli: &Cli, keyspace: &str) -> Vec<Value> {
 /// Waits until the follower's metric says that all earlier writes can be restored.
 pub(super) async fn caught_up(follower: &Process) {
     let written = RealEnv::create().wall().as_micros() as f64 / 1e6;
-    let output = follower.prints(&["/metrics"]).await;
+    reports(follower, "restorable_timestamp_seconds", |mark| mark > written).await;
+}
+
+/// Waits until the value of the schedule's `metric` is as `expected`.
+pub(super) async fn reports(schedule: &Process, metric: &str, expected: impl Fn(f64) -> bool) {
+    let output = schedule.prints(&["/metrics"]).await;
     let address = output.split("http://").nth(1).unwrap().split('/').next().unwrap();
-    until("the writes are restorable", async || {
+    let prefix = format!("atoll_backup_{metric} ");
+    until(metric, async || {
         let (_, page) = http(address, "GET /metrics").await;
-        let mark = page
-            .lines()
-            .find_map(|line| line.strip_prefix("atoll_backup_restorable_timestamp_seconds "));
-        if mark.unwrap().parse::<f64>().unwrap() > written {
-            Ok(())
-        } else {
-            Err(follower.output())
-        }
+        let value = page.lines().find_map(|line| line.strip_prefix(&prefix));
+        if expected(value.unwrap().parse().unwrap()) { Ok(()) } else { Err(schedule.output()) }
     })
     .await;
 }

@@ -3,7 +3,7 @@
 //! 1. Write a lock, which keeps `prune` from deleting data (`lock.rs`).
 //! 2. Take each keyspace's segments from the newest backup or checkpoint that has it (`plan.rs`).
 //! 3. Bring each segment up to date (`segment.rs`), and save a checkpoint from time to time.
-//! 4. Leave out the keyspaces that could not be read (`scope.rs`).
+//! 4. Leave out the keyspaces that could not be read, and name the datacenters that lacked a quorum (`scope.rs`).
 //! 5. Check that the lock and all objects still exist, and write the manifest.
 //!
 //! A checkpoint is only a base to compare with. So a resumed backup uploads no finished segment again, and yet has every write that
@@ -25,6 +25,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
+use crate::coverage::Coverage;
 use crate::error::{Error, ErrorKind};
 use crate::format::{Anchor, Manifest, SegmentBackup};
 use crate::host::{Event, race, timeout};
@@ -77,6 +78,8 @@ struct Job<'a> {
     repository: &'a Repository,
     options: &'a CreateOptions,
     limiter: RateLimiter,
+    /// `None` if a level was chosen.
+    coverage: Option<Coverage>,
     state: Mutex<State>,
 }
 
@@ -149,6 +152,7 @@ pub(crate) fn create_anchored<'a>(
             repository,
             options,
             limiter: RateLimiter::new(options.bytes_per_second),
+            coverage: cluster.has_default_level.then(Coverage::default),
             state: Mutex::new(state),
         };
         let ended = Box::pin(async { Err(race(stopped, lock.renew_forever()).await) });
@@ -192,6 +196,9 @@ impl Job<'_> {
         let mut manifest = self.manifest();
         let failed = std::mem::take(&mut self.state.lock().failed);
         scope::remove_failed(self.cluster, &mut manifest, failed).await?;
+        if let Some(coverage) = &self.coverage {
+            manifest.set_uncovered(coverage.uncovered());
+        }
         let inventory = repository.inventory().await?;
         manifest.objects().try_for_each(|object| inventory.check(object))?;
         lock.check().await?;
@@ -286,7 +293,10 @@ impl Job<'_> {
     }
 
     fn reader<'a>(&'a self, keyspace: &'a Keyspace) -> Reader<'a> {
-        Reader { cluster: self.cluster, keyspace, limiter: &self.limiter }
+        Reader {
+            coverage: self.coverage.as_ref(),
+            ..Reader::new(self.cluster, keyspace, &self.limiter)
+        }
     }
 
     fn warn(&self, warning: String) {

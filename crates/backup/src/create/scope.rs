@@ -62,6 +62,7 @@ pub(crate) async fn describe(
         keyspaces: Vec::new(),
         passwords: latest.passwords.clone(),
         partial: None,
+        uncovered: BTreeSet::new(),
         anchor: None,
         excluded: Vec::new(),
     };
@@ -214,6 +215,17 @@ impl Manifest {
         included
             .map(|keyspace| (&keyspace.definition.name, true))
             .chain(self.excluded.iter().map(|name| (name, false)))
+    }
+
+    /// Records how far a scan at the default level has got. The catalogs of a follower keep the level of its feeds.
+    pub(super) fn set_uncovered(&mut self, uncovered: BTreeSet<Name>) {
+        if uncovered.is_empty() {
+            self.level = Level::EachQuorum.to_string();
+        }
+        self.warnings.extend(uncovered.iter().map(|dc| format!(
+            "no quorum of datacenter `{dc}` answered, so the backup was read at QUORUM, and may lack writes at LOCAL_QUORUM"
+        )));
+        self.uncovered = uncovered;
     }
 
     fn add_keyspaces(&mut self, catalog: Catalog) {

@@ -35,8 +35,8 @@ pub(super) async fn read(
             *highest = version.timestamp().0.max(*highest);
         }
         let record = if state.is_truncated {
-            let reader = Reader { cluster, keyspace, limiter: &RateLimiter::new(u64::MAX) };
-            reader.fetch(&[state.key]).await?.pop()
+            let limiter = RateLimiter::new(u64::MAX);
+            Reader::new(cluster, keyspace, &limiter).fetch(&[state.key]).await?.pop()
         } else {
             record(state)
         };

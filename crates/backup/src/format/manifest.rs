@@ -39,6 +39,9 @@ pub struct Manifest {
     /// Present if it lacks a keyspace that was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partial: Option<PartialBackup>,
+    /// The datacenters whose `LOCAL_QUORUM` writes a backup at the default level may lack. That does not make it `partial`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub uncovered: BTreeSet<Name>,
     /// Absent before format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<Origin>,

@@ -335,7 +335,7 @@ impl Job<'_> {
     }
 
     pub(super) fn reader<'a>(&'a self, keyspace: &'a Keyspace) -> Reader<'a> {
-        Reader { cluster: self.cluster, keyspace, limiter: &self.limiter }
+        Reader::new(self.cluster, keyspace, &self.limiter)
     }
 
     pub(super) fn final_name(&self, backup: &KeyspaceBackup) -> Name {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use atoll_protocol::change::{Change, RestoreMarker, RestoreStep};
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_ID as ID, Keyspace};
+use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{Cursor, KeyFilter};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
@@ -16,8 +17,8 @@ use atoll_protocol::wire::methods::{
     ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings, GetResidency,
 };
 use atoll_protocol::wire::{
-    Acknowledged, BatchRequest, BatchedPut, Call, Catalog, ChangeReport, KeyspaceReport, Method,
-    RecordDetail, RecordItem, RecordSelection, RecordsReply, Reply, Request, to_json,
+    Acknowledged, BatchRequest, BatchedPut, Call, Catalog, ChangeReport, Failure, KeyspaceReport,
+    Method, RecordDetail, RecordItem, RecordSelection, RecordsReply, Reply, Request, to_json,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -37,6 +38,12 @@ pub(super) struct Fake {
     pub(super) stuck: Mutex<Bytes>,
     /// What a client writes just before a restore closes the keyspace.
     pub(super) racing: Mutex<Data>,
+    /// The replication factors of the keyspace.
+    pub(super) factors: Mutex<BTreeMap<Name, u8>>,
+    /// A datacenter that lacks its quorum.
+    pub(super) cut_off: Mutex<Option<Name>>,
+    /// The levels at which records were requested.
+    pub(super) levels: Mutex<Vec<Level>>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
     pub(super) notices: Mutex<Vec<String>>,
     /// By how many seconds the host's clock is ahead of the cluster's.
@@ -75,7 +82,7 @@ impl Fake {
             id: ID,
             name: name.clone(),
             created: 0,
-            replication_factor: [].into(),
+            replication_factor: self.factors.lock().clone(),
             conflict: Conflict::Siblings,
             ttl: None,
             record_bytes_max: 100,
@@ -89,6 +96,16 @@ impl Fake {
             keyspaces,
             hides_grants: false,
             passwords: Vec::new(),
+        }
+    }
+
+    pub(super) fn check_level(&self, level: Level) -> Result<(), SendError> {
+        self.levels.lock().push(level);
+        match self.cut_off.lock().clone() {
+            dc @ Some(_) if level == Level::EachQuorum => {
+                Err(SendError::Failed(Failure::Unavailable { level, dc, needed: 1, alive: 0 }))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -190,7 +207,10 @@ impl Transport for Fake {
             }
             Request::Puts(batch) => return Box::pin(self.put_all(batch, payload)),
             Request::Records(request) => {
-                return Box::pin(async { Ok(self.records(request.selection)) });
+                return Box::pin(async move {
+                    self.check_level(request.level)?;
+                    Ok(self.records(request.selection))
+                });
             }
             Request::Put(put) => {
                 return Box::pin(async {

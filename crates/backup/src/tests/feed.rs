@@ -110,7 +110,10 @@ impl Transport for WithFeed {
         &'a self,
         request: &'a ReadFeed,
     ) -> BoxFuture<'a, Result<FeedPage, SendError>> {
-        Box::pin(async { self.page(request).map_err(|error| SendError::Failed(error.into())) })
+        Box::pin(async {
+            self.fake.check_level(request.level.unwrap())?;
+            self.page(request).map_err(|error| SendError::Failed(error.into()))
+        })
     }
 }
 

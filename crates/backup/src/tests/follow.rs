@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
 use futures_util::FutureExt;
 
@@ -31,8 +30,7 @@ impl Followed {
     pub(super) fn new(keys: u64) -> Self {
         let lab = Lab::new(keys);
         let feed = Arc::new(WithFeed::new(lab.source.clone()));
-        let cluster =
-            Cluster::new(feed.clone(), lab.source.clone(), Level::Quorum, Duration::ZERO).unwrap();
+        let cluster = Cluster::new(feed.clone(), lab.source.clone(), None, Duration::ZERO).unwrap();
         let options =
             FollowOptions::new(CreateOptions { segment_bytes: 2_000, ..CreateOptions::default() });
         Self { lab, feed, cluster, options }

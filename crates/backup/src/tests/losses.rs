@@ -32,7 +32,7 @@ struct Round {
     data: Data,
 }
 
-fn name(text: &str) -> Name {
+pub(super) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 

@@ -1,5 +1,6 @@
 //! Whole commands against a fake cluster, with a fault at every step of the store.
 
+mod coverage;
 mod damage;
 mod fake;
 mod feed;
@@ -15,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use atoll_protocol::quorum::Level;
 use futures_util::FutureExt;
 use futures_util::future::join;
 
@@ -32,7 +32,7 @@ struct Lab {
 }
 
 fn cluster(fake: &Arc<Fake>) -> Cluster {
-    Cluster::new(fake.clone(), fake.clone(), Level::Quorum, Duration::ZERO).unwrap()
+    Cluster::new(fake.clone(), fake.clone(), None, Duration::ZERO).unwrap()
 }
 
 async fn keep_last(repository: &Repository) -> Result<PruneReport, Error> {

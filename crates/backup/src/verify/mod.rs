@@ -151,7 +151,7 @@ pub fn compare<'a>(
             for segment in &backup.segments {
                 let mut diff = Diff::new(
                     repository,
-                    Reader { cluster, keyspace: &backup.definition, limiter },
+                    Reader::new(cluster, &backup.definition, limiter),
                     segment,
                 );
                 while let Some(differences) = diff.next().await? {

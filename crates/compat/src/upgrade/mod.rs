@@ -1,6 +1,6 @@
 //! `cargo xtask upgrade-test`: an upgrade of real nodes from release 0.1.4, its rollback and its finalization, under load.
 //!
-//! 1. Three old nodes start. The workloads and the old `loadgen` run until the end, and no data directory is emptied.
+//! 1. Three old nodes start. The workloads, the old `loadgen` and a follower run until the end, and no data directory is emptied.
 //! 2. The nodes are upgraded one at a time, and a fourth one joins. Both builds use a backup repository with a change log.
 //! 3. All four are rolled back, and then upgraded again. The topology changes whenever the builds are mixed.
 //! 4. Finalization is refused until the last node is upgraded. Afterwards, data moves by the new rules.
@@ -14,6 +14,7 @@
 mod backups;
 mod commands;
 mod counters;
+mod follower;
 mod transactions;
 mod finalization;
 mod loadgen;
@@ -30,6 +31,7 @@ use futures_util::future::{join_all, try_join_all};
 use crate::programs::Programs;
 use crate::{Result, release};
 use cluster::{Build, Cluster, FOUNDERS, Nodes};
+use follower::Follower;
 use loadgen::Loadgen;
 use workloads::{SETUP, WORKLOADS};
 use writer::Writer;
@@ -98,8 +100,10 @@ impl Upgrade<'_> {
         counters::create(cluster).await?;
         commands::check(cluster, "old").await?;
         self.verify("all nodes are old").await?;
+        let mut follower = Follower::start(cluster).await?;
         self.upgrade().await?;
         self.roll_back().await?;
+        follower.upgrade(cluster).await?;
         self.upgrade_again().await?;
         finalization::finalize(cluster).await?;
         self.verify("the upgrade is finalized").await?;
@@ -111,6 +115,7 @@ impl Upgrade<'_> {
             self.restart(2, Build::Old).await?;
         }
         self.restart(2, Build::New).await?;
+        follower.finish(cluster).await?;
         counters::finish(cluster).await
     }
 

@@ -25,7 +25,6 @@ use atoll_backup::{
 use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
-use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::KeyspaceEdit;
 use atoll_protocol::wire::{KeyspaceRequest, PutBody, Reply, Request};
@@ -143,8 +142,7 @@ impl Operator {
                 (Conflict::Siblings, DEFAULT_RECORD_BYTES_MAX),
             ),
             writer: Writer { machine: machine.clone(), keyspace: name, written: Mutex::default() },
-            cluster: Cluster::new(machine.clone(), machine.clone(), Level::Quorum, RETRY_FOR)
-                .ok()?,
+            cluster: Cluster::new(machine.clone(), machine.clone(), None, RETRY_FOR).ok()?,
             repository: Repository::new(
                 Arc::new(WithoutChanges(machine.store())),
                 machine.clone(),

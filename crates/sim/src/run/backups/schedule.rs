@@ -73,7 +73,8 @@ impl<'a> Schedule<'a> {
         let store = Arc::new(MemoryStore::new(machine.clone()));
         Some(Self {
             operator,
-            cluster: Cluster::new(host.clone(), host.clone(), Level::Quorum, RETRY_FOR).ok()?,
+            cluster: Cluster::new(host.clone(), host.clone(), Some(Level::Quorum), RETRY_FOR)
+                .ok()?,
             repository: Repository::new(store, host.clone(), None, STORE_TIMEOUT),
             regional: Writer {
                 machine,
