@@ -72,4 +72,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a write at `LOCAL_QUORUM` that has not left its datacenter.
     BackupSkipsDatacenter = "backup-skips-datacenter", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "coverage"),
         "a backup lacks acknowledged writes, and reports success";
+
+    /// A restore without a time or a backup reads no changes (`timeline`).
+    /// Circumstance: a follower has recorded writes after the newest backup.
+    RestoreIgnoresChanges = "restore-ignores-changes", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "newest"),
+        "a restore leaves out recorded writes, and reports success";
 }

@@ -6,7 +6,8 @@ use std::ffi::OsString;
 use atoll_admin::plan::syntax::parse_replicas;
 use atoll_backup::{
     Choice, ErrorKind, Event, Host, KeyspacePoint, KeyspaceSource, OnDamage, OnExisting,
-    RestoreOptions, RestoreReport, RestoreTime, RestoredCounts, Scratch, format_time,
+    Repository, RestoreOptions, RestorePoint, RestoreReport, RestoreTime, RestoredCounts, Scratch,
+    format_time,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -28,7 +29,7 @@ const PASSED_OVER_MAX: usize = 5;
 pub(super) struct RestoreArgs {
     #[command(flatten)]
     repository: RepositoryArgs,
-    /// The backup, as shown by `atoll backup list` [default: the newest that has the keyspaces]
+    /// The backup, as shown by `atoll backup list` [default: the newest that has the keyspaces, with the changes recorded after it]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// Restore to this time, such as 2027-01-31T18:00:00Z, or each keyspace to its `latest` point. Needs the changes of `create --follow`
@@ -58,7 +59,7 @@ pub(super) struct RestoreArgs {
     /// Leave keyspaces that are in use alone, and restore the rest
     #[arg(long)]
     skip_existing: bool,
-    /// Add the keys that have no value to a keyspace in use. No other write is overwritten
+    /// Add the keys that have no value to a keyspace in use. No other write is overwritten. Recorded changes are used only with --at
     #[arg(long, requires = "keyspaces", conflicts_with_all = ["skip_existing", "passwords"])]
     only_missing: bool,
     /// Continue past damaged objects, and list the keys that are lost
@@ -81,7 +82,7 @@ struct Restored<'a> {
     marks: BTreeMap<&'a Name, String>,
     times: BTreeMap<&'a Name, String>,
     uncovered: BTreeMap<&'a Name, BTreeMap<&'a Name, Option<String>>>,
-    left_out: BTreeMap<Name, String>,
+    left_out: &'a BTreeMap<Name, String>,
     /// The serial keyspaces that were not restored to a whole mark.
     may_be_torn: Vec<&'a Name>,
 }
@@ -105,6 +106,23 @@ impl RestoreArgs {
         }
     }
 
+    async fn choose(&self, repository: &Repository) -> Result<RestorePoint, atoll_backup::Error> {
+        let (backup, keyspaces) = (self.backup.as_deref(), &self.keyspaces);
+        match self.at {
+            time if self.whole => {
+                repository
+                    .choose_whole(time.unwrap_or(RestoreTime::Latest), backup, keyspaces)
+                    .await
+            }
+            Some(time) => repository.choose_at(time, backup, keyspaces).await,
+            // The latest point has the deletion that --only-missing is to undo.
+            None if backup.is_some() || self.only_missing => {
+                repository.choose(backup, keyspaces).await.map(RestorePoint::from)
+            }
+            None => repository.choose_newest(keyspaces).await,
+        }
+    }
+
     /// The serial keyspaces of `choice` that this restore writes without a whole mark.
     fn may_be_torn<'a>(&self, choice: &'a Choice, report: &RestoreReport) -> Vec<&'a Name> {
         let definitions = choice.manifest.keyspaces.iter().map(|keyspace| &keyspace.definition);
@@ -122,42 +140,19 @@ impl RestoreArgs {
 
 pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<(), Error> {
     let (repository, terminal) = args.repository.open()?;
-    let backup = args.backup.as_deref();
-    let point = match args.at {
-        time if args.whole => Some(
-            repository
-                .choose_whole(time.unwrap_or(RestoreTime::Latest), backup, &args.keyspaces)
-                .await?,
-        ),
-        Some(time) => Some(repository.choose_at(time, backup, &args.keyspaces).await?),
-        None => None,
-    };
-    let choice = match &point {
-        Some(point) => &point.choice,
-        None => &repository.choose(backup, &args.keyspaces).await?,
-    };
-    let at = point.as_ref().map(|point| format_time(point.time));
-    let followed = point.as_ref().map(|point| point.keyspaces.as_slice()).unwrap_or_default();
-    let left_out = point.as_ref().map(|point| point.left_out.clone()).unwrap_or_default();
-    announce(choice, point.as_ref().map(|point| point.time), followed, &terminal);
-    for (name, what) in &left_out {
+    let point = args.choose(&repository).await?;
+    let RestorePoint { choice, keyspaces: followed, left_out, .. } = &point;
+    let time = (!followed.is_empty()).then_some(point.time);
+    announce(choice, time, followed, &terminal);
+    for (name, what) in left_out {
         terminal.warn(&[format!("keyspace `{name}` will lack {what}")]);
     }
     let options = args.options();
     let report = args
         .cluster
-        .with(&terminal, args.repository.timeout, async |cluster| match &point {
-            Some(point) => {
-                atoll_backup::restore_at(
-                    cluster,
-                    &repository,
-                    point,
-                    &options,
-                    Scratch::temporary(),
-                )
+        .with(&terminal, args.repository.timeout, async |cluster| {
+            atoll_backup::restore_at(cluster, &repository, &point, &options, Scratch::temporary())
                 .await
-            }
-            None => atoll_backup::restore(cluster, &repository, &choice.manifest, &options).await,
         })
         .await?;
     terminal.warn(&report.warnings);
@@ -169,7 +164,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         report: &report,
         sources: &choice.sources,
         unavailable: &choice.unavailable,
-        at,
+        at: time.map(format_time),
         marks: followed
             .iter()
             .map(|keyspace| (&keyspace.name, format_time(keyspace.mark)))

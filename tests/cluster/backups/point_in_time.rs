@@ -237,3 +237,24 @@ async fn an_expired_cursor_causes_a_backup_and_a_gap_in_its_keyspace_only() {
     assert!(report["left_out"]["mail"].is_string(), "{report}");
     assert_eq!(pairs(&cli, "early").await, ["a=1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_plain_restore_has_the_recorded_changes() {
+    let (vault, cluster) = (Vault::new().await, Cluster::single().await);
+    let cli = vault.with(cluster.cli());
+    run_all(&cli, &["keyspace create mail", "set a saved -k mail", "set b saved -k mail"]).await;
+    let mut follower = vault.spawn(&cli, FOLLOW, "follower.log");
+    follower.prints(&["created backup"]).await;
+    run_all(&cli, &["delete a -k mail", "set c recorded -k mail"]).await;
+    caught_up(&follower).await;
+    follower.kill();
+    let listed = run(&cli, "backup list -o json").await.json();
+    let exact =
+        format!("backup restore -k mail --as saved --backup {}", listed[0]["id"].as_str().unwrap());
+    run_all(&cli, &[&exact, "keyspace drop mail --confirm mail", "backup restore -k mail"]).await;
+    assert_eq!(pairs(&cli, "saved").await, ["a=saved", "b=saved"]);
+    assert_eq!(pairs(&cli, "mail").await, ["b=saved", "c=recorded"]);
+    run_all(&cli, &["backup restore -k mail --only-missing"]).await;
+    assert_eq!(pairs(&cli, "mail").await, ["a=saved", "b=saved", "c=recorded"]);
+}

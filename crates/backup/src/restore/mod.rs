@@ -163,7 +163,13 @@ pub fn restore_at<'a>(
     scratch: Scratch,
 ) -> BoxFuture<'a, Result<RestoreReport, Error>> {
     Box::pin(async move {
-        let replay = Replay::sort(repository, point, &options.prefix, scratch).await?;
+        let replay =
+            Replay::sort(repository, point, &options.prefix, scratch).await.map_err(|error| {
+                let id = &point.choice.manifest.id;
+                error.and_fix(format!(
+                    "or restore the backup without its changes: --backup {id}, and no --at"
+                ))
+            })?;
         run(cluster, repository, &point.choice.manifest, options, Some(&replay)).await
     })
 }
@@ -296,12 +302,14 @@ impl Job<'_> {
         let passwords = self.passwords(catalog, &mut report.warnings);
         Box::pin(self.fill_and_publish(&targets, passwords, report)).await.map_err(|error| {
             let option = match self.replay {
-                Some(replay) => format!("--at {}", replay.point.argument),
-                None => format!("--backup {}", self.manifest.id),
+                Some(replay) => replay.point.resume.clone(),
+                None => Some(format!("--backup {}", self.manifest.id)),
             };
-            let resume = format!(
-                "the restore is not finished; to resume it, repeat the command with {option}"
-            );
+            let how = option.map_or("before the repository changes".to_owned(), |option| {
+                format!("with {option}")
+            });
+            let resume =
+                format!("the restore is not finished; to resume it, repeat the command {how}");
             targets.iter().fold(error.and_fix(resume), |error, target| {
                 error.and_fix(target::how_to_discard(&target.keyspace))
             })

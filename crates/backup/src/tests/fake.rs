@@ -1,6 +1,6 @@
 //! A cluster with one keyspace in memory, and a host whose time is counted in polls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
@@ -44,6 +44,8 @@ pub(super) struct Fake {
     pub(super) cut_off: Mutex<Option<Name>>,
     /// The levels at which records were requested.
     pub(super) levels: Mutex<Vec<Level>>,
+    /// The IDs of the data directories.
+    pub(super) directories: Mutex<BTreeSet<u64>>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
     pub(super) notices: Mutex<Vec<String>>,
     /// By how many seconds the host's clock is ahead of the cluster's.
@@ -180,9 +182,11 @@ impl Fake {
 }
 
 /// The report of a cluster without settings or rules.
-fn report(call: &Call) -> Reply {
+fn report(call: &Call, fake: &Fake) -> Reply {
+    let mut identity = ClusterIdentity::default();
+    identity.directories.clone_from(&fake.directories.lock());
     Reply::Call(match call.method.as_str() {
-        GetClusterIdentity::NAME => to_json(&ClusterIdentity::default()),
+        GetClusterIdentity::NAME => to_json(&identity),
         GetKeyspaceSettings::NAME => "{}".to_owned(),
         GetResidency::NAME => "[]".to_owned(),
         other => panic!("{other}"),
@@ -203,7 +207,7 @@ impl Transport for Fake {
                 return Box::pin(async { Ok((Reply::Databases(Vec::new()), Bytes::new())) });
             }
             Request::Call(call) => {
-                return Box::pin(async move { Ok((report(&call), Bytes::new())) });
+                return Box::pin(async move { Ok((report(&call, self), Bytes::new())) });
             }
             Request::Puts(batch) => return Box::pin(self.put_all(batch, payload)),
             Request::Records(request) => {

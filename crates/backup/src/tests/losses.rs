@@ -38,7 +38,7 @@ pub(super) fn name(text: &str) -> Name {
 
 impl Followed {
     /// Stores a pass of each keyspace, and replaces the feeds that have expired. Returns the new object's name.
-    async fn record_all(&self, follower: &Follower<'_>) -> String {
+    pub(super) async fn record_all(&self, follower: &Follower<'_>) -> String {
         let known = self.links().await;
         for _ in 0..2 {
             follower.open(&self.cluster).await.unwrap();
@@ -55,10 +55,10 @@ impl Followed {
     }
 
     /// Restores the first keyspace of `point`.
-    async fn data_of(&self, point: &RestorePoint) -> Data {
+    pub(super) async fn data_of(&self, point: &RestorePoint) -> Data {
         let target = Arc::default();
         let options = RestoreOptions {
-            keyspaces: vec![point.keyspaces[0].name.clone()],
+            keyspaces: vec![point.choice.sources[0].keyspace.clone()],
             rename: Some(name("default")),
             ..RestoreOptions::default()
         };

@@ -7,6 +7,7 @@ mod feed;
 mod follow;
 mod history;
 mod whole;
+mod newest;
 mod losses;
 
 use std::future::pending;

@@ -154,6 +154,11 @@ impl Span<'_> {
         self.period().is_some_and(|period| period.contains(&time))
     }
 
+    /// The mark of its last complete pass, or else its start.
+    pub(super) fn mark(&self) -> WallTime {
+        self.last_pass.map_or(self.from, |pass| pass.mark)
+    }
+
     /// The rank of its last complete pass, or else of its start.
     pub(super) fn progress(&self) -> Rank {
         self.branch.rank(self.last_pass.map_or(self.from, |pass| pass.ended.max(self.from)))

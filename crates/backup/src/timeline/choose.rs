@@ -107,7 +107,7 @@ impl Timeline {
         Error::new(
             ErrorKind::NotFound,
             format!("the repository has no restorable changes{of}{after}"),
-            "restore a backup without --at or --whole; changes are recorded by `atoll backup create --every 1h --follow`",
+            "restore without --at or --whole; changes are recorded by `atoll backup create --every 1h --follow`",
         )
     }
 }

@@ -43,11 +43,28 @@ impl Timeline {
         repository: &Repository,
         wanted: &[Name],
     ) -> Result<Option<RestorePoint>, Error> {
+        let point = self.latest_of(repository, wanted, &|_, _| true).await?;
+        Ok(point.filter(|point| {
+            wanted.iter().all(|name| point.choice.manifest.keyspace(name).is_some())
+        }))
+    }
+
+    /// Restores only the spans that `is_used` accepts, and lists the other keyspaces as unavailable. `None` if there are none.
+    pub(super) async fn latest_of(
+        &self,
+        repository: &Repository,
+        wanted: &[Name],
+        is_used: &(dyn Fn(&Name, &Span<'_>) -> bool + Sync),
+    ) -> Result<Option<RestorePoint>, Error> {
         let Some(recording) = Recording::of(self, wanted) else { return Ok(None) };
         let mut point = RestorePoint::new(recording.catalog);
         let mut positions = BTreeMap::new();
         for pick in recording.picks(wanted, &mut point.choice.unavailable) {
             let Pick { name, span, left_out } = pick;
+            if !is_used(name, &span) {
+                point.choice.unavailable.push(name.clone());
+                continue;
+            }
             if let Some(other) = point.keyspaces.iter().find(|other| other.id == span.feed.keyspace)
             {
                 let cause = format!("`{}` and `{name}` are names of the same keyspace", other.name);
@@ -71,10 +88,9 @@ impl Timeline {
         }
         if positions.len() > 1 || !point.left_out.is_empty() || !point.choice.unavailable.is_empty()
         {
-            point.argument = "latest".to_owned();
+            point.resume = Some("--at latest".to_owned());
         }
-        let has_all = wanted.iter().all(|name| point.choice.manifest.keyspace(name).is_some());
-        Ok((has_all && !point.keyspaces.is_empty()).then_some(point))
+        Ok((!point.keyspaces.is_empty()).then_some(point))
     }
 }
 

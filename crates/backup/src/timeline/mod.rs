@@ -4,6 +4,7 @@
 //! objects in which a feed ends are read. `list` and `restore` use the same windows.
 
 mod choose;
+mod newest;
 mod whole;
 mod latest;
 mod at;

@@ -25,18 +25,18 @@ pub(super) const LAG_WARNING: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RestorePoint {
-    /// No restored write began after this time.
+    /// No restored change began after this time.
     pub time: WallTime,
     /// The backups, with the definitions and passwords of that time.
     pub choice: Choice,
-    /// The keyspaces.
+    /// The keyspaces to which changes are applied.
     pub keyspaces: Vec<KeyspacePoint>,
     /// Describes the later records of each keyspace that the repository has, but this restore cannot use.
     pub left_out: BTreeMap<Name, String>,
     /// The objects with the changes, oldest first, by the ID of their branch's head.
     pub(crate) links: BTreeMap<String, Vec<Link>>,
-    /// The value of `--at` that chooses this point again.
-    pub(crate) argument: String,
+    /// The option that chooses this point again, if there is one.
+    pub(crate) resume: Option<String>,
 }
 
 /// How far one keyspace is restored.
@@ -140,6 +140,20 @@ impl<'a> Position<'a> {
     }
 }
 
+impl From<Choice> for RestorePoint {
+    /// Backups without any changes.
+    fn from(choice: Choice) -> Self {
+        Self {
+            time: WallTime::default(),
+            resume: Some(format!("--backup {}", choice.manifest.id)),
+            choice,
+            keyspaces: Vec::new(),
+            left_out: BTreeMap::new(),
+            links: BTreeMap::new(),
+        }
+    }
+}
+
 impl RestorePoint {
     /// A point without keyspaces, with the passwords of `catalog`.
     pub(super) fn new(catalog: &Manifest) -> Self {
@@ -151,14 +165,7 @@ impl RestorePoint {
             warnings.push(format!("the follower's clock was {doubt}, so its times may be wrong"));
         }
         let manifest = Manifest { keyspaces: Vec::new(), ..catalog.clone() };
-        Self {
-            time: WallTime::default(),
-            choice: Choice { manifest, sources: Vec::new(), unavailable: Vec::new(), warnings },
-            keyspaces: Vec::new(),
-            left_out: BTreeMap::new(),
-            links: BTreeMap::new(),
-            argument: String::new(),
-        }
+        Choice { manifest, sources: Vec::new(), unavailable: Vec::new(), warnings }.into()
     }
 
     /// Adds `keyspace` as `feed` has it at `position`. `None` if it has no backup or no complete pass there.
@@ -175,7 +182,7 @@ impl RestorePoint {
         if time > self.time {
             self.choice.manifest.id.clone_from(&bases.next()?.id);
             self.time = time;
-            self.argument = format_time(time);
+            self.resume = Some(format!("--at {}", format_time(time)));
         }
         let name = keyspace.definition.name.clone();
         self.choice.manifest.keyspaces.push(KeyspaceBackup {
