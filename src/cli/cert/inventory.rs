@@ -33,6 +33,7 @@ pub(super) struct CaLocation {
 }
 
 /// A certificate on disk.
+#[derive(Clone)]
 pub(super) struct Entry {
     pub(super) path: PathBuf,
     pub(super) certificate: PemCertificate,

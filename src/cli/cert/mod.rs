@@ -8,6 +8,7 @@ mod gateway;
 mod inventory;
 mod issued;
 mod list;
+mod predecessors;
 mod readiness;
 mod renew;
 mod revoke;

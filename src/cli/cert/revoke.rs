@@ -1,8 +1,9 @@
 //! `atoll cert revoke` and `atoll cert revoked`.
 //!
-//! 1. Ask the cluster what is revoked already, and read the file beside the CA.
-//! 2. Sign a list with all of it; write it into that file, and into the folders of nodes and applications.
-//! 3. Give it to one node, which tells the others.
+//! 1. Find the earlier certificates of the same holders (`predecessors.rs`), and the CA of each certificate.
+//! 2. Ask the cluster what is revoked already, and read the file beside the CA.
+//! 3. Sign a list with all of it for each CA; write them into that file, and into the folders of nodes and applications.
+//! 4. Give them to one node, which tells the others.
 //!
 //! A second run with the same certificates signs nothing, and tells the nodes again.
 
@@ -12,18 +13,19 @@ use std::path::{Path, PathBuf};
 use atoll_client::{Client, Role};
 use atoll_node::control::pki::issue::{self, PemCertificate, Revocation, rfc3339};
 use atoll_node::runtime::env::Env;
-use atoll_protocol::identity::Identity;
 use atoll_protocol::time::WallTime;
 use atoll_quic::Revoked;
 use clap::{ArgAction, Args};
 use serde::Serialize;
 
-use super::inventory::{self, CaLocation, Entry};
+use super::inventory::{self, CaLocation, Entry, ROTATION};
+use super::predecessors;
 use crate::cli::common::{ConnectArgs, ReachArgs, all_told};
 use crate::cli::context::connect;
 use crate::cli::exit::Error;
+use crate::cli::files;
 use crate::cli::flags::flag;
-use crate::cli::layout::{CA, CERTS};
+use crate::cli::layout::{CA, CA_KEY, CERTS};
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
 use crate::cli::revocations::{ask, join};
 use crate::cli::source;
@@ -31,10 +33,10 @@ use crate::cli::source;
 /// Have all nodes refuse certificates
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
-    /// Certificate files (PEM)
+    /// Certificate files (PEM). The earlier certificates of their holders are revoked too
     #[arg(value_name = "FILE", required_unless_present = "serial")]
     certificates: Vec<PathBuf>,
-    /// Hexadecimal serial number of a certificate whose file is lost
+    /// Hexadecimal serial number of a certificate; revokes only that one
     #[arg(long, value_name = "HEX", value_parser = serial)]
     serial: Vec<Serial>,
     /// Directory with ca.crt and ca.key; revoked.crl is written there. If the default has no CA, the profile's is used
@@ -68,6 +70,18 @@ enum Tell {
     NoOne,
 }
 
+/// What one command revokes.
+struct Plan {
+    ca_dir: PathBuf,
+    /// By the directory of the CA that signs it.
+    lists: BTreeMap<PathBuf, Revocation>,
+    /// The files of the command line.
+    named: Vec<PemCertificate>,
+    /// Their predecessors.
+    earlier: Vec<Entry>,
+    authorities: Vec<(PathBuf, PemCertificate)>,
+}
+
 /// A revoked certificate as JSON.
 #[derive(Serialize)]
 struct RevokedJson {
@@ -82,21 +96,19 @@ pub(super) async fn revoke(
     env: &Env,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let RevokeArgs { certificates, serial, ca_dir, offline, connect: reach } = args;
-    let ca_dir: PathBuf = locate(ca_dir, &reach);
-    let serials = serial.into_iter().map(|Serial(serial)| serial).collect();
-    let wanted = Revocation { certificates, serials };
-    let in_file = issue::read_revoked(&ca_dir)?;
+    let plan = Plan::new(&args, env.wall(), console)?;
+    let in_file = issue::read_revoked(&plan.ca_dir)?;
     // What is wrong with the certificates shows before anyone is asked.
-    let signed = issue::revoke(&ca_dir, &wanted, &in_file, env.wall())?;
-    warn_of_predecessors(&ca_dir, &wanted, &signed, env.wall(), console);
-    if offline == Tell::NoOne {
-        return write(&ca_dir, &signed, console);
+    let signed = plan.sign(&in_file, env.wall())?;
+    if args.offline == Tell::NoOne {
+        plan.check_unused(&args, None).await?;
+        return plan.write(&signed, console);
     }
-    let (client, known) = match find_out(&reach).await {
+    let (client, known) = match find_out(&args.connect).await {
         Ok(found) => found,
         Err(error) => {
-            write(&ca_dir, &signed, console)?;
+            plan.check_unused(&args, None).await?;
+            plan.write(&signed, console)?;
             console.talk(
                 "No node was told. Run this again when the cluster can be reached, or copy revoked.crl beside the CA file of \
                  every node.",
@@ -104,8 +116,9 @@ pub(super) async fn revoke(
             return Err(error);
         }
     };
-    let signed = issue::revoke(&ca_dir, &wanted, &join(&in_file, &known)?, env.wall())?;
-    write(&ca_dir, &signed, console)?;
+    plan.check_unused(&args, Some(&client)).await?;
+    let signed = plan.sign(&join(&in_file, &known)?, env.wall())?;
+    plan.write(&signed, console)?;
     let (_, nodes) = ask(&client, signed.to_pem()).await?;
     client.close().await;
     let told = nodes.iter().filter(|report| report.told.is_ok()).count();
@@ -147,10 +160,107 @@ async fn find_out(reach: &ConnectArgs) -> Result<(Client, Revoked), Error> {
     Ok((client, known))
 }
 
-fn write(dir: &Path, revoked: &Revoked, console: &mut Console) -> Result<(), Error> {
-    let path = issue::write_revoked(dir, revoked)?;
-    source::save_revoked(dir, revoked, console);
-    console.data(path.display().to_string())
+impl Plan {
+    fn new(args: &RevokeArgs, now: WallTime, console: &mut Console) -> Result<Self, Error> {
+        let given: PathBuf = locate(args.ca_dir.clone(), &args.connect);
+        let is_outgoing = given.ends_with(ROTATION) && files::parent(&given).join(CA).exists();
+        let ca_dir = if is_outgoing { files::parent(&given) } else { &given }.to_path_buf();
+        let read = args.certificates.iter().map(|path| PemCertificate::read(path));
+        let named: Vec<PemCertificate> = read.collect::<Result<_, _>>()?;
+        let authorities = inventory::authorities(&ca_dir)?;
+        let earlier = if authorities.is_empty() {
+            Vec::new()
+        } else {
+            predecessors::find(&ca_dir, &named, now, console)?
+        };
+        let mut plan = Self { ca_dir, lists: BTreeMap::new(), named, earlier, authorities };
+        let mut lists = BTreeMap::<PathBuf, Revocation>::new();
+        for Serial(serial) in &args.serial {
+            lists.entry(given.clone()).or_default().serials.push(serial.clone());
+        }
+        for (path, certificate) in args.certificates.iter().zip(&plan.named) {
+            let dir = plan.signer(certificate).unwrap_or(&given);
+            lists.entry(dir.clone()).or_default().certificates.push(path.clone());
+        }
+        for Entry { path, certificate, .. } in &plan.earlier {
+            let Some(dir) = plan.signer(certificate).filter(|dir| dir.join(CA_KEY).exists()) else {
+                let what = format!("the key of the CA that signed {} is not here", path.display());
+                return Err(plan.refusal(
+                    args,
+                    &what,
+                    "restore that ca.key, or finish the rotation of the CA",
+                ));
+            };
+            lists.entry(dir.clone()).or_default().certificates.push(path.clone());
+        }
+        plan.lists = lists;
+        Ok(plan)
+    }
+
+    /// The directory of the CA that signed `certificate`.
+    fn signer(&self, certificate: &PemCertificate) -> Option<&PathBuf> {
+        self.authorities.iter().find(|(_, ca)| certificate.is_signed_by(ca)).map(|(dir, _)| dir)
+    }
+
+    /// Adds the certificates to the `known` lists.
+    fn sign(&self, known: &Revoked, now: WallTime) -> Result<Revoked, Error> {
+        let mut lists = self.lists.iter();
+        Ok(lists
+            .try_fold(known.clone(), |all, (dir, wanted)| issue::revoke(dir, wanted, &all, now))?)
+    }
+
+    async fn check_unused(&self, args: &RevokeArgs, client: Option<&Client>) -> Result<(), Error> {
+        let location = CaLocation { ca_dir: None, profile: args.connect.profile.clone() };
+        let profile = location.profile(None).ok().flatten();
+        match predecessors::user(&self.earlier, &self.ca_dir, profile, client).await? {
+            Some(user) => Err(self.refusal(
+                args,
+                &user,
+                "deploy the current files first, and repeat the command without --offline",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses because of a predecessor, and gives the commands that name each certificate.
+    fn refusal(&self, args: &RevokeArgs, what: &str, fix: &str) -> Error {
+        let offline = if args.offline == Tell::NoOne { " --offline" } else { "" };
+        let command = |certificate: &PemCertificate| {
+            let dir = self.signer(certificate).unwrap_or(&self.ca_dir).display();
+            format!(
+                "atoll cert revoke --serial {} --ca-dir {dir}{offline}",
+                certificate.summary().serial
+            )
+        };
+        let mut fixes = vec![fix.to_owned()];
+        fixes.extend(
+            self.named
+                .iter()
+                .map(|named| format!("or revoke only the named certificate: {}", command(named))),
+        );
+        let earlier = self.earlier.iter().map(|entry| &entry.certificate);
+        fixes.extend(
+            earlier
+                .filter(|earlier| self.signer(earlier).is_some())
+                .map(|earlier| format!("to revoke an earlier one anyway: {}", command(earlier))),
+        );
+        let what = format!(
+            "nothing was revoked: earlier certificates of a holder are revoked too, but {what}"
+        );
+        Error::Usage { what, fixes }
+    }
+
+    fn write(&self, revoked: &Revoked, console: &mut Console) -> Result<(), Error> {
+        let path = issue::write_revoked(&self.ca_dir, revoked)?;
+        source::save_revoked(&self.ca_dir, revoked, console);
+        for Entry { path, .. } in &self.earlier {
+            console.talk(format!(
+                "also revoked an earlier certificate of its holder: {}",
+                path.display()
+            ));
+        }
+        console.data(path.display().to_string())
+    }
 }
 
 /// The CA's directory. The default gives way to the profile's only if it has no CA.
@@ -158,32 +268,6 @@ fn locate(dir: PathBuf, connect: &ConnectArgs) -> PathBuf {
     let ca_dir: Option<PathBuf> =
         (dir != Path::new(CERTS) || dir.join(CA).exists()).then(|| dir.clone());
     CaLocation { ca_dir, profile: connect.profile.clone() }.find().unwrap_or(dir)
-}
-
-/// A renewal leaves the replaced certificate valid, and a leaked key may belong to that one.
-fn warn_of_predecessors(
-    ca_dir: &Path,
-    wanted: &Revocation,
-    revoked: &Revoked,
-    now: WallTime,
-    console: &mut Console,
-) {
-    let holders: Vec<Identity> =
-        wanted.certificates.iter().filter_map(|path| issue::show(path).ok()?.identity).collect();
-    let roots: Vec<PemCertificate> = PemCertificate::read_all(&ca_dir.join(CA)).unwrap_or_default();
-    for Entry { path, certificate, .. } in inventory::replaced(ca_dir, console).unwrap_or_default()
-    {
-        if certificate.summary().identity.as_ref().is_some_and(|holder| holders.contains(holder))
-            && certificate.summary().not_after > now
-            && revoked.since(certificate.der()).is_none()
-            && roots.iter().any(|ca| certificate.is_signed_by(ca))
-        {
-            console.talk(format!(
-                "warning: an earlier certificate of this holder is still valid; revoke it too: {}",
-                path.display()
-            ));
-        }
-    }
 }
 
 /// The holders of current and replaced certificates, by serial number.

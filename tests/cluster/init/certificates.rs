@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Client, ProfileFile, Role};
-use atoll_node::control::pki::issue::{Validity, issue_for_gateway};
+use atoll_node::control::pki::issue::{PemCertificate, Validity, issue_for_gateway, read_revoked};
 use atoll_protocol::time::WallTime;
 use serde_json::Value;
 
@@ -60,7 +60,69 @@ async fn renewal_covers_expired_but_not_revoked_or_foreign_certificates() {
     desk.ok("config check shop/eu-1/atoll.toml").await;
     desk.ok("cert revoke shop/certs/admin.crt --offline")
         .await
-        .expect_words(&["revoke it too", "replaced/admin-"]);
+        .expect_words(&["also revoked", "replaced/admin-"]);
+}
+
+/// Renews the certificate `file`, and keeps a copy of the present one as `copy`.
+async fn renew(desk: &Desk, file: &str, copy: &str) {
+    desk.write(copy, &desk.read(file));
+    desk.ok(&format!("cert renew {file} --offline")).await;
+}
+
+/// Whether the list in `shop/certs` has each of `files`.
+fn revoked<const N: usize>(desk: &Desk, files: [&str; N]) -> [bool; N] {
+    let lists = read_revoked(&desk.path("shop/certs")).unwrap();
+    files.map(|file| lists.since(PemCertificate::read(&desk.path(file)).unwrap().der()).is_some())
+}
+
+#[tokio::test]
+async fn a_revocation_covers_the_earlier_certificates_of_its_holder_and_no_later_one() {
+    let desk: Desk = Desk::new(1).await;
+    let (web, other) = ("shop/certs/web.crt", "shop/certs/other.crt");
+    desk.ok("cert client web").await;
+    desk.ok("cert client other").await;
+    renew(&desk, other, "other-1").await;
+    for copy in ["web-1", "web-2", "web-3"] {
+        renew(&desk, web, copy).await;
+    }
+    desk.ok("cert revoke web-2 --offline").await.expect_words(&["also revoked", "replaced/web-"]);
+    let all = ["web-1", "web-2", "web-3", web, "other-1"];
+    assert_eq!(revoked(&desk, all), [true, true, false, false, false]);
+
+    // Each CA of a rotation revokes its own.
+    desk.write("web-4", &desk.read(web));
+    desk.ok("cert rotate-ca start --force").await;
+    desk.ok("cert rotate-ca switch --force").await;
+    let revoke = format!("cert revoke {web} --offline");
+    desk.bash("mv shop/certs/rotation/ca.key .").await;
+    desk.refused(&revoke, "atoll cert revoke --serial").await;
+    assert_eq!(revoked(&desk, ["web-4", web]), [false, false]);
+    desk.bash("mv ca.key shop/certs/rotation").await;
+    desk.ok(&revoke).await;
+    assert_eq!(revoked(&desk, ["web-3", "web-4", web, "other-1"]), [true, true, true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_earlier_certificate_in_use_is_not_revoked() {
+    let _seats: Seats = Seats::one().await;
+    let site = Site::found().await;
+    let node = "shop/eu-1/certs/eu-1.crt";
+    renew(&site, node, "node-1").await;
+    for options in ["", " --offline"] {
+        site.refused(&format!("cert revoke {node}{options}"), "node eu-1 may still use").await;
+    }
+    renew(&site, node, "node-2").await;
+    site.install_all().await;
+    site.retry("cert revoke node-2").await;
+    assert_eq!(revoked(&site, ["node-1", "node-2", node]), [true, true, false]);
+
+    let admin = "shop/certs/admin.crt";
+    site.bash("cp -rp shop earlier").await;
+    renew(&site, admin, "admin-1").await;
+    let revoke = format!("cert revoke {admin} --ca-dir shop/certs --profile earlier/client.toml");
+    site.refused(&revoke, "this command's profile uses").await;
+    assert_eq!(revoked(&site, ["admin-1", admin]), [false, false]);
 }
 
 #[tokio::test]

@@ -278,6 +278,11 @@ impl Credentials {
         certified::issuer_of(&self.certified.cert)
     }
 
+    /// Our own certificate, without the rest of its chain.
+    pub fn leaf(&self) -> Option<&CertificateDer<'static>> {
+        self.certified.cert.first()
+    }
+
     /// The roots of the CA file, without those that are trusted only for nodes.
     pub fn ca_certificates(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
         self.authorities.iter().take(self.roots.len())

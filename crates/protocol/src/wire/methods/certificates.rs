@@ -19,6 +19,9 @@ pub struct NodeCertificates {
     pub trusted: BTreeSet<String>,
     /// The issuer of its certificate chain.
     pub issuer: Option<String>,
+    /// The SHA-256 fingerprint of its certificate, in hexadecimal. Release 0.1.4 does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
     /// The certificate of its gateways, if they use TLS.
     pub gateway: Option<GatewayCertificate>,
     /// The identities of its QUIC clients, by issuer. Long lists are truncated.

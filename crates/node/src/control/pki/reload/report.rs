@@ -14,6 +14,7 @@ impl Certificates {
         let mut report = NodeCertificates::default();
         report.trusted = own.ca_certificates().map(|root| hex::encode(fingerprint(root))).collect();
         report.issuer = own.issuer();
+        report.fingerprint = own.leaf().map(|leaf| hex::encode(fingerprint(leaf)));
         report.gateway = self.inner.gateway.lock().clone();
         for (issuer, clients) in self.inner.endpoint.clients_by_issuer() {
             let clients = clients.iter().take(CLIENTS_MAX).map(ToString::to_string);
