@@ -38,6 +38,28 @@ fn has_marker(path: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn missing_keys_go_only_to_a_keyspace_whose_rule_is_as_strict() {
+    let (_cluster, cli) = regions().await;
+    for line in [
+        "set ada one -k people",
+        "backup create home --no-encryption --location eu",
+        "keyspace create review --kind lww --rf eu=1,us=0",
+    ] {
+        run(&cli, line).await.expect_code(0);
+    }
+    let restore = "backup restore home --no-encryption -k people --as review --only-missing";
+    let fix = "atoll keyspace alter review --residency eu";
+    for (cause, rule) in [("no residency rule", "eu,us"), ("a wider residency rule", "eu")] {
+        run(&cli, restore).await.expect_code(2).expect_words(&[cause, fix]);
+        run(&cli, "get ada -k review").await.expect_code(3);
+        run(&cli, &format!("keyspace alter review --residency {rule}")).await.expect_code(0);
+    }
+    run(&cli, restore).await.expect_code(0);
+    assert_eq!(run(&cli, "get ada -k review -o raw").await.text(), "one");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rule_guards_factors_names_and_backups() {
     let (_cluster, cli) = regions().await;
     let at_home = json!([{"eu": 1}, ["eu"], "holds"]);

@@ -18,7 +18,8 @@ use atoll_protocol::wire::methods::{
     ResidencyReport,
 };
 use atoll_protocol::wire::{
-    Call, Catalog, ErrorCode, Failure, Invalid, Method, Reply, Request, TypedRead, from_json,
+    Call, Catalog, ErrorCode, Failure, Invalid, KeyspaceReport, Method, Reply, Request, TypedRead,
+    from_json,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -170,6 +171,16 @@ impl Cluster {
     ) -> Result<Catalog, Error> {
         match self.send(Request::Catalog { keyspace, level }, Bytes::new()).await? {
             (Reply::Catalog(catalog), _) => Ok(catalog),
+            _ => Err(Error::bad_reply()),
+        }
+    }
+
+    /// The dropped keyspaces that are not erased yet.
+    pub(crate) async fn dropped_keyspaces(&self) -> Result<Vec<KeyspaceReport>, Error> {
+        match self.send(Request::Keyspaces, Bytes::new()).await? {
+            (Reply::Keyspaces(reports), _) => {
+                Ok(reports.into_iter().filter(|report| report.dropped_until.is_some()).collect())
+            }
             _ => Err(Error::bad_reply()),
         }
     }

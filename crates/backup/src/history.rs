@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::time::WallTime;
 
 use crate::clock::CLOCK_TOLERANCE;
@@ -113,16 +113,19 @@ impl Manifest {
         !ours.is_disjoint(&theirs) || (ours.is_empty() && theirs.is_empty())
     }
 
-    /// Numbers that no rebuilt cluster has: the IDs of data directories, and the creation times of keyspaces.
-    fn fingerprint(&self) -> BTreeSet<u64> {
+    pub(crate) fn fingerprint(&self) -> BTreeSet<u64> {
+        let directories = self.origin.as_ref().map(|origin| origin.directories.clone());
         let definitions = self.keyspaces.iter().map(|keyspace| &keyspace.definition);
-        let created = definitions
-            .filter(|keyspace| keyspace.id != DEFAULT_KEYSPACE_ID)
-            .map(|keyspace| keyspace.created);
-        self.origin
-            .iter()
-            .flat_map(|origin| origin.directories.iter().copied())
-            .chain(created)
-            .collect()
+        fingerprint(directories.unwrap_or_default(), definitions)
     }
+}
+
+/// Numbers that no rebuilt cluster has: the IDs of data directories, and the creation times of keyspaces.
+pub(crate) fn fingerprint<'a>(
+    mut directories: BTreeSet<u64>,
+    keyspaces: impl Iterator<Item = &'a Keyspace>,
+) -> BTreeSet<u64> {
+    let named = keyspaces.filter(|keyspace| keyspace.id != DEFAULT_KEYSPACE_ID);
+    directories.extend(named.map(|keyspace| keyspace.created));
+    directories
 }

@@ -77,4 +77,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a follower has recorded writes after the newest backup.
     RestoreIgnoresChanges = "restore-ignores-changes", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "newest"),
         "a restore leaves out recorded writes, and reports success";
+
+    /// A restore treats the cluster that the backup came from as a new one (`restore`).
+    /// Circumstance: a grant is revoked after the backup.
+    RestoreRevivesAccess = "restore-revives-access", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "access"),
+        "a client whose grant was revoked can read the restored data";
+
+    /// A restore checks only the present factors of a keyspace that exists (`restore`).
+    /// Circumstance: keys with a residency rule are restored into a keyspace without one.
+    RestoreDropsRule = "restore-drops-rule", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "residency"),
+        "restored keys later get replicas in a datacenter that their rule excluded";
 }

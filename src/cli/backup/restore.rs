@@ -38,7 +38,7 @@ pub(super) struct RestoreArgs {
     /// Stop each serial keyspace at the last point before that time at which no transaction is torn [default time: latest]
     #[arg(long, conflicts_with_all = ["prefix", "only_missing", "salvage"])]
     whole: bool,
-    /// Restore only this keyspace; can be repeated [default: all, with passwords]
+    /// Restore only this keyspace; can be repeated [default: all; in a new cluster, with passwords]
     #[arg(short, long = "keyspace", value_name = "NAME", value_delimiter = ',')]
     keyspaces: Vec<Name>,
     /// Restore the keyspace under this name
@@ -53,7 +53,7 @@ pub(super) struct RestoreArgs {
     /// Do not restore passwords, such as in a test cluster
     #[arg(long)]
     no_passwords: bool,
-    /// Restore the passwords even with --keyspace
+    /// Restore the passwords even with --keyspace, or into the cluster that the backup came from, which revives revoked ones
     #[arg(long, conflicts_with = "no_passwords")]
     passwords: bool,
     /// Leave keyspaces that are in use alone, and restore the rest

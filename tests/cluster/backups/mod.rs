@@ -1,5 +1,6 @@
 //! `atoll backup`: what a restore brings back, and what it refuses.
 
+mod access;
 mod data_types;
 mod disasters;
 mod interrupted;

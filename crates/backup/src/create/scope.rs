@@ -243,7 +243,7 @@ impl Manifest {
                 continue;
             }
             if catalog.hides_grants {
-                self.warnings.push(format!("this certificate may not see the grants of keyspace `{name}`; after a restore it is closed to all clients"));
+                self.warnings.push(format!("this certificate may not see the grants of keyspace `{name}`; after a restore into another cluster it is closed to all clients"));
             }
             self.keyspaces.push(KeyspaceBackup {
                 definition,

@@ -3,7 +3,7 @@
 //! 1. Check that the objects exist, and that no target keyspace is in use.
 //! 2. Create each keyspace under a temporary name, and close it (`target.rs`). `default` cannot be renamed, and is closed in place.
 //! 3. Put the values (`write.rs`), and count the keys that arrived.
-//! 4. Publish all keyspaces with their settings, grants and passwords in one decision.
+//! 4. Publish all keyspaces with their settings, grants and passwords (`access.rs`) in one decision.
 //!
 //! Alternatively, only missing keys are added to keyspaces in use (`missing.rs`).
 //! A restore to a time first sorts the recorded changes (`replay.rs`), which then replace the saved keys.
@@ -11,6 +11,7 @@
 //! Values get new dots. With their old ones, a purge frontier could cover them, and replicas would acknowledge and drop them.
 
 mod missing;
+mod access;
 mod write;
 mod source;
 mod target;
@@ -35,6 +36,7 @@ use crate::host::Event;
 use crate::rate::RateLimiter;
 use crate::repository::{Repository, not_found};
 use crate::timeline::RestorePoint;
+use access::Destination;
 use replay::Replay;
 pub use replay::Scratch;
 use target::Target;
@@ -51,11 +53,11 @@ pub struct RestoreOptions {
     pub prefix: Bytes,
     /// Replication factors in place of the saved ones. Other datacenters keep theirs.
     pub factors: Vec<(Name, u8)>,
-    /// Leave out the passwords. By default they are restored with the whole backup.
+    /// Leave out the passwords. By default they are restored with the whole backup, into another cluster.
     pub skips_passwords: bool,
     /// A limit for the rate of puts.
     pub bytes_per_second: Option<u64>,
-    /// Restore the passwords even with a part of the backup.
+    /// Restore the passwords even with a part of the backup, or into the cluster that it came from.
     pub adds_passwords: bool,
     /// What happens to a keyspace that is in use.
     pub on_existing: OnExisting,
@@ -285,6 +287,7 @@ impl Job<'_> {
                 .flat_map(|segment| &segment.runs);
             runs.flat_map(|run| &run.values).try_for_each(|object| inventory.check(object))?;
         }
+        let destination = self.destination(catalog).await?;
         let mut targets = Vec::new();
         for backup in admitted {
             let mut target = self.create_target(backup, catalog).await?;
@@ -299,51 +302,29 @@ impl Job<'_> {
         for target in &targets {
             self.close(target).await?;
         }
-        let passwords = self.passwords(catalog, &mut report.warnings);
-        Box::pin(self.fill_and_publish(&targets, passwords, report)).await.map_err(|error| {
-            let option = match self.replay {
-                Some(replay) => replay.point.resume.clone(),
-                None => Some(format!("--backup {}", self.manifest.id)),
-            };
-            let how = option.map_or("before the repository changes".to_owned(), |option| {
-                format!("with {option}")
-            });
-            let resume =
-                format!("the restore is not finished; to resume it, repeat the command {how}");
-            targets.iter().fold(error.and_fix(resume), |error, target| {
-                error.and_fix(target::how_to_discard(&target.keyspace))
-            })
-        })
-    }
-
-    /// The passwords to restore. Warns of clients that are left without one.
-    fn passwords(&self, catalog: &Catalog, warnings: &mut Vec<String>) -> Vec<StoredPassword> {
-        let Self { options, manifest, .. } = self;
-        if options.skips_passwords {
-            return Vec::new();
-        }
-        if options.is_whole() || options.adds_passwords {
-            if !manifest.requested().is_empty() {
-                warnings.push(
-                    "this backup has no passwords, because it is not one of all keyspaces"
-                        .to_owned(),
-                );
-            }
-            return manifest.passwords.clone();
-        }
-        if manifest
-            .passwords
-            .iter()
-            .any(|saved| catalog.passwords.iter().all(|current| current.name != saved.name))
-        {
-            warnings.push("passwords were not restored; to add them, repeat the command with --skip-existing --passwords".to_owned());
-        }
-        Vec::new()
+        let passwords = self.passwords(destination, catalog, &mut report.warnings);
+        Box::pin(self.fill_and_publish(&targets, destination, passwords, report)).await.map_err(
+            |error| {
+                let option = match self.replay {
+                    Some(replay) => replay.point.resume.clone(),
+                    None => Some(format!("--backup {}", self.manifest.id)),
+                };
+                let how = option.map_or("before the repository changes".to_owned(), |option| {
+                    format!("with {option}")
+                });
+                let resume =
+                    format!("the restore is not finished; to resume it, repeat the command {how}");
+                targets.iter().fold(error.and_fix(resume), |error, target| {
+                    error.and_fix(target::how_to_discard(&target.keyspace))
+                })
+            },
+        )
     }
 
     async fn fill_and_publish(
         &self,
         targets: &[Target<'_>],
+        destination: Destination,
         passwords: Vec<StoredPassword>,
         report: &mut RestoreReport,
     ) -> Result<(), Error> {
@@ -360,7 +341,7 @@ impl Job<'_> {
             report.warnings.extend(self.restore_settings(target).await?);
         }
         let offered = passwords.len();
-        let keyspaces = targets.iter().map(Target::published).collect();
+        let keyspaces = self.published(targets, destination, &mut report.warnings).await?;
         let skipped =
             self.decide(RestoreStep::Publish { marker: self.marker, keyspaces, passwords }).await?;
         report.passwords = offered.saturating_sub(skipped.len());

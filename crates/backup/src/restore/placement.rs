@@ -3,11 +3,12 @@
 //! Invariants
 //! - A datacenter that the saved keyspace excluded gets none, unless the command names it.
 //! - One that a current residency rule excludes never gets any. Nor does one that the saved rule excludes, unless it was replaced.
+//! - Data with a rule goes only to a keyspace whose own rule is at least as strict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::topology::{Datacenters, check_residency, describe_datacenters};
 use atoll_protocol::wire::Catalog;
 use atoll_protocol::wire::methods::RecordsUse;
@@ -15,14 +16,11 @@ use atoll_protocol::wire::methods::RecordsUse;
 use super::Job;
 use crate::error::Error;
 use crate::format::KeyspaceBackup;
+use crate::mutants::{Mutant, seeded_bug};
 
 impl Job<'_> {
-    /// The datacenters with nodes that all rules permit: the saved one, and the current ones of the saved and the final name.
-    pub(super) fn rule(
-        &self,
-        backup: &KeyspaceBackup,
-        catalog: &Catalog,
-    ) -> Result<Option<Datacenters>, Error> {
+    /// The residency rules that bind `backup`: the saved one, and the current ones of the saved and the final name.
+    fn rules_of<'a>(&'a self, backup: &'a KeyspaceBackup) -> Vec<&'a Datacenters> {
         let names = [&backup.definition.name, &self.final_name(backup)];
         let current = self
             .rules
@@ -34,7 +32,16 @@ impl Job<'_> {
             !self.options.factors.is_empty() && current.clone().any(|rule| rule.is_disjoint(saved))
         };
         let saved = backup.settings.residency.as_ref().filter(|saved| !is_replaced(saved));
-        let rules: Vec<&Datacenters> = saved.into_iter().chain(current).collect();
+        saved.into_iter().chain(current).collect()
+    }
+
+    /// The datacenters with nodes that all [rules](Self::rules_of) permit.
+    pub(super) fn rule(
+        &self,
+        backup: &KeyspaceBackup,
+        catalog: &Catalog,
+    ) -> Result<Option<Datacenters>, Error> {
+        let rules = self.rules_of(backup);
         if rules.is_empty() {
             return Ok(None);
         }
@@ -104,11 +111,11 @@ impl Job<'_> {
         catalog: &Catalog,
     ) -> Result<(), Error> {
         let source = &backup.definition;
-        obeys(
-            source,
-            self.rule(backup, catalog)?.as_ref(),
-            existing.replication_factor.iter().map(|(dc, factor)| (dc, *factor)),
-        )?;
+        if let Some(permitted) = self.rule(backup, catalog)? {
+            let factors = existing.replication_factor.iter().map(|(dc, factor)| (dc, *factor));
+            obeys(source, Some(&permitted), factors)?;
+            self.check_rule(backup, existing, &permitted)?;
+        }
         let excluded = self.excluded(source);
         let is_named = |dc: &Name| {
             self.options.factors.iter().any(|(named, factor)| named == dc && *factor > 0)
@@ -127,6 +134,37 @@ impl Job<'_> {
             cause,
             format!("to allow that, add --rf {dc}={factor}; or restore it with --as NAME"),
         ))
+    }
+
+    /// Checks that a rule keeps `existing` from getting replicas later where `backup` may not be stored.
+    fn check_rule(
+        &self,
+        backup: &KeyspaceBackup,
+        existing: &Keyspace,
+        permitted: &Datacenters,
+    ) -> Result<(), Error> {
+        let own = self.rules.iter().find(|rule| rule.id == existing.id && !rule.is_dropped);
+        let rules = self.rules_of(backup);
+        if own.is_some_and(|own| rules.iter().all(|rule| own.datacenters.is_subset(rule)))
+            || seeded_bug(Mutant::RestoreDropsRule)
+        {
+            return Ok(());
+        }
+        let (saved, name) = (&backup.definition.name, &existing.name);
+        let datacenters = permitted.iter().map(Name::as_str).collect::<Vec<_>>().join(",");
+        let mut error = Error::invalid(
+            format!(
+                "keyspace `{saved}` may be stored only in {datacenters}, but `{name}` has {} residency rule; nothing was restored",
+                if own.is_some() { "a wider" } else { "no" }
+            ),
+            format!("restore it into a new keyspace: --keyspace {saved} --as NAME"),
+        );
+        if existing.id != DEFAULT_KEYSPACE_ID {
+            error = error.and_fix(format!(
+                "or set the rule first: atoll keyspace alter {name} --residency {datacenters}"
+            ));
+        }
+        Err(error)
     }
 
     /// The datacenters of the saved cluster without replicas of `source`. Older formats name only those that some keyspace used.

@@ -36,7 +36,7 @@ pub(super) struct Target<'a> {
     /// The keyspace in the cluster, under its temporary name.
     pub(super) keyspace: Keyspace,
     /// Its grants when this run began.
-    grants: Option<BTreeMap<Name, Right>>,
+    pub(super) grants: Option<BTreeMap<Name, Right>>,
 }
 
 impl Job<'_> {
@@ -347,17 +347,6 @@ impl Target<'_> {
     /// Whether an earlier run of this restore may have written to it.
     pub(super) fn is_resumed(&self, marker: RestoreMarker) -> bool {
         RestoreMarker::in_grants(self.grants.as_ref()) == Some(marker)
-    }
-
-    pub(super) fn published(&self) -> RestoredKeyspace {
-        let Keyspace { ttl, record_bytes_max, .. } = self.backup.definition;
-        RestoredKeyspace {
-            id: self.keyspace.id,
-            name: self.name.clone(),
-            ttl,
-            record_bytes_max,
-            grants: self.backup.grants.clone(),
-        }
     }
 
     /// A warning, if the replication factors are not the saved ones.

@@ -46,6 +46,8 @@ pub(super) struct Fake {
     pub(super) levels: Mutex<Vec<Level>>,
     /// The IDs of the data directories.
     pub(super) directories: Mutex<BTreeSet<u64>>,
+    /// The grants of the keyspace outside a restore.
+    pub(super) grants: Mutex<Option<BTreeMap<Name, Right>>>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
     pub(super) notices: Mutex<Vec<String>>,
     /// By how many seconds the host's clock is ahead of the cluster's.
@@ -90,11 +92,12 @@ impl Fake {
             record_bytes_max: 100,
         };
         let grants = self.marker.lock().map(|marker| [(marker.name(), Right::Read)].into());
+        let grants = grants.or_else(|| self.grants.lock().clone());
         let keyspaces = vec![KeyspaceReport { definition, grants, dropped_until: None }];
         Catalog {
             cluster: name,
             now: self.now(),
-            datacenters: Vec::new(),
+            datacenters: self.factors.lock().keys().map(|dc| (dc.clone(), 1)).collect(),
             keyspaces,
             hides_grants: false,
             passwords: Vec::new(),
@@ -203,6 +206,9 @@ impl Transport for Fake {
             Request::Catalog { .. } => {
                 return Box::pin(async { Ok((Reply::Catalog(self.catalog()), Bytes::new())) });
             }
+            Request::Keyspaces => {
+                return Box::pin(async { Ok((Reply::Keyspaces(Vec::new()), Bytes::new())) });
+            }
             Request::Databases => {
                 return Box::pin(async { Ok((Reply::Databases(Vec::new()), Bytes::new())) });
             }
@@ -225,7 +231,8 @@ impl Transport for Fake {
                 self.data.lock().append(&mut self.racing.lock());
                 *self.marker.lock() = Some(marker);
             }
-            Request::Change(Change::Restore(RestoreStep::Publish { .. })) => {
+            Request::Change(Change::Restore(RestoreStep::Publish { keyspaces, .. })) => {
+                self.grants.lock().clone_from(&keyspaces[0].grants);
                 *self.marker.lock() = None
             }
             other => panic!("{other:?}"),

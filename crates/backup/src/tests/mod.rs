@@ -1,5 +1,6 @@
 //! Whole commands against a fake cluster, with a fault at every step of the store.
 
+mod access;
 mod coverage;
 mod damage;
 mod fake;
@@ -8,6 +9,7 @@ mod follow;
 mod history;
 mod whole;
 mod newest;
+mod residency;
 mod losses;
 
 use std::future::pending;
