@@ -80,11 +80,11 @@ atoll_seeded_bug::mutants! {
 
     /// A restore treats the cluster that the backup came from as a new one (`restore`).
     /// Circumstance: a grant is revoked after the backup.
-    RestoreRevivesAccess = "restore-revives-access", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "access"),
+    RestoreRevivesAccess = "restore-revives-access", "backups Atoll 2027-01", "P10", Tests("atoll_backup", "access"),
         "a client whose grant was revoked can read the restored data";
 
     /// A restore checks only the present factors of a keyspace that exists (`restore`).
     /// Circumstance: keys with a residency rule are restored into a keyspace without one.
-    RestoreDropsRule = "restore-drops-rule", "backups Atoll 2027-01", "P1", Tests("atoll_backup", "residency"),
+    RestoreDropsRule = "restore-drops-rule", "backups Atoll 2027-01", "P13", Tests("atoll_backup", "residency"),
         "restored keys later get replicas in a datacenter that their rule excluded";
 }

@@ -120,7 +120,10 @@ impl<'a> Reader<'a> {
             self.coverage.filter(|coverage| coverage.needs_each_quorum(keyspace))
         {
             match read(Level::EachQuorum).await {
-                Err(error) if coverage.fall_back(keyspace, &error) => {}
+                Err(error) if !coverage.fall_back(cluster, keyspace, &error).await => {
+                    return Err(error);
+                }
+                Err(_) => {}
                 result => return result,
             }
         }

@@ -223,7 +223,7 @@ impl Manifest {
             self.level = Level::EachQuorum.to_string();
         }
         self.warnings.extend(uncovered.iter().map(|dc| format!(
-            "no quorum of datacenter `{dc}` answered, so the backup was read at QUORUM, and may lack writes at LOCAL_QUORUM"
+            "the backup fell back to QUORUM, and may lack writes at LOCAL_QUORUM in datacenter `{dc}`"
         )));
         self.uncovered = uncovered;
     }

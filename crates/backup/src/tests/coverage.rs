@@ -29,6 +29,8 @@ async fn a_backup_reads_every_datacenter_or_names_the_one_that_it_lacks() {
     assert_eq!(keep_last(&lab.repository).await.unwrap().kept, [id]);
     assert_eq!(lab.restored().await.unwrap(), lab.data());
 
+    *lab.source.reports_from_cut_off.lock() = true;
+    assert_eq!(lab.create().await.uncovered, ["ap", "eu", "us"].map(name).into());
     *lab.source.cut_off.lock() = None;
     assert!(lab.create().await.uncovered.is_empty());
 }

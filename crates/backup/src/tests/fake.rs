@@ -14,11 +14,12 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::methods::{
-    ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings, GetResidency,
+    Build, ClusterIdentity, GetBuild, GetClusterIdentity, GetKeyspaceSettings, GetResidency,
 };
 use atoll_protocol::wire::{
     Acknowledged, BatchRequest, BatchedPut, Call, Catalog, ChangeReport, Failure, KeyspaceReport,
-    Method, RecordDetail, RecordItem, RecordSelection, RecordsReply, Reply, Request, to_json,
+    Method, NodeReply, RecordDetail, RecordItem, RecordSelection, RecordsReply, Reply, Request,
+    to_json,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -48,6 +49,8 @@ pub(super) struct Fake {
     pub(super) directories: Mutex<BTreeSet<u64>>,
     /// The grants of the keyspace outside a restore.
     pub(super) grants: Mutex<Option<BTreeMap<Name, Right>>>,
+    /// Reports come from the node in that datacenter.
+    pub(super) reports_from_cut_off: Mutex<bool>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
     pub(super) notices: Mutex<Vec<String>>,
     /// By how many seconds the host's clock is ahead of the cluster's.
@@ -106,12 +109,23 @@ impl Fake {
 
     pub(super) fn check_level(&self, level: Level) -> Result<(), SendError> {
         self.levels.lock().push(level);
-        match self.cut_off.lock().clone() {
-            dc @ Some(_) if level == Level::EachQuorum => {
-                Err(SendError::Failed(Failure::Unavailable { level, dc, needed: 1, alive: 0 }))
-            }
-            _ => Ok(()),
+        if level != Level::EachQuorum || self.cut_off.lock().is_none() {
+            return Ok(());
         }
+        // As a node that is cut off says it.
+        let dc = self.factors.lock().keys().next().cloned();
+        Err(SendError::Failed(Failure::Unavailable { level, dc, needed: 1, alive: 0 }))
+    }
+
+    /// The replies of one node in each datacenter.
+    fn builds(&self) -> Vec<NodeReply<Build>> {
+        let reply = |dc: &Name| {
+            let is_cut_off = self.cut_off.lock().as_ref() == Some(dc);
+            let is_reached = is_cut_off == *self.reports_from_cut_off.lock();
+            let build = is_reached.then(|| Build::new(String::new(), None));
+            NodeReply::new(dc.clone(), dc.clone(), build.ok_or_else(|| "down".to_owned()))
+        };
+        self.factors.lock().keys().map(reply).collect()
     }
 
     async fn put_all(
@@ -190,6 +204,7 @@ fn report(call: &Call, fake: &Fake) -> Reply {
     identity.directories.clone_from(&fake.directories.lock());
     Reply::Call(match call.method.as_str() {
         GetClusterIdentity::NAME => to_json(&identity),
+        GetBuild::NAME => to_json(&fake.builds()),
         GetKeyspaceSettings::NAME => "{}".to_owned(),
         GetResidency::NAME => "[]".to_owned(),
         other => panic!("{other}"),
