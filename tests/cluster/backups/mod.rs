@@ -225,7 +225,8 @@ async fn a_restore_overwrites_nothing_and_a_backup_omits_nothing_silently() {
         ],
     )
     .await;
-    run(&shop, "get k -k copy").await.expect_code(2);
+    run(&shop, "get k -k copy").await.expect_code(3);
+    run(&shop, "set k v -k copy").await.expect_code(7);
 }
 
 #[tokio::test(flavor = "multi_thread")]
