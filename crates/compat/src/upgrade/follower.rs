@@ -19,6 +19,7 @@ impl Follower {
     /// Starts the old build, and waits for its period.
     pub(super) async fn start(cluster: &Cluster) -> Result<Self> {
         cluster.atoll(Build::Old, &format!("keyspace create {KEYSPACE}")).await?;
+        cluster.atoll(Build::Old, &format!("keyspace create {KEYSPACE}-copy")).await?;
         let process = spawn(cluster, Build::Old)?;
         let from = until("the follower has a period", async || {
             period_start(cluster).await.map_err(|error| format!("{error}\n{}", process.output()))
@@ -38,7 +39,6 @@ impl Follower {
     pub(super) async fn finish(&mut self, cluster: &Cluster) -> Result<()> {
         let atoll = async |line: String| cluster.atoll(Build::New, &line).await;
         atoll(format!("set key value -k {KEYSPACE} --level ALL")).await?;
-        atoll(format!("keyspace create {KEYSPACE}-copy")).await?;
         let restore = format!(
             "backup restore {REPOSITORY} --at latest -k {KEYSPACE} --as {KEYSPACE}-copy --only-missing"
         );
