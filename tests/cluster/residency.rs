@@ -146,3 +146,24 @@ async fn a_rule_holds_only_once_the_files_abroad_are_clean() {
     assert_eq!(run(&cli, &format!("get {MARKER} -k early -o raw")).await.text(), MARKER);
     assert_eq!(run(&cli, "get greeting --level LOCAL_ONE -o raw").await.text(), "hello");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_rule_also_removes_the_earlier_keyspace_of_its_name() {
+    let (cluster, cli) = regions().await;
+    run(&cli, "keyspace create users").await.expect_code(0);
+    run(&cli, &format!("set {MARKER} Paris -k users --level ALL")).await.expect_code(0);
+    run(&cli, "keyspace drop users --confirm users").await.expect_code(0);
+    let erase = "keyspace erase users --confirm users";
+    run(&cli, "keyspace create users --residency eu").await.expect_code(0).expect_words(&[erase]);
+    let status = run(&cli, "status").await;
+    assert!(status.text().contains(erase), "{status:?}");
+    assert!(has_marker(&cluster.path("us-0")));
+    run(&cli, erase).await.expect_code(0);
+    until("the rule holds", async || {
+        let shown = placement(&cli, "users").await;
+        (shown[2] == "holds").then_some(()).ok_or(shown.to_string())
+    })
+    .await;
+    assert!(!has_marker(&cluster.path("us-0")));
+}

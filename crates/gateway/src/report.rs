@@ -18,6 +18,7 @@ pub fn build(
     let mut report =
         ClusterReport::new(topology, observer, nodes, |is_cut| host.availability(&access, is_cut));
     report.upgrade = Some(upgrade);
+    report.residency = host.residency();
     report
 }
 

@@ -990,6 +990,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     LossUsesDefaultFactors = "loss-uses-default-factors", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
         "new writes are stored abroad";
 
+    /// A residency rule ignores the earlier keyspaces of its name (`protocol/keyspace/predecessors`).
+    /// Circumstance: a keyspace is erased, and created again with a rule.
+    PredecessorStaysAbroad = "predecessor-stays-abroad", "Atoll 2027-01", "P13", Tests("atoll_protocol", "topology::residency"),
+        "the rule holds while files abroad have the records";
+
     /// The reads of an ordered pipeline are answered from their first, concurrent reads (`protocol/transaction/ordered`).
     /// Circumstance: two keys change while the pipeline runs.
     PipelineReadsOnce = "pipeline-reads-once", "Atoll 2027-01", "P3", Tests("atoll_protocol", "transaction::tests::ordered"),

@@ -64,15 +64,6 @@ pub(in crate::cli) async fn announce(client: &Client, name: &Name, console: &mut
             "residency of `{name}`: {}",
             atoll_admin::status::describe_residency(&rule)
         ));
-        let dropped = client.keyspace_reports().await.unwrap_or_default();
-        let mut dropped = dropped
-            .iter()
-            .filter(|report| report.dropped_until.is_some() && report.definition.name == *name);
-        if dropped.any(|report| {
-            report.definition.replication_factor.keys().any(|dc| !rule.datacenters.contains(dc))
-        }) {
-            console.talk(format!("warning: the rule does not cover the dropped keyspace `{name}`, which is still stored elsewhere"));
-        }
         let first = rule.datacenters.first().map_or("DC", Name::as_str);
         console.talk(format!(
             "backups include it only if they declare a permitted location: atoll backup create --location {first}. Add --location to every scheduled backup, which is otherwise partial from now on"

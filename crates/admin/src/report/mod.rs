@@ -52,9 +52,9 @@ pub struct ClusterReport {
     pub(crate) network: NetworkSettings,
     /// `None` if the observer's release has no cluster version.
     pub upgrade: Option<UpgradeStatus>,
-    /// The keyspaces that problems may name.
     /// The residency rules of the keyspaces in use.
-    pub(crate) residency: Vec<ResidencyReport>,
+    pub residency: Vec<ResidencyReport>,
+    /// The keyspaces that problems may name.
     groups: Vec<GroupAvailability>,
 }
 
@@ -92,12 +92,8 @@ impl ClusterReport {
     ) -> Self {
         let cut_off = cut_off_nodes(&nodes, &observer);
         let network = NetworkSettings::of(&topology);
-        let residency = ResidencyReport::all(&topology)
-            .into_iter()
-            .filter(ResidencyReport::is_current)
-            .collect();
         let report = Self {
-            residency,
+            residency: Vec::new(),
             topology,
             observer,
             nodes,

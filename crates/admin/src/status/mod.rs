@@ -37,8 +37,9 @@ pub fn describe_residency(rule: &ResidencyReport) -> String {
     if rule.unclean_nodes.is_empty() {
         return format!("{datacenters} ({state})");
     }
+    let remedy = rule.remedy.as_ref().map(|remedy| format!("; {remedy}")).unwrap_or_default();
     format!(
-        "{datacenters} ({state}; not yet removed from {})",
+        "{datacenters} ({state}; not yet removed from {}{remedy})",
         crate::text::listed(&rule.unclean_nodes)
     )
 }

@@ -10,7 +10,7 @@ use crate::topology::{Edit, Factors, KeyspaceEdit, Refusal, Topology};
 
 /// The name that clients use for `keyspace`, or used last.
 pub(super) fn name_of<'a>(keyspace: &'a Keyspace, topology: &'a Topology) -> &'a Name {
-    // An erasure removes the name, but its residency rule keeps it.
+    // Before cluster version 8 an erasure removes the name, but its residency rule keeps it.
     let ruled = || {
         topology.ruled_names().find_map(|(name, owner, _)| (owner == keyspace.id).then_some(name))
     };

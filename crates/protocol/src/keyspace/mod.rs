@@ -34,6 +34,7 @@ use crate::units::is_word;
 
 mod check;
 mod expected;
+mod predecessors;
 mod map;
 mod identity;
 #[cfg(test)]

@@ -105,6 +105,7 @@ pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport, Stor
 pub use policy::DefaultAccess;
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
+pub(crate) use residency::RESTORING;
 pub use residency::{
     Datacenters, ResidencyEdit, RuleChange, check_residency, describe_datacenters,
 };

@@ -15,9 +15,7 @@ use atoll_protocol::serial::{self, Action};
 use atoll_protocol::topology::{ClusterVersion, KeyspaceSettings};
 use atoll_protocol::transaction::{KeyWrite, Program, Transaction};
 use atoll_protocol::types::RequestId;
-use atoll_protocol::wire::methods::{
-    AlterKeyspace, CreateKeyspace, ResidencyReport, ResidencyState,
-};
+use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace, ResidencyState};
 use atoll_protocol::wire::{
     Call, Failure, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request,
 };
@@ -122,7 +120,7 @@ impl Residents {
         let end = world.exec.now().after(PATIENCE);
         while !(world.has_one_topology() && holds(world)) {
             if world.exec.now() >= end {
-                let rules = world.newest_topology().map(|topology| ResidencyReport::all(&topology));
+                let rules = world.residency();
                 return world.recorder.find(USABLE, format!("the rule does not hold: {rules:?}"));
             }
             world.run_until(world.exec.now().after(RETRY_DELAY), |_| false);
@@ -251,9 +249,8 @@ pub(super) fn lose_home(world: &mut World) -> Option<()> {
 
 /// Whether a running node says that the rule of the adopting keyspace holds.
 fn holds(world: &World) -> bool {
-    let rules =
-        world.newest_topology().map(|topology| ResidencyReport::all(&topology)).unwrap_or_default();
-    rules
+    world
+        .residency()
         .iter()
         .any(|rule| rule.keyspace.as_str() == ADOPTING && rule.state == ResidencyState::Holds)
 }

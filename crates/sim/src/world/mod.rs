@@ -269,6 +269,13 @@ impl World {
         lives.any(|(_, node)| node.knows_keyspace(id))
     }
 
+    /// The residency rules, as the running node with the highest epoch reports them.
+    pub(crate) fn residency(&self) -> Vec<atoll_protocol::wire::methods::ResidencyReport> {
+        let nodes = self.nodes.iter().filter_map(|member| Some(&member.life.as_ref()?.1));
+        let newest = nodes.max_by_key(|node| node.topology().epoch());
+        newest.map(|node| node.residency()).unwrap_or_default()
+    }
+
     /// The topology with the highest epoch among the running nodes.
     pub(crate) fn newest_topology(&self) -> Option<Arc<Topology>> {
         self.topologies().into_iter().max_by_key(|topology| topology.epoch())

@@ -54,10 +54,16 @@ impl ClusterReport {
     /// The residency rules that do not hold yet.
     pub(super) fn adoptions(&self) -> impl Iterator<Item = ClusterProblem> {
         self.residency.iter().filter(|rule| !rule.unclean_nodes.is_empty()).map(|rule| {
-let detail = format!("Keyspace `{}` is adopting its residency rule, and may still be in the files of {}.", rule.keyspace, listed(&rule.unclean_nodes));
-let remedy = "These nodes rewrite their files by themselves. They must be running, and the nodes that they have hints for too.";
-ClusterProblem::new("residency-adopting", &rule.keyspace, detail, Cause::Advice).remedy(remedy).notice()
-})
+            let (name, nodes) = (&rule.keyspace, listed(&rule.unclean_nodes));
+            let detail = format!(
+                "Keyspace `{name}` is adopting its residency rule, and may still be in the files of {nodes}."
+            );
+            let remedy = rule.remedy.as_ref().map_or_else(
+                || "These nodes rewrite their files by themselves. They must be running, and the nodes that they have hints for too.".to_owned(),
+                |remedy| format!("They cannot finish yet: {remedy}"),
+            );
+            ClusterProblem::new("residency-adopting", name, detail, Cause::Advice).remedy(&remedy).notice()
+        })
     }
 
     /// Keyspaces with fewer replicas than `default` in the datacenters that they may use, once the running changes of replication

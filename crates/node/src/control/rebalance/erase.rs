@@ -1,6 +1,7 @@
 //! Erasure of dropped keyspaces: the first live voter, which also coordinates moves, proposes it when the retention period ends.
 //!
 //! An erased keyspace has no replicas, so each node drops its records like any others that it does not own (`cleanup.rs`).
+//! If its name has a residency rule, it adopts that too, so that the nodes outside the rule rewrite their files (`adoption.rs`).
 
 use std::time::Duration;
 
@@ -28,7 +29,11 @@ impl Eraser {
 
 impl Worker for Eraser {
     async fn step(&mut self, report: &Report) -> Next {
-        let topology = self.moves.inner.deps.cluster.view().topology.clone();
+        let view = self.moves.inner.deps.cluster.view();
+        let topology = view.topology.clone();
+        if !self.moves.inner.deps.is_first_live_voter(&topology) {
+            return Next::Wait(POLL_INTERVAL);
+        }
         let Some(bounds) = self.moves.inner.deps.env.wall_bounds() else {
             return Next::Wait(POLL_INTERVAL);
         };
@@ -37,10 +42,11 @@ impl Worker for Eraser {
         let is_due = |id| topology.next_factors(id).is_none();
         let dropped = topology.dropped_keyspaces();
         let due = dropped.filter(|(id, dropped)| dropped.until <= now && is_due(*id));
-        let edits: Vec<Edit> = due
+        let mut edits: Vec<Edit> = due
             .map(|(keyspace, _)| Edit::Keyspace { keyspace, edit: KeyspaceEdit::Erase })
             .collect();
-        if edits.is_empty() || !self.moves.inner.deps.is_first_live_voter(&topology) {
+        edits.extend(view.keyspaces.due_expunges(&topology));
+        if edits.is_empty() {
             return Next::Wait(POLL_INTERVAL);
         }
         // The proposal fails if the keyspace has been restored or its retention extended in the meantime.

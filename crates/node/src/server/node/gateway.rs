@@ -13,7 +13,7 @@ use atoll_protocol::report::{
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
 use atoll_protocol::types::Kind;
-use atoll_protocol::wire::methods::{ReplicationLink, UpgradeStatus};
+use atoll_protocol::wire::methods::{ReplicationLink, ResidencyReport, UpgradeStatus};
 use atoll_protocol::wire::{Condition, ListenerStatus};
 use atoll_quic::PeerVerifier;
 use rustls_pki_types::CertificateDer;
@@ -83,6 +83,13 @@ impl GatewayHost {
     /// The current topology, and this node's index in it. It includes grants and passwords, which callers must not see.
     pub fn topology(&self) -> (Arc<Topology>, NodeIndex) {
         (self.deps.cluster.view().topology.clone(), self.deps.cluster.own())
+    }
+
+    /// The residency rules that status shows.
+    pub fn residency(&self) -> Vec<ResidencyReport> {
+        let view = self.deps.cluster.view();
+        let rules = ResidencyReport::all(&view.topology, &view.keyspaces);
+        rules.into_iter().filter(ResidencyReport::is_current).collect()
     }
 
     /// The availability of each level, given the `access` that each node has reported. A node that is marked down does not count.

@@ -148,6 +148,12 @@ impl Node {
         }
     }
 
+    /// The residency rules that the node knows.
+    pub fn residency(&self) -> Vec<atoll_protocol::wire::methods::ResidencyReport> {
+        let view = self.deps.cluster.view();
+        atoll_protocol::wire::methods::ResidencyReport::all(&view.topology, &view.keyspaces)
+    }
+
     /// Whether the node has the definition of this keyspace.
     pub fn knows_keyspace(&self, id: KeyspaceId) -> bool {
         self.deps.cluster.view().keyspaces.by_id(id).is_some()

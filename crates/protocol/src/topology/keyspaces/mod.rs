@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
 use super::edit::Refusal;
-use super::{DefaultAccess, Topology};
+use super::{ClusterVersion, DefaultAccess, Topology};
 use crate::codec;
 use crate::collections::VecMap;
 use crate::ids::{DEFAULT_KEYSPACE_ID, Epoch, KeyspaceId, Name};
@@ -183,7 +183,8 @@ impl Topology {
         })
     }
 
-    /// The name that overrides the one in the keyspace's definition, if any. A dropped keyspace keeps its last name.
+    /// The name that overrides the one in the keyspace's definition, if any. A dropped keyspace keeps its last name, and so
+    /// does one that was erased at cluster version 8 or later.
     pub fn name_of(&self, keyspace: KeyspaceId) -> Option<&Name> {
         self.changed(keyspace)?.name.as_ref()
     }
@@ -263,6 +264,10 @@ impl Topology {
         }
         if changed.stage == Stage::Erased {
             self.remove_settings(keyspace);
+            // A later residency rule of the name also covers what is left of this keyspace in files.
+            if self.cluster_version() >= ClusterVersion::V8 {
+                changed.name = self.name_of(keyspace).cloned();
+            }
         }
         if self.changed(keyspace) != Some(&changed) {
             Arc::make_mut(&mut self.keyspaces).0.insert(keyspace, changed);

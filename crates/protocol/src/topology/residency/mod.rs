@@ -5,6 +5,7 @@
 //! Invariants
 //! - No edit gives a keyspace replicas outside its rule, or gives it a name whose rule it does not obey.
 //! - A rule holds only after every node outside its datacenters has reported that its files are clean.
+//! - That includes the earlier keyspaces of its name (`keyspace/predecessors.rs`).
 //!
 //! Source: `docs/internals/decisions/0098-residency.md`.
 
@@ -17,13 +18,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
-use super::{Edit, Refusal, SectionEdit, Topology};
+use super::{ClusterVersion, Edit, Refusal, SectionEdit, Topology};
 use crate::codec;
 use crate::collections::VecMap;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 
 /// Separates the final name of a keyspace from the marker of the restore that fills it.
-const RESTORING: &str = ".restoring-";
+pub(crate) const RESTORING: &str = ".restoring-";
 
 /// The names of the datacenters that a rule permits.
 pub type Datacenters = BTreeSet<Name>;
@@ -67,6 +68,8 @@ pub enum ResidencyEdit {
         /// Each keyspace, with the epoch in which its adoption began.
         adoptions: Vec<(KeyspaceId, Epoch)>,
     },
+    /// Narrows the rule of an erased keyspace to that of its last name, so that the nodes outside it clean their files.
+    Expunge(RuleChange),
 }
 
 /// The new rule of a keyspace.
@@ -214,6 +217,7 @@ impl Topology {
                 };
                 self.set_rule(change, adoption)
             }
+            ResidencyEdit::Expunge(change) => self.expunge(change),
             ResidencyEdit::Cleaned { node, adoptions } => {
                 for (keyspace, since) in adoptions {
                     let rule = Arc::make_mut(&mut self.residency).keyspaces.get_mut(&keyspace);
@@ -226,6 +230,34 @@ impl Topology {
                 Ok(())
             }
         }
+    }
+
+    fn expunge(&mut self, change: RuleChange) -> Result<(), Refusal> {
+        let RuleChange { keyspace, name, mut datacenters } = change;
+        self.require_version(ClusterVersion::V8, "removing an erased keyspace from all files")?;
+        if !self.is_erased(keyspace) {
+            return Err(Refusal::new("the keyspace is not erased", "erase it first"));
+        }
+        if let Some(earlier) = self.residency_of(keyspace) {
+            if earlier.is_subset(&datacenters) {
+                return Ok(());
+            }
+            // The result may be empty: an erased keyspace needs no datacenter.
+            datacenters.retain(|dc| earlier.contains(dc));
+        }
+        let clean = self.node_indices().filter(|node| self.is_clean(keyspace, *node)).collect();
+        let adoption = Some(Adoption { since: self.epoch, name, clean });
+        let rule = Rule { datacenters, adoption };
+        Arc::make_mut(&mut self.residency).keyspaces.insert(keyspace, rule);
+        Ok(())
+    }
+
+    /// Whether the rule of `keyspace` guarantees that no file of `node` contains it.
+    pub(crate) fn is_clean(&self, keyspace: KeyspaceId, node: NodeIndex) -> bool {
+        self.residency.keyspaces.get(&keyspace).is_some_and(|rule| {
+            self.node(node).is_some_and(|node| self.excludes(keyspace, node.dc))
+                && rule.adoption.as_ref().is_none_or(|adoption| adoption.clean.contains(&node))
+        })
     }
 
     fn set_rule(

@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::change::{self, Change, Plan, Rejection, Removal};
+use crate::ids::DirectoryId;
 use crate::keyspace::{Keyspace, KeyspaceMap};
 use crate::time::WallTime;
-use crate::topology::{Addresses, KeyspaceEdit, TopologyFile};
+use crate::topology::{Addresses, DirectoryVersion, KeyspaceEdit, TopologyFile};
+use crate::wire::methods::{ResidencyReport, ResidencyState};
 
 const PEOPLE: KeyspaceId = KeyspaceId(2);
 const OTHER: KeyspaceId = KeyspaceId(3);
@@ -151,6 +153,84 @@ fn a_rule_holds_once_every_node_abroad_has_reported_this_adoption() {
         0,
         "a wider rule holds too"
     );
+}
+
+fn finalized(topology: &Topology) -> Topology {
+    let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+    let known = Edit::Directories(topology.node_indices().map(|node| (node, directory)).collect());
+    let finalize = SectionEdit::Finalize { version: ClusterVersion::V8 };
+    topology.after(&[known, finalize.to_edit()]).unwrap()
+}
+
+fn edit_people(topology: &Topology, edits: &[KeyspaceEdit]) -> Topology {
+    let edits = edits.iter().map(|edit| Edit::Keyspace { keyspace: PEOPLE, edit: edit.clone() });
+    topology.after(&edits.collect::<Vec<_>>()).unwrap()
+}
+
+/// Another keyspace takes the name `called`, with the rule `dcs`.
+fn succeeded(topology: &Topology, called: &str, dcs: &[&str]) -> Topology {
+    let create = ResidencyEdit::Create(RuleChange::new(OTHER, name(called), rule(dcs)));
+    topology.after(&[create.into()]).unwrap()
+}
+
+const ERASURE: [KeyspaceEdit; 2] =
+    [KeyspaceEdit::Drop(WallTime::from_micros(0)), KeyspaceEdit::Erase];
+
+#[test]
+fn a_rule_holds_only_once_the_earlier_keyspaces_of_its_name_have_left_the_files() {
+    let (topology, keyspaces) = cluster(&["ap", "eu", "us"]);
+    let report = |topology: &Topology| ResidencyReport::all(topology, &keyspaces).remove(0);
+    let renamed = edit_people(&finalized(&topology), &[KeyspaceEdit::Name(name("users"))]);
+    let dropped = succeeded(&edit_people(&renamed, &ERASURE[..1]), "users", &["eu"]);
+    assert_eq!(report(&dropped).unclean_nodes, [name("ap-1"), name("us-1")]);
+    assert!(report(&dropped).remedy.unwrap().contains("atoll keyspace erase users"));
+    assert!(keyspaces.due_expunges(&dropped).is_empty(), "it can still be restored");
+
+    let erased = edit_people(&dropped, &ERASURE);
+    assert_eq!((report(&erased).state, report(&erased).remedy), (ResidencyState::Adopting, None));
+    let mut cleaning = erased.after(&keyspaces.due_expunges(&erased)).unwrap();
+    assert!(keyspaces.due_expunges(&cleaning).is_empty());
+    assert_eq!(Topology::from_document(&cleaning.to_document().unwrap()).unwrap(), cleaning);
+    for node in [NodeIndex(0), NodeIndex(2)] {
+        assert_eq!(report(&cleaning).state, ResidencyState::Adopting);
+        let adoptions = cleaning.adoptions().collect();
+        cleaning = cleaning.after(&[ResidencyEdit::Cleaned { node, adoptions }.into()]).unwrap();
+    }
+    assert_eq!((report(&cleaning).state, report(&cleaning).id), (ResidencyState::Holds, OTHER));
+}
+
+#[test]
+fn an_erasure_before_finalization_is_found_by_its_definition() {
+    let (topology, _) = cluster(&["eu"]);
+    let erased = edit_people(&topology, &ERASURE);
+    let long = "u".repeat(crate::limits::NAME_BYTES_MAX);
+    for (defined, called, is_predecessor) in [
+        ("users", "users", true),
+        ("users.2", "users", true),
+        ("users.restoring-0000000a.2", "users", true),
+        (&format!("{}.2", &long[2..]), &long, true),
+        ("users.old", "users", false),
+        ("user.2", "users", false),
+    ] {
+        let earlier =
+            Keyspace { id: PEOPLE, name: name(defined), ..Keyspace::default_for(&erased) };
+        let (keyspaces, ruled) =
+            (KeyspaceMap::from(vec![Arc::new(earlier)]), succeeded(&erased, called, &["eu"]));
+        let remedy = ResidencyReport::all(&ruled, &keyspaces).remove(0).remedy;
+        assert_eq!(remedy.is_some_and(|remedy| remedy.contains("finalize")), is_predecessor);
+        assert!(keyspaces.due_expunges(&ruled).is_empty());
+        assert_eq!(keyspaces.due_expunges(&finalized(&ruled)).len(), usize::from(is_predecessor));
+    }
+}
+
+#[test]
+fn only_nodes_that_an_earlier_rule_permitted_rewrite_their_files() {
+    let (topology, keyspaces) = cluster(&["eu"]);
+    let erased = edit_people(&created(&finalized(&topology), &["eu"]), &ERASURE);
+    assert!(keyspaces.due_expunges(&succeeded(&erased, "people", &["eu", "us"])).is_empty());
+    let moved = succeeded(&erased, "people", &["us"]);
+    let cleaning = moved.after(&keyspaces.due_expunges(&moved)).unwrap();
+    assert_eq!(cleaning.unclean_nodes(PEOPLE).collect::<Vec<_>>(), [NodeIndex(1)]);
 }
 
 #[test]

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{KeyspaceId, Name};
-use crate::topology::{Datacenters, Topology, describe_datacenters};
+use crate::keyspace::KeyspaceMap;
+use crate::topology::{ClusterVersion, Datacenters, Topology, describe_datacenters};
 use crate::wire::{Effect, Failure, Invalid, Method, Rule};
 
 /// The payload of [`RecordsUse::Comparison`]. It is not a valid name.
@@ -27,8 +28,11 @@ pub struct ResidencyReport {
     pub datacenters: Datacenters,
     /// Whether the rule holds.
     pub state: ResidencyState,
-    /// The nodes outside those datacenters whose files may still contain it.
+    /// The nodes outside those datacenters whose files may still contain it, or an earlier keyspace of its name.
     pub unclean_nodes: Vec<Name>,
+    /// What an operator must do before the rule can hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
     /// Whether no keyspace has the name now.
     pub is_dropped: bool,
 }
@@ -63,10 +67,24 @@ impl ResidencyReport {
 
     /// The rules in a node's topology.
     #[doc(hidden)]
-    pub fn all(topology: &Topology) -> Vec<Self> {
+    pub fn all(topology: &Topology, keyspaces: &KeyspaceMap) -> Vec<Self> {
         let report = |(name, id, datacenters): (&Name, KeyspaceId, &Datacenters)| {
-            let unclean_nodes: Vec<Name> = topology
-                .unclean_nodes_of_name(name, id)
+            let (mut unclean, mut remedy) = (topology.unclean_nodes_of_name(name, id), None);
+            let abroad = topology
+                .node_indices()
+                .filter_map(|index| Some((index, topology.node(index)?)))
+                .filter(|(_, node)| {
+                    topology.dc(node.dc).is_some_and(|dc| !datacenters.contains(&dc.name))
+                });
+            let abroad: Vec<_> = abroad.map(|(index, node)| (index, node.dc)).collect();
+            for earlier in keyspaces.predecessors(name, topology) {
+                let nodes = abroad.iter().map(|(node, _)| *node);
+                unclean.extend(nodes.filter(|node| !topology.is_clean(earlier, *node)));
+                if abroad.iter().any(|(_, dc)| !topology.excludes(earlier, *dc)) {
+                    remedy = remedy.or_else(|| remedy_for(name, earlier, topology));
+                }
+            }
+            let unclean_nodes: Vec<Name> = unclean
                 .into_iter()
                 .filter_map(|node| Some(topology.node(node)?.name.clone()))
                 .collect();
@@ -80,12 +98,26 @@ impl ResidencyReport {
                     ResidencyState::Adopting
                 },
                 unclean_nodes,
+                remedy,
                 is_dropped: !topology.is_in_use(id)
                     || topology.name_of(id).is_some_and(|now| now != name),
             }
         };
         topology.ruled_names().map(report).collect()
     }
+}
+
+/// What the operator must do about an `earlier` keyspace called `name` that does not obey that name's rule.
+fn remedy_for(name: &Name, earlier: KeyspaceId, topology: &Topology) -> Option<String> {
+    if !topology.is_erased(earlier) {
+        return Some(format!(
+            "a dropped keyspace of this name may be stored there; delete it permanently: atoll keyspace erase {name} --confirm {name}"
+        ));
+    }
+    (topology.cluster_version() < ClusterVersion::V8).then(|| {
+        "an erased keyspace of this name is removed from their files after `atoll upgrade finalize`"
+            .to_owned()
+    })
 }
 
 impl Method for GetResidency {

@@ -124,10 +124,11 @@ impl Handler for GetResidency {
         &self,
         Context { admin, caller, .. }: &Context,
     ) -> Result<Self::Reply, ChangeError> {
-        let topology = admin.parts.deps.cluster.view().topology.clone();
-        let mut rules = ResidencyReport::all(&topology);
+        let view = admin.parts.deps.cluster.view();
+        let topology = &view.topology;
+        let mut rules = ResidencyReport::all(topology, &view.keyspaces);
         rules.retain(|rule| {
-            caller.is_admin() || !rule.is_dropped && right_to(&topology, rule.id, caller).is_some()
+            caller.is_admin() || !rule.is_dropped && right_to(topology, rule.id, caller).is_some()
         });
         Ok(rules)
     }
