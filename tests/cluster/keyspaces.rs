@@ -1,6 +1,7 @@
 //! Keyspaces: created at any node, known at all of them, and never twice.
 
 use crate::harness::{Cluster, Seats, until};
+use crate::topology::decided;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyspace_is_created_once_and_known_everywhere() {
@@ -45,6 +46,7 @@ async fn a_keyspace_is_created_once_and_known_everywhere() {
 #[ignore = "slow"]
 async fn a_keyspace_survives_and_reaches_a_node_that_was_away() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    decided(&cluster.cli()).await;
     cluster.kill(2);
     cluster.connected().await;
     cluster.cli().ok(&["keyspace", "create", "orders"]).await;

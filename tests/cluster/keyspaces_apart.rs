@@ -1,6 +1,10 @@
 //! Keyspaces that are created while nodes cannot reach each other, or while the disk refuses them.
 
-use crate::harness::{Cli, Cluster, Seats, Strace, until};
+use atoll_client::Role;
+use atoll_client::admin::CreateKeyspace;
+use atoll_protocol::keyspace::Conflict;
+
+use crate::harness::{Cli, Cluster, Seats, Strace, connect, name, until};
 
 /// A command line that asks one node only.
 fn at(cluster: &Cluster, index: usize) -> Cli {
@@ -14,58 +18,45 @@ async fn names(cli: &Cli) -> Vec<String> {
     listed.as_array().unwrap().iter().map(name).collect()
 }
 
-/// Creates keyspaces on both sides of a cut and puts a value into each: `orders` is defined alike, `carts` is not.
-async fn defined_apart() -> Cluster {
-    let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &["--allow-faults"]).await;
-    cluster.cli().ok(&["fault", "partition", "eu-0", "eu-1"]).await;
-    for (index, conflict) in [(0, "siblings"), (1, "lww")] {
-        let cli = at(&cluster, index);
-        cli.ok(&["keyspace", "create", "orders"]).await;
-        cli.ok(&["keyspace", "create", "carts", "--conflict", conflict]).await;
-        for keyspace in ["orders", "carts"] {
-            let put = ["put", conflict, "milk", "--keyspace", keyspace, "--level", "ONE"];
-            cli.ok(&put).await;
-        }
-    }
-    cluster.cli().ok(&["fault", "heal"]).await;
-    cluster.connected().await;
-    cluster
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn what_was_written_to_keyspaces_that_were_created_apart_is_there() {
-    let mut cluster = defined_apart().await;
-    let own = until("both nodes know every definition", async || {
-        let (here, there) = (names(&at(&cluster, 0)).await, names(&at(&cluster, 1)).await);
-        match here.as_slice() {
-            [_, own, _, _] if here == there => Ok(own.clone()),
-            _ => Err(format!("{here:?} and {there:?}")),
-        }
+async fn only_the_side_with_the_voters_creates_a_keyspace() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &["--allow-faults"]).await;
+    cluster.cli().ok(&["keyspace", "create", "orders"]).await;
+    for other in ["eu-1", "eu-2"] {
+        cluster.cli().ok(&["fault", "partition", "eu-0", other]).await;
+    }
+    let (minority, majority) = (at(&cluster, 0), at(&cluster, 1));
+    // The SDK would otherwise ask another node.
+    let mut create = CreateKeyspace::new(name("carts"));
+    let admin = connect(&cluster.profile(), Role::Admin).await;
+    let refused = admin.call_node(&name("eu-0"), &create).await.unwrap_err();
+    assert!(refused.to_string().contains("majority of the voters"), "{refused}");
+    create.conflict = Conflict::Lww;
+    admin.call_node(&name("eu-1"), &create).await.unwrap();
+    cluster.cli().ok(&["fault", "heal"]).await;
+    cluster.connected().await;
+    until("the write reaches all nodes", async || {
+        let put = majority.run(&["put", "ada", "milk", "-k", "carts", "--level", "ALL"]).await;
+        (put.code == Some(0)).then_some(()).ok_or(put.to_string())
     })
     .await;
-    assert!(own.starts_with("carts."), "{own}");
-    // The client that created the later definition is told where it is.
-    let status = cluster.cli().ok(&["status", "-o", "json"]).await;
-    let told = ["keyspace-defined-twice", &own].iter().all(|word| status.text().contains(word));
-    assert!(told, "{status}");
-    for index in [0, 1] {
+    for index in 0..3 {
         cluster.kill(index);
         cluster.restart(index).await;
     }
     cluster.connected().await;
-    let cli = cluster.cli();
-    for (keyspace, key) in
-        [("orders", "siblings"), ("orders", "lww"), ("carts", "siblings"), (&own, "lww")]
-    {
-        let get = ["get", key, "--keyspace", keyspace, "--level", "ALL", "-o", "raw"];
-        assert_eq!(cli.ok(&get).await.stdout, b"milk", "{key} in {keyspace}");
-    }
+    assert_eq!(names(&minority).await, ["carts", "default", "orders"]);
+    assert_eq!(
+        minority.ok(&["keyspace", "show", "carts", "-o", "json"]).await.json()["conflict"],
+        "lww"
+    );
+    assert_eq!(minority.ok(&["get", "ada", "-k", "carts", "-o", "raw"]).await.stdout, b"milk");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn nothing_was_written_is_true_after_a_restart() {
+async fn a_keyspace_whose_vote_was_not_stored_is_absent_after_a_restart() {
     let Some(strace) = Strace::find() else {
         return;
     };
@@ -74,7 +65,7 @@ async fn nothing_was_written_is_true_after_a_restart() {
         let name = format!("orders-{number}");
         let failing = strace.fail(cluster.node(0), &[call], "EDQUOT", &cluster.path("")).await;
         let refused = cluster.cli().run(&["keyspace", "create", &name]).await;
-        refused.expect_code(1).expect_words(&["nothing was written"]);
+        refused.expect_code(5).expect_words(&["majority of the voters", "safe to repeat"]);
         failing.lift().await;
         cluster.kill(0);
         cluster.restart(0).await;

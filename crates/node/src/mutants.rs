@@ -1012,6 +1012,11 @@ atoll_seeded_bug::mutants! {
     RevertedChangeRepeated = "reverted-change-repeated", "Atoll 2026-12", "P11", Tests("scenarios", "regressions::an_interrupted_change_is_not"),
         "a removed node is added again";
 
+    /// A node creates a keyspace without the voters, although the cluster has version 8 (`request/service/admin/create`).
+    /// Circumstance: both sides of a partition create one name, with different settings.
+    CreatedWithoutVoters = "created-without-voters", "Atoll 2027-01", "P1", Tests("scenarios", "keyspaces::"),
+        "acknowledged writes move to another name";
+
     /// A peer link is numbered after its handshake (`cluster/net/links`).
     /// Circumstance: a paused node accepts the links of a dead process and of its successor at once.
     LinkNumberedLate = "link-numbered-late", "Atoll 2026-12", "P11", Tests("scenarios", "regressions::the_link_of_a_dead_process"),

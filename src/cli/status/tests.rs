@@ -201,7 +201,7 @@ fn the_table_is_grouped_by_datacenter() {
         ["", "DC us   2/3 up   rf 3   LOCAL_QUORUM ok   ALL 0/256 partitions"]
     );
     assert_eq!(texts[12], "  DN  us-2  b     127.0.0.1:1  -             -  100.0%        -      -");
-    let advice = "The first change of a cluster needs all voters, so nodes, grants and passwords cannot be changed yet. \
+    let advice = "The first change of a cluster needs all voters, so nodes, keyspaces, grants and passwords cannot be changed yet. \
                   Restore us-2. Use `atoll topology force` only for voters that are permanently gone.";
     assert_eq!(texts[14..], ["", "node us-2 of us is down, silent for 4m12s: timed out", advice]);
     let bad: Vec<usize> = (0..lines.len()).filter(|line| lines[*line].0 == Mark::Bad).collect();

@@ -26,7 +26,7 @@ use crate::error::{Error, Operation};
 
 impl Client {
     /// Creates a keyspace of any kind, and returns the number of nodes that already have its
-    /// definition. Requires an admin certificate.
+    /// definition. Requires an admin certificate, and a majority of the voters.
     ///
     /// # Errors
     /// - [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.

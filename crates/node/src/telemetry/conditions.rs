@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::collections::{VecMap, sort};
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{CONDITIONS_MAX, Condition, cut_reason};
@@ -82,6 +83,16 @@ impl Conditions {
         sort::by_key(&mut all, |condition| std::cmp::Reverse(condition.severity));
         all.truncate(CONDITIONS_MAX);
         all
+    }
+
+    /// Reports that another definition has taken the name of `lost`.
+    pub(crate) fn raise_defined_twice(&self, lost: &Keyspace) {
+        let (name, own) = (&lost.name, lost.own_name());
+        let detail = format!(
+            "keyspace `{name}` was defined twice, and only one definition has the name. What was written under \
+             the other one is in keyspace `{own}`: read it with `atoll get KEY --keyspace {own}`"
+        );
+        self.raise(ConditionKind::KeyspaceDefinedTwice, own.as_str(), detail);
     }
 }
 

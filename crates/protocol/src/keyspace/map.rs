@@ -110,6 +110,22 @@ impl KeyspaceMap {
         self.iter().filter(is_new).map(change).collect()
     }
 
+    /// These definitions, and those that the voters have decided in `topology`. If a node has created a name before it learned of
+    /// cluster version 8, and the voters have decided the same name, its definition is left with its alias.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_decided(&self, topology: &Topology) -> Self {
+        let mut all = self.clone();
+        for decided in topology.definitions() {
+            if let Some(rival) = self.by_name(&decided.name).filter(|rival| rival.id != decided.id)
+            {
+                all.join(&Arc::new(rival.under_own_name()));
+            }
+            all.put(Arc::clone(decided));
+        }
+        all
+    }
+
     /// The keyspace called `name`.
     pub fn by_name(&self, name: &Name) -> Option<&Arc<Keyspace>> {
         self.by_name.get(name)

@@ -1,16 +1,16 @@
 //! Keyspaces: named sets of keys with replication factors, conflict mode, default TTL and size limit.
 //!
-//! A merged map beside the topology (`map.rs`): any node may define a keyspace, definitions spread by digest exchange,
-//! and no majority is needed.
+//! A client asks for a definition; the node derives its id (`identity.rs`), adds a timestamp and checks it ([`KeyspaceMap::check`]).
 //!
-//! 1. A client asks for a definition; the node derives its id (`identity.rs`), adds a timestamp and checks it
-//!    ([`KeyspaceMap::check`]).
-//! 2. [`KeyspaceMap::insert_new`] adds it, or returns the existing keyspace of that name.
-//! 3. Nodes exchange maps when their digests differ and [`KeyspaceMap::merge`] them.
+//! - From cluster version 8 the voters decide it, and it is part of the topology (`topology/definitions`).
+//! - Before that, [`KeyspaceMap::insert_new`] adds it to a map beside the topology (`map.rs`), without a majority. Nodes exchange
+//!   these maps when their digests differ, and [`KeyspaceMap::merge`] them.
+//!
+//! [`KeyspaceMap::with_decided`] combines both.
 //!
 //! Invariants
-//! - A definition is never changed or removed. Equal definitions are the same keyspace. If definitions of one name conflict, the
-//!   lowest (created, id) wins the name on every node, and each also gets a unique alias.
+//! - A definition is never changed or removed. Equal definitions are the same keyspace. If merged definitions of one name conflict,
+//!   the lowest (created, id) wins the name on every node, and each also gets a unique alias. A decided one always keeps its name.
 //! - The `default` keyspace has id 1 and time 0, so no other definition of that name can displace it.
 //!
 //! Mutable state is part of the topology (`topology/keyspaces`, `topology/factors`). Clients and requests see [definitions with
@@ -18,15 +18,11 @@
 //!
 //! Units: `created` is a hybrid timestamp in microseconds; sizes are bytes.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 
 use crate::collections::tree_of;
-use crate::ids::{DcIndex, KeyspaceId, Name};
+use crate::ids::{DcIndex, Name};
 use crate::limits::RECORD_BYTES_MAX_DEFAULT;
 use crate::topology::digest::Canonical;
 use crate::topology::{KeyspaceSettings, Topology};
@@ -41,6 +37,7 @@ mod identity;
 mod tests;
 
 pub use crate::ids::DEFAULT_KEYSPACE_ID;
+pub use crate::topology::definitions::{Conflict, Keyspace};
 pub use expected::ExpectedKeyspace;
 pub use map::{KeyspaceChange, KeyspaceExists, KeyspaceMap};
 
@@ -53,46 +50,12 @@ pub const DEFAULT_RECORD_BYTES_MAX: u32 = RECORD_BYTES_MAX_DEFAULT as u32;
 
 const _: () = assert!(DEFAULT_RECORD_BYTES_MAX as usize == RECORD_BYTES_MAX_DEFAULT);
 
-/// How concurrent writes to one key are resolved.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum Conflict {
-    /// All are kept until a later write has seen them.
-    #[default]
-    Siblings,
-    /// The greatest (timestamp, dot) is kept, the others are dropped and counted.
-    #[doc(alias = "last writer wins")]
-    Lww,
-}
-
 /// An error in parsing a [`Conflict`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a conflict mode: write `siblings` or `lww`")]
 pub struct ConflictError {
     /// The text as it was given.
     pub text: String,
-}
-
-/// The definition of one keyspace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keyspace {
-    /// Part of every token. It follows from the definition ([`Self::derive_id`]); nodes of commit `3dc9da8` chose it
-    /// randomly.
-    pub id: KeyspaceId,
-    /// Its name.
-    pub name: Name,
-    /// The creation time, as a hybrid timestamp in microseconds. It orders conflicting definitions; equal ones keep the earliest.
-    pub created: u64,
-    /// Replicas by datacenter; a datacenter that is missing has none.
-    pub replication_factor: BTreeMap<Name, u8>,
-    /// How concurrent writes are resolved.
-    pub conflict: Conflict,
-    /// The default TTL; `None` for no expiry.
-    pub ttl: Option<Duration>,
-    /// The maximum size of key plus value in bytes.
-    pub record_bytes_max: u32,
 }
 
 impl Keyspace {

@@ -1,9 +1,12 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::collections::VecMap;
+use crate::ids::KeyspaceId;
 use crate::limits::KEYSPACES_MAX;
 use crate::topology::{Addresses, TopologyFile};
 

@@ -89,6 +89,7 @@ impl TopologyFile {
                 lost_majorities: Arc::default(),
                 doubts: Arc::default(),
                 residency: Arc::default(),
+                definitions: Arc::default(),
                 passwords: Arc::default(),
                 databases: Arc::default(),
                 settings: Arc::default(),

@@ -56,6 +56,7 @@ mod owners;
 mod passwords;
 mod policy;
 mod databases;
+pub(crate) mod definitions;
 pub(crate) mod problem;
 mod raw;
 mod residency;
@@ -74,6 +75,7 @@ mod voters;
 use agreed::AgreedTables;
 use databases::Databases;
 use doubts::RecordedDoubts;
+use definitions::Definitions;
 use factors::FactorChanges;
 use finalization::Finalization;
 use intents::Intents;
@@ -136,6 +138,7 @@ pub struct Topology {
     factors: Arc<FactorChanges>,
     aims: Arc<Aims>,
     scaling: Arc<Scaling>,
+    definitions: Arc<Definitions>,
     keyspaces: Arc<KeyspaceChanges>,
     intents: Arc<Intents>,
     lost_majorities: Arc<Vec<Loss>>,
@@ -355,6 +358,7 @@ impl Topology {
         self.describe_lost_majorities(&mut canonical);
         self.describe_doubts(&mut canonical);
         self.residency.describe(&mut canonical);
+        self.definitions.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters, .. } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

@@ -145,6 +145,7 @@ impl RawTopology {
             lost_majorities: Arc::default(),
             doubts: Arc::default(),
             residency: Arc::default(),
+            definitions: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),

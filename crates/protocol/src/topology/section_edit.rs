@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
+use super::definitions::Keyspace;
 use super::{
     ClusterVersion, DefaultAccess, Doubts, Edit, InternalEdit, LinkChange, Loss, Refusal,
     ResidencyEdit, TableEdit, Topology,
@@ -47,6 +48,8 @@ pub enum SectionEdit {
         /// The new version.
         version: ClusterVersion,
     },
+    /// Creates a keyspace, and opens its placement tables.
+    Define(Keyspace),
     /// Changes the placement tables that the topology maintains.
     Tables(TableEdit),
     /// Records that a majority of the replicas of some keys was declared lost.
@@ -60,7 +63,7 @@ pub enum SectionEdit {
 impl SectionEdit {
     /// The topology edit that carries it.
     pub fn to_edit(&self) -> Edit {
-        let json = serde_json::to_string(self).expect("it contains no map");
+        let json = serde_json::to_string(self).expect("the keys of its maps are strings");
         debug_assert_eq!(Self::parse(&json).as_ref(), Ok(self), "voters read what was proposed");
         Edit::Internal(InternalEdit::Section { json })
     }
@@ -76,6 +79,7 @@ impl Topology {
     pub(super) fn change_section(&mut self, json: &str) -> Result<(), Refusal> {
         match SectionEdit::parse(json)? {
             SectionEdit::Finalize { version } => self.finalize(version),
+            SectionEdit::Define(keyspace) => self.define(keyspace),
             SectionEdit::Tables(edit) => self.change_tables(edit),
             SectionEdit::LostMajority(loss) => self.record_lost_majority(loss),
             SectionEdit::Doubts(doubts) => self.record_doubts(doubts),

@@ -16,6 +16,8 @@ use bytes::Bytes;
 /// A log of the administrators' operations.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
+    /// Whether the voters decide every creation, because the cluster starts at version 8.
+    pub is_decided: bool,
     /// Every attempt to create a keyspace.
     pub creations: Vec<Creation>,
     /// Every value that was acknowledged.

@@ -352,10 +352,8 @@ impl Client {
             Grouping::WholeKey => Request::CreateKeyspace(request),
             grouping => Request::CreateGroupedKeyspace(request, grouping),
         };
-        match self.ask(node, &request, Bytes::new()).await {
-            Some((Reply::KeyspaceCreated { .. }, _)) => Some(node),
-            _ => None,
-        }
+        let (reply, _) = self.ask(node, &request, Bytes::new()).await?;
+        is_created(&reply).then_some(node)
     }
 
     /// Fetches a node's view of the cluster.
@@ -396,4 +394,15 @@ impl Client {
 fn earliest(before: WallTime, after: WallTime, took: Duration) -> WallTime {
     let with_drift = u64::try_from((took + took / 100).as_micros()).unwrap_or(u64::MAX);
     before.min(WallTime::from_micros(after.as_micros().saturating_sub(with_drift)))
+}
+
+/// Whether `reply` says that the keyspace exists: this request has created it, or an earlier one with an unknown outcome.
+pub(crate) fn is_created(reply: &Reply) -> bool {
+    match reply {
+        Reply::KeyspaceCreated { .. } | Reply::Call(_) => true,
+        Reply::Failed(Failure::Invalid(Invalid::Keyspace { detail })) => {
+            detail.contains("exists already")
+        }
+        _ => false,
+    }
 }

@@ -3,7 +3,7 @@
 //! Each administrator uses one node, so that a network partition separates them. Plans often start with such a partition.
 //!
 //! 1. [`create_keyspaces`] starts them. Under faults, they create `extra-0` with different definitions, `extra-1` with equal
-//!    ones, and so on, and put a value into each.
+//!    ones, and so on, and put a value into each. From cluster version 8, only one definition of each name may result.
 //! 2. [`check_keyspaces`] queries all nodes at the end and passes the results to `check/keyspaces.rs`.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace, KeyspaceMap};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::{
     Failure, GetRequest, Invalid, KeyspaceRequest, PutBody, PutRequest, QuorumKind, Reply, Request,
 };
@@ -46,7 +46,8 @@ pub(super) type SharedLedger = Arc<Mutex<Ledger>>;
 
 /// Starts administrators that create `count` keyspaces each.
 pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> SharedLedger {
-    let ledger = SharedLedger::default();
+    let is_decided = world.plan().knobs.founding_version() >= ClusterVersion::V8;
+    let ledger = Arc::new(Mutex::new(Ledger { is_decided, ..Ledger::default() }));
     let nodes = world.members().len();
     let seats = [0, nodes - 1, nodes / 2];
     for (seat, definition) in seats.into_iter().zip(DEFINITIONS) {
@@ -108,9 +109,12 @@ impl Admin {
         let (ledger, recorder) = shared;
         let request = creation(keyspace);
         let reply = self.ask(node, &request, Bytes::new()).await;
+        let is_decided = ledger.lock().is_decided;
         let outcome = match &reply {
             // Either the name was taken, or the definition was stored and then lost the name to another.
-            Some((Reply::Failed(Failure::Invalid(Invalid::Keyspace { .. })), _)) => Created::Maybe,
+            Some((Reply::Failed(Failure::Invalid(Invalid::Keyspace { .. })), _)) if !is_decided => {
+                Created::Maybe
+            }
             Some((Reply::Failed(failure), _)) if !failure.may_have_applied() => {
                 recorder.reach("keyspace refused");
                 Created::Refused
@@ -224,6 +228,13 @@ fn judge(world: &World, reports: &FinalReports, ledger: &Ledger) {
         }
         if map.iter().any(|keyspace| keyspace.name.as_str().starts_with("extra-0.")) {
             recorder.reach("keyspace defined twice");
+            // A cluster whose nodes have all lost their metadata starts again at version 1.
+            if ledger.is_decided && !has_forgotten {
+                recorder.find(
+                    "I9/P1 keyspaces",
+                    "the voters have let a name be defined twice".to_owned(),
+                );
+            }
         }
     }
     if has_forgotten {

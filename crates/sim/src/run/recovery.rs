@@ -110,7 +110,8 @@ impl Operator {
     /// Retries a `keyspace.create` call until it succeeds.
     pub(super) async fn create_keyspace(&mut self, request: &Request) {
         self.admin.budget = CREATION_DEADLINE;
-        while !matches!(self.ask(request).await, Some((Reply::Call(_), _))) {
+        while !self.ask(request).await.is_some_and(|(reply, _)| crate::clients::is_created(&reply))
+        {
             self.admin.env.sleep(RETRY_DELAY).await;
         }
     }

@@ -262,10 +262,7 @@ fn create(world: &mut World, mut create: CreateKeyspace) -> Option<()> {
     perform(world, async move |mut client| {
         loop {
             match client.ask(&request).await.map(|(reply, _)| reply) {
-                Some(Reply::Call(_)) => return,
-                Some(Reply::Failed(failure)) if failure.to_string().contains("exists already") => {
-                    return;
-                }
+                Some(reply) if crate::clients::is_created(&reply) => return,
                 other => client.note(format!("{request:?}, answered with {other:?}")),
             }
             client.admin.env.sleep(RETRY_DELAY).await;

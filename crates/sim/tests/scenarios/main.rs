@@ -24,6 +24,7 @@ mod detection;
 mod doubts;
 mod feeds;
 mod incidents;
+mod keyspaces;
 mod large;
 mod lifecycle;
 mod network;

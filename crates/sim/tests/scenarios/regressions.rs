@@ -42,13 +42,15 @@ fn a_damaged_table_does_not_stop_its_node() {
 #[test]
 #[ignore = "slow"]
 fn keyspaces_that_met_a_full_disk_arrive_once_there_is_room() {
-    Scenario::nodes(3)
-        .reads_only()
-        .new_keyspaces(8)
-        .during(0..7_000, disk_full(2))
-        .run()
-        .all_had(&["disk full", "keyspace created under faults"])
-        .none_had("node stopped itself");
+    for cluster in [Scenario::nodes(3), Scenario::nodes(3).at_version(7)] {
+        cluster
+            .reads_only()
+            .new_keyspaces(8)
+            .during(0..7_000, disk_full(2))
+            .run()
+            .all_had(&["disk full", "keyspace created under faults"])
+            .none_had("node stopped itself");
+    }
 }
 
 /// A node with a full disk replicated a record that it could not store. Its next record of the key claimed to have seen that

@@ -11,7 +11,9 @@ fn cluster() -> Scenario {
 #[test]
 #[ignore = "slow"]
 fn a_new_factor_needs_the_voters() {
-    cluster().drill(Drill::KeyspaceWithoutVoters).none_had("keyspace created without the voters");
+    for cluster in [cluster(), cluster().at_version(7)] {
+        cluster.drill(Drill::KeyspaceWithoutVoters).none_had("keyspace created without the voters");
+    }
 }
 
 #[test]

@@ -82,7 +82,7 @@ impl ClusterReport {
 
     fn no_majority(&self, running: usize, total: usize, missing: &str) -> ClusterProblem {
         let detail = format!(
-            "No majority of the voters can vote ({running} of {total}), so nodes, grants and passwords cannot be changed."
+            "No majority of the voters can vote ({running} of {total}), so nodes, keyspaces, grants and passwords cannot be changed."
         );
         ClusterProblem::new(
             "no-voter-majority",
@@ -95,7 +95,7 @@ impl ClusterReport {
 
     /// A notice, because each missing voter is a problem of its own.
     fn first_change_blocked(&self, missing: &str) -> ClusterProblem {
-        let detail = "The first change of a cluster needs all voters, so nodes, grants and passwords cannot be changed yet.";
+        let detail = "The first change of a cluster needs all voters, so nodes, keyspaces, grants and passwords cannot be changed yet.";
         let (cluster, cause) = (self.topology.cluster(), Cause::FirstChangeBlocked);
         ClusterProblem::new("first-change-blocked", cluster, detail.to_owned(), cause)
             .remedy(&restore_voters(missing))

@@ -167,7 +167,7 @@ impl Cluster {
         let _alone = self.change.lock();
         let (stored, unstored) = (self.view.load_full(), self.unstored.load_full());
         if topology.epoch() > unstored.as_ref().unwrap_or(&stored).topology.epoch() {
-            let view = stored.followed_by(Arc::new(topology), stored.keyspaces.clone());
+            let view = stored.followed_by(Arc::new(topology), stored.gossiped.clone());
             self.unstored.store(Some(Arc::new(view)));
             self.epoch_changed.notify_waiters();
         }
@@ -200,7 +200,7 @@ impl Cluster {
         let stored: Result<(), MetaError> = self.meta.store_topology(&topology);
         self.has_failed_to_store.store(stored.is_err(), Ordering::Release);
         stored.inspect_err(|_| self.epoch_changed.notify_waiters())?;
-        let view = Arc::new(before.followed_by(Arc::new(topology), before.keyspaces.clone()));
+        let view = Arc::new(before.followed_by(Arc::new(topology), before.gossiped.clone()));
         self.documents.remember(&view);
         self.replace_view(&view);
         self.unstored.store(None);
@@ -321,7 +321,7 @@ impl Cluster {
         self.own_dc
     }
 
-    /// Applies `edit` to the keyspaces, then stores and publishes the result.
+    /// Applies `edit` to the definitions that nodes exchange, then stores and publishes the result.
     ///
     /// Blocks on disk if anything changed.
     ///
@@ -338,9 +338,9 @@ impl Cluster {
             self.read_again().map_err(|error| ChangeError::Meta(error.not_applied()))?;
         }
         let before = self.view.load_full();
-        let mut keyspaces = before.keyspaces.clone();
+        let mut keyspaces = before.gossiped.clone();
         edit(&mut keyspaces).map_err(ChangeError::Refused)?;
-        if keyspaces == before.keyspaces {
+        if keyspaces == before.gossiped {
             return Ok(before);
         }
         if !seeded_bug(Mutant::KeyspaceNotStored)
@@ -363,7 +363,7 @@ impl Cluster {
         }
         self.in_doubt.store(true, Ordering::Relaxed);
         match self.read_again() {
-            Ok(view) if view.keyspaces == *wanted => Ok(view),
+            Ok(view) if view.gossiped == *wanted => Ok(view),
             Ok(_) => Err(error.not_applied()),
             Err(_) => Err(error),
         }
@@ -374,7 +374,7 @@ impl Cluster {
         let stored = self.meta.keyspaces()?;
         self.in_doubt.store(false, Ordering::Relaxed);
         Ok(match stored {
-            Some(stored) if stored != self.view.load().keyspaces => self.publish(stored),
+            Some(stored) if stored != self.view.load().gossiped => self.publish(stored),
             _ => self.view.load_full(),
         })
     }

@@ -30,6 +30,9 @@ pub struct View {
     pub topology: Arc<Topology>,
     /// The original definitions of all keyspaces ever created. Stored keys refer to these.
     pub keyspaces: KeyspaceMap,
+    /// The definitions that no vote has decided: `default`, and those from before cluster version 8. Nodes store and exchange
+    /// only these beside the topology.
+    pub(crate) gossiped: KeyspaceMap,
     /// The keyspaces visible to clients, with their current settings.
     pub in_use: KeyspaceMap,
     pub(super) placement: Placement,
@@ -50,6 +53,7 @@ pub struct View {
     /// The number of partitions that each node replicates in the default keyspace, by node index.
     loads: Arc<[u32]>,
     keyspaces_digest: u64,
+    gossiped_digest: u64,
     encoded: EncodedTopology,
 }
 
@@ -60,18 +64,29 @@ struct EncodedTopology {
     founding_digest: u64,
 }
 
+impl EncodedTopology {
+    fn of(topology: &Topology) -> Self {
+        Self {
+            document: topology.to_document().expect("a topology is stored before it is used"),
+            digest: topology.digest(),
+            founding_digest: topology.founding_digest(),
+        }
+    }
+}
+
 impl View {
-    /// Builds the view of `keyspaces` on `topology`. Cost: computes every placement.
-    pub(crate) fn new(topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
-        Self::build(topology, keyspaces, None)
+    /// Builds the view of `topology` and the `gossiped` definitions. Cost: computes every placement.
+    pub(crate) fn new(topology: Arc<Topology>, gossiped: KeyspaceMap) -> Self {
+        Self::build(topology, gossiped, None)
     }
 
     /// Builds the next view, sharing the unchanged parts.
-    pub(super) fn followed_by(&self, topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
-        Self::build(topology, keyspaces, Some(self))
+    pub(super) fn followed_by(&self, topology: Arc<Topology>, gossiped: KeyspaceMap) -> Self {
+        Self::build(topology, gossiped, Some(self))
     }
 
-    fn build(topology: Arc<Topology>, keyspaces: KeyspaceMap, before: Option<&Self>) -> Self {
+    fn build(topology: Arc<Topology>, gossiped: KeyspaceMap, before: Option<&Self>) -> Self {
+        let keyspaces = gossiped.with_decided(&topology);
         let tables_in_use = keyspaces.pairs(&topology);
         let carried = before.map(|view| view.placement.carried_over(&view.topology, &topology));
         let mut placement = carried.unwrap_or_default();
@@ -86,11 +101,7 @@ impl View {
         let keyspaces_digest = keyspaces.digest();
         let encoded = match before.filter(|view| Arc::ptr_eq(&view.topology, &topology)) {
             Some(view) => view.encoded.clone(),
-            None => EncodedTopology {
-                document: topology.to_document().expect("a topology is stored before it is used"),
-                digest: topology.digest(),
-                founding_digest: topology.founding_digest(),
-            },
+            None => EncodedTopology::of(&topology),
         };
         let placed = before.filter(|view| view.topology.has_same_placement(&topology));
         // A placement table that is closed to new keyspaces is served only if the previous view served it. If it did not, this
@@ -122,6 +133,8 @@ impl View {
             tables_served: tables_in_use.iter().copied().filter(is_served).collect(),
             tables_in_use,
             keyspaces_digest,
+            gossiped_digest: gossiped.digest(),
+            gossiped,
             encoded,
             topology,
             keyspaces,
@@ -180,6 +193,11 @@ impl View {
     /// The digest of [`Self::keyspaces`].
     pub fn keyspaces_digest(&self) -> u64 {
         self.keyspaces_digest
+    }
+
+    /// The digest of the definitions that nodes exchange.
+    pub(crate) fn gossiped_digest(&self) -> u64 {
+        self.gossiped_digest
     }
 
     /// Looks up a client-visible keyspace by name.
@@ -278,7 +296,7 @@ impl View {
 
     /// Builds a gossip message: the topology and keyspace digests, the boot ID and the silence report.
     pub fn gossip(&self, boot: u64, silent: Vec<NodeIndex>) -> PeerNotice {
-        let (topology, keyspaces) = (self.founding_digest(), self.keyspaces_digest);
+        let (topology, keyspaces) = (self.founding_digest(), self.gossiped_digest);
         PeerNotice::Gossip(Gossip { boot, topology, keyspaces, silent })
     }
 

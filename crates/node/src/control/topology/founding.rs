@@ -2,15 +2,22 @@
 //!
 //! Invariant: a cluster in which an older release has run is finalized only by an operator, so that it can be rolled back.
 
+use std::time::Duration;
+
+use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{ClusterVersion, Edit, SectionEdit, Topology};
 use atoll_protocol::wire::Invalid;
 use atoll_protocol::wire::methods::UpgradeStatus;
 
 use super::tables::keep_only;
-use super::{Epochs, Inner};
+use super::{ChangeError, Epochs, Inner};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+
+/// How often a request to a new cluster checks whether all voters have connected.
+const VOTERS_POLL: Duration = Duration::from_millis(50);
 
 impl Epochs {
     /// Whether this node and all peers that it has heard of are founding the cluster.
@@ -54,6 +61,38 @@ impl Epochs {
                 Err(Invalid::Keyspace { detail: refusal.to_string() })
             }
             _ => Ok(()),
+        }
+    }
+
+    /// The cluster version. If a new cluster gets version 8 with its first decision, that is made first.
+    ///
+    /// # Errors
+    /// The first decision is not possible yet.
+    pub(crate) async fn settled_version(
+        &self,
+        deadline: MonoTime,
+    ) -> Result<ClusterVersion, ChangeError> {
+        let Deps { env, cluster, .. } = &self.inner.deps;
+        // Leave time to report the failure.
+        let until = env.mono().after(deadline.since(env.mono()) / 2);
+        loop {
+            let topology = cluster.view().topology.clone();
+            if topology.has_known_voters()
+                || !self.is_founding(&topology)
+                || self.founding_version() < ClusterVersion::V8
+            {
+                return Ok(topology.cluster_version());
+            }
+            // An empty change decides nothing until all voters are known.
+            let changed = self.change(Vec::new(), deadline).await?;
+            if changed.has_known_voters() {
+                return Ok(changed.cluster_version());
+            }
+            if env.mono() >= until {
+                let detail = "the first change of a cluster needs all voters, and some have never connected; start all nodes, then retry";
+                return Err(Rejection::new(Reason::Invalid, detail).into());
+            }
+            env.sleep(VOTERS_POLL).await;
         }
     }
 

@@ -148,7 +148,7 @@ impl Epochs {
             self.report_removal();
             return Ok(current);
         }
-        let epochs = self.clone();
+        let (epochs, before) = (self.clone(), current.clone());
         let store = move || {
             epochs.remember(&topology);
             (topology.changed_parts(&current.topology).join(", "), to.change_topology(topology))
@@ -156,6 +156,15 @@ impl Epochs {
         let (changed, stored) = env.blocking(store).await;
         let view = stored.inspect_err(|error| self.report_unapplied(epoch, error))?;
         self.clear_unapplied();
+        // The voters may have decided a name that this node created before it learned of cluster version 8.
+        for created in before.gossiped.iter() {
+            let has_name = |view: &View| {
+                view.keyspaces.by_name(&created.name).is_some_and(|known| known.id == created.id)
+            };
+            if has_name(&before) && !has_name(&view) {
+                self.inner.deps.conditions.raise_defined_twice(created);
+            }
+        }
         if view.topology.epoch() == epoch {
             tracing::info!(%epoch, changed, "cluster state updated");
         }

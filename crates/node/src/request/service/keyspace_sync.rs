@@ -1,4 +1,4 @@
-//! Keeps the keyspace definitions of all nodes equal.
+//! Spreads the keyspace definitions from before cluster version 8. Later ones are part of the topology.
 //!
 //! 1. The node that creates a keyspace sends its definition to all live peers.
 //! 2. Gossip carries a digest of the definitions. A node that sees a different digest starts an exchange with a few of the peers
@@ -75,8 +75,10 @@ impl KeyspaceSync {
     pub(super) fn mask_unknown_keyspace(&self, failure: &Failure) -> Option<Failure> {
         let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
         let may_lack = || {
+            let view = self.parts.deps.cluster.view();
             self.parts.deps.replica.standing() != ServingState::Serving
-                || self.parts.deps.cluster.view().awaits_tables()
+                || view.awaits_tables()
+                || self.parts.deps.peers.is_outdated(view.topology.epoch())
                 || self.exchanges.load(Ordering::Acquire) > 0
         };
         (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))
@@ -93,19 +95,19 @@ impl KeyspaceSync {
             match (self.merge_keyspaces(theirs).await, BucketDigests::decode(payload)) {
                 // The peer's definitions could not be stored, so send none back.
                 (None, _) => (KeyspaceMap::default(), Bytes::new()),
-                (Some(view), None) => (view.keyspaces.clone(), Bytes::new()),
+                (Some(view), None) => (view.gossiped.clone(), Bytes::new()),
                 (Some(view), Some(theirs)) => {
                     let digests = self.digests(&view);
-                    (digests.differing(&view.keyspaces, &theirs), digests.encode())
+                    (digests.differing(&view.gossiped, &theirs), digests.encode())
                 }
             };
         (PeerReply::Keyspaces(ours), payload)
     }
 
     fn digests(&self, view: &View) -> BucketDigests {
-        let (all, mut buckets) = (view.keyspaces_digest(), self.buckets.lock());
+        let (all, mut buckets) = (view.gossiped_digest(), self.buckets.lock());
         buckets.take_if(|(known, _)| *known != all);
-        buckets.get_or_insert_with(|| (all, BucketDigests::of(&view.keyspaces))).1.clone()
+        buckets.get_or_insert_with(|| (all, BucketDigests::of(&view.gossiped))).1.clone()
     }
 
     /// Merges a peer's keyspaces into ours. Returns the resulting view, or `None` if they cannot be stored.
@@ -113,9 +115,7 @@ impl KeyspaceSync {
         let cluster = self.parts.deps.cluster.clone();
         let view = cluster.view();
         if !cluster.in_doubt()
-            && theirs
-                .iter()
-                .all(|keyspace| view.keyspaces.by_name(&keyspace.name) == Some(keyspace))
+            && theirs.iter().all(|keyspace| view.gossiped.by_name(&keyspace.name) == Some(keyspace))
         {
             return Some(view);
         }
@@ -158,16 +158,7 @@ impl KeyspaceSync {
                 tracing::debug!(keyspace = %keyspace.name, "keyspace was created earlier elsewhere");
             }
             KeyspaceChange::Replaced { lost, .. } => {
-                let (name, own) = (&lost.name, lost.own_name());
-                let detail = format!(
-                    "keyspace `{name}` was defined twice, and the earlier definition has the name. What was written under \
-                     the other one is in keyspace `{own}`: read it with `atoll get KEY --keyspace {own}`"
-                );
-                self.parts.deps.conditions.raise(
-                    ConditionKind::KeyspaceDefinedTwice,
-                    own.as_str(),
-                    detail,
-                );
+                self.parts.deps.conditions.raise_defined_twice(&lost);
             }
         }
     }
@@ -219,7 +210,7 @@ impl KeyspaceSync {
         deadline: MonoTime,
     ) -> Vec<NodeIndex> {
         let new =
-            self.parts.deps.cluster.view().keyspaces.only(|definition| definition.id == keyspace);
+            self.parts.deps.cluster.view().gossiped.only(|definition| definition.id == keyspace);
         self.send_to_all(&new, deadline).await
     }
 
@@ -250,7 +241,7 @@ impl KeyspaceSync {
         let theirs = self.send_keyspaces(peer, new.clone(), ours, deadline).await?;
         let (theirs, view) = (BucketDigests::decode(&theirs)?, cluster.view());
         let ours = self.digests(&view);
-        let lacking = ours.differing(&view.keyspaces, &theirs);
+        let lacking = ours.differing(&view.gossiped, &theirs);
         if !lacking.is_empty() {
             self.send_keyspaces(peer, lacking, ours.encode(), deadline).await?;
         }

@@ -1,7 +1,8 @@
 //! The replication factors whose placement the topology maintains, from cluster version 3.
 //!
 //! A change of nodes plans moves only for *agreed* tables: factors 1 to 3, and those listed here. Any other table would be
-//! recomputed from the new nodes, which changes owners without moving data. Keyspaces are created without a vote, so:
+//! recomputed from the new nodes, which changes owners without moving data. Before cluster version 8, keyspaces are
+//! created without a vote, so:
 //!
 //! 1. A node creates a keyspace only while its tables are *open*. Otherwise it first has the voters open them.
 //! 2. An unused table is *closed*. It is still maintained, but no node that knows this creates a keyspace for it.

@@ -111,6 +111,7 @@ impl Topology {
             lost_majorities: Arc::default(),
             doubts: Arc::default(),
             residency: Arc::default(),
+            definitions: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),

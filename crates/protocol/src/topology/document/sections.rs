@@ -39,7 +39,8 @@ const PLACEHOLDERS: u16 = 15 | CRITICAL;
 const SPARSE_AIMS: u16 = 16 | CRITICAL;
 const LOST_MAJORITIES: u16 = 17 | CRITICAL;
 const RESIDENCY: u16 = 18 | CRITICAL;
-const DOUBTS: u16 = 19 | CRITICAL;
+const DEFINITIONS: u16 = 19 | CRITICAL;
+const DOUBTS: u16 = 20 | CRITICAL;
 
 /// Whether `topology` has state that no older version can hold.
 pub(super) fn is_needed(topology: &Topology) -> bool {
@@ -94,6 +95,7 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
     }
     put(&mut sections, LOST_MAJORITIES, &*topology.lost_majorities)?;
     put(&mut sections, RESIDENCY, &*topology.residency)?;
+    put(&mut sections, DEFINITIONS, &*topology.definitions)?;
     put(&mut sections, DOUBTS, &*topology.doubts)?;
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),
@@ -128,6 +130,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
             SPARSE_AIMS => topology.aims = Arc::new(Aims::decode_sparse(section)?),
             LOST_MAJORITIES => topology.lost_majorities = codec::decode_payload(section)?,
             RESIDENCY => topology.residency = codec::decode_payload(section)?,
+            DEFINITIONS => topology.definitions = codec::decode_payload(section)?,
             DOUBTS => topology.doubts = codec::decode_payload(section)?,
             unknown => tagged::skip(unknown)?,
         }

@@ -234,6 +234,7 @@ impl Topology {
             && self.factors == other.factors
             && self.is_paused() == other.is_paused()
             && self.scaling == other.scaling
+            && self.definitions == other.definitions
             && self.keyspaces == other.keyspaces
             && self.intents == other.intents
             && self.lost_majorities == other.lost_majorities

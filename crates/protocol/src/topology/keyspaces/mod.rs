@@ -1,6 +1,6 @@
 //! The mutable state of keyspaces: changed settings, grants and drops.
 //!
-//! Keyspace definitions are immutable and spread from node to node (`keyspace`). Mutable state is part of the topology, so a node
+//! Keyspace definitions are immutable (`definitions`, `keyspace`). Mutable state is part of the topology, so a node
 //! that was offline cannot reintroduce stale state: its epoch is older.
 //!
 //! 1. In use: clients reach a keyspace by its name.
@@ -139,9 +139,10 @@ impl Topology {
         !self.keyspaces.0.is_empty()
     }
 
-    /// Whether both topologies have the same keyspace changes, settings and residency rules.
+    /// Whether both topologies have the same decided keyspaces, keyspace changes, settings and residency rules.
     pub fn has_same_keyspaces(&self, other: &Self) -> bool {
         self.keyspaces == other.keyspaces
+            && self.definitions == other.definitions
             && self.settings == other.settings
             && self.residency == other.residency
     }

@@ -129,7 +129,7 @@ impl Method for GetClusterIdentity {
     }
 }
 
-/// The parameters for creating a keyspace of any kind.
+/// The parameters for creating a keyspace of any kind. From cluster version 8, that needs a majority of the voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

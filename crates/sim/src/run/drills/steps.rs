@@ -64,9 +64,11 @@ pub(super) fn newest(world: &World) -> Arc<Topology> {
 pub(super) fn accepts(world: &mut World, node: ProcessId, request: Request) -> bool {
     let client = ProcessId(world.exec.processes());
     let doing = Operator::start(world, 1, async move |Operator { mut admin, .. }| {
-        while let None | Some((Reply::Failed(_) | Reply::Changed(Err(_)), _)) =
-            admin.ask(node.0, &request, Bytes::new()).await
-        {
+        let is_accepted = |(reply, _)| {
+            crate::clients::is_created(&reply)
+                || !matches!(reply, Reply::Failed(_) | Reply::Changed(Err(_)))
+        };
+        while !admin.ask(node.0, &request, Bytes::new()).await.is_some_and(is_accepted) {
             admin.env.sleep(RETRY_DELAY).await;
         }
     });

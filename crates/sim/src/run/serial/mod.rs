@@ -24,7 +24,7 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{ClusterVersion, Edit};
-use atoll_protocol::wire::{ClusterView, KeyspaceRequest, Reply, Request};
+use atoll_protocol::wire::{ClusterView, KeyspaceRequest, Request};
 use bytes::Bytes;
 
 use super::epochs::RETRY_DELAY;
@@ -191,10 +191,8 @@ fn id_of(world: &World, name: Name, conflict: Conflict) -> KeyspaceId {
 fn create(world: &mut World, request: Request, id: KeyspaceId) {
     let is_database = world.plan().workload.data.redis_clients > 0;
     run_to_end(world, "a keyspace or database is not created", |mut client| async move {
-        while !matches!(
-            client.admin.ask(0, &request, Bytes::new()).await,
-            Some((Reply::KeyspaceCreated { .. }, _))
-        ) {
+        let is_created = |(reply, _)| crate::clients::is_created(&reply);
+        while !client.admin.ask(0, &request, Bytes::new()).await.is_some_and(is_created) {
             client.admin.env.sleep(RETRY_DELAY).await;
         }
         if is_database {

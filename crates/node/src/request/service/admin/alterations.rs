@@ -3,8 +3,6 @@
 //! 1. The voters decide on each change, as a part of the topology. If another change comes first, the name and the
 //!    client's grant are looked up again.
 //! 2. The answer waits a moment until all connected nodes have the new topology.
-//! 3. The name of a dropped keyspace can be reused. Definitions are never deleted, so the new keyspace is defined with a numeric
-//!    suffix and then renamed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +10,11 @@ use std::time::Duration;
 use atoll_protocol::change::{Plan, check_epoch, plan_keyspace, plan_residency};
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, KeyspaceId, Name};
-use atoll_protocol::keyspace::{Keyspace, KeyspaceExists};
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{
-    ClusterVersion, Datacenters, Edit, KeyspaceEdit, KeyspaceSettings, ResidencyEdit, Right,
-    RuleChange, Topology,
+    ClusterVersion, Edit, KeyspaceEdit, KeyspaceSettings, Right, Topology,
 };
 use atoll_protocol::wire::{ChangeReport, Failure, Invalid, KeyspaceReport, PeerRequest, Reply};
 use parking_lot::Mutex;
@@ -113,46 +109,16 @@ impl AdminService {
         Ok((ChangeReport { actions, departing: Vec::new(), keyspace }, topology))
     }
 
-    /// Gives a keyspace that was just defined the name that clients use. If a dropped keyspace of that name is closed, the new one gets
-    /// its grants in the same decision, and so it does its residency `rule`.
-    pub(super) async fn name_keyspace(
-        &self,
-        keyspace: KeyspaceId,
-        name: &Name,
-        rule: Option<&Datacenters>,
-        deadline: MonoTime,
-    ) -> Result<(), Failure> {
-        let plan = |view: &View| {
-            let mut edits = vec![KeyspaceEdit::Name(name.clone())];
-            match view.keyspace(name) {
-                Some(other) if other.id != keyspace => return Err(exists(other).into()),
-                Some(_) => {}
-                None if is_unnamed(&view.topology, keyspace) => {
-                    edits.extend(inherited_grants(view, name))
-                }
-                // An earlier keyspace has already used this definition. Fail, because naming it would bring back the old data.
-                None => return Err(ChangeError::Overtaken),
-            }
-            let rule = rule.map(|rule| {
-                ResidencyEdit::Create(RuleChange::new(keyspace, name.clone(), rule.clone())).into()
-            });
-            let edits = edits.into_iter().map(|edit| Edit::Keyspace { keyspace, edit });
-            Ok(Plan { edits: rule.into_iter().chain(edits).collect(), ..Plan::default() })
-        };
-        let (_, topology) = self.parts.changes.decide(plan, deadline).await?;
-        self.spread(&topology, deadline).await;
-        Ok(())
-    }
-
-    /// Asks the live nodes to fetch `topology`, so that the client's next request sees the change at any of them.
-    pub(super) async fn spread(&self, topology: &Topology, deadline: MonoTime) {
+    /// Asks the live nodes to fetch `topology`, so that the client's next request sees the change at any of them. Returns
+    /// how many have answered.
+    pub(super) async fn spread(&self, topology: &Topology, deadline: MonoTime) -> usize {
         let Deps { env, peers, .. } = &self.parts.deps;
         let until = deadline.min(env.mono().after(SPREAD_MAX));
         let alive = topology.node_indices().filter(|&node| peers.liveness(node) == Liveness::Alive);
         let request = PeerRequest::FetchTopology;
         let ask =
             |node| peers.invoke(node, &request, until).planned(topology.epoch()).into_future();
-        join_all(alive.map(ask)).await;
+        join_all(alive.map(ask)).await.into_iter().flatten().count()
     }
 
     /// The keyspaces visible to `identity`. Dropped ones are listed only if it may restore them.
@@ -182,52 +148,6 @@ impl AdminService {
         });
         Reply::Keyspaces(seen.collect())
     }
-
-    /// Returns `wanted`, with a numeric suffix on its name if a dropped or renamed keyspace was defined under that name. With a
-    /// residency `rule` it always gets one, so that one vote assigns both the name and the rule.
-    pub(super) fn definable(
-        &self,
-        wanted: Keyspace,
-        grouping: Grouping,
-        rule: Option<&Datacenters>,
-    ) -> Result<Keyspace, Failure> {
-        let view = self.parts.deps.cluster.view();
-        if let Some(existing) = view.keyspace(&wanted.name) {
-            return Err(exists(existing));
-        }
-        if rule.is_none()
-            && view.keyspaces.by_name(&wanted.name).is_none()
-            && view.dropped_keyspace(&wanted.name).is_none()
-            && view.keyspaces.by_id(wanted.id).is_none()
-        {
-            return Ok(wanted);
-        }
-        let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
-            None => view.keyspaces.by_id(definition.id).is_none(),
-            // Reuse a definition that an earlier attempt created but did not rename.
-            Some(known) => known.id == definition.id && is_unnamed(&view.topology, known.id),
-        };
-        let mut numbered = (2..u16::MAX).map(|number| wanted.numbered(number, grouping));
-        numbered.find(is_free).ok_or_else(|| {
-            let detail = format!("`{}` was dropped too often; use another name", wanted.name);
-            Invalid::Keyspace { detail }.into()
-        })
-    }
-}
-
-/// The edits that give a new keyspace `name` the grants of the dropped one.
-fn inherited_grants(view: &View, name: &Name) -> Vec<KeyspaceEdit> {
-    let Some(grants) = view.dropped_keyspace(name).and_then(|id| view.topology.grants_of(id))
-    else {
-        return Vec::new();
-    };
-    // Add a dummy grant and revoke it. That makes the keyspace closed even if there are no grants to inherit.
-    let close =
-        [KeyspaceEdit::Grant(name.clone(), Right::Read), KeyspaceEdit::Revoke(name.clone())];
-    close
-        .into_iter()
-        .chain(grants.iter().map(|(client, right)| KeyspaceEdit::Grant(client.clone(), *right)))
-        .collect()
 }
 
 /// Resolves `name` for `edit` (`None` for a change of replication factors only), and checks that `client` may change that
@@ -270,15 +190,6 @@ fn keyspace_to_change(
     let keyspace = keyspace.ok_or_else(|| Invalid::UnknownKeyspace { name: name.clone() })?;
     check_right(&view.topology, (keyspace, name), client, Right::Administer)?;
     Ok(keyspace)
-}
-
-/// Whether a definition is in use, and was never given another name.
-fn is_unnamed(topology: &Topology, keyspace: KeyspaceId) -> bool {
-    topology.is_in_use(keyspace) && topology.name_of(keyspace).is_none()
-}
-
-fn exists(existing: &Arc<Keyspace>) -> Failure {
-    Invalid::Keyspace { detail: KeyspaceExists { existing: existing.clone() }.to_string() }.into()
 }
 
 /// Builds the report of a keyspace. `definition` must already include the changes recorded in the topology.

@@ -1,26 +1,28 @@
-//! Creates a keyspace: checks the definition against the topology, stores it, and pushes it to every connected peer.
+//! Creates a keyspace.
 //!
-//! A replication factor above 3 first needs an open placement table. Settings other than the TTL and the size limit are stored
-//! afterwards, by a decision of the voters.
+//! From cluster version 8, the voters decide its definition, name, settings, grants and residency rule at once. If another change
+//! comes first, the request is checked again.
 //!
-//! If an earlier, different definition has the name, the client is told the name that its own keyspace got.
+//! Until an upgrade is finalized, the node stores the definition and pushes it to every connected peer:
+//! 1. A replication factor above 3 first needs an open placement table.
+//! 2. Settings other than the TTL and the size limit are stored afterwards, by a decision of the voters.
+//! 3. If an earlier, different definition has the name, the client is told the name that its own keyspace got.
 
-use atoll_protocol::change::Plan;
-use atoll_protocol::collections::VecSet;
-use atoll_protocol::ids::{KeyspaceId, Name};
-use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
+use atoll_protocol::change::{Plan, Reason, Rejection};
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::{Epoch, KeyspaceId};
+use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::GROUP_BYTES_MAX;
-use atoll_protocol::topology::{
-    Datacenters, Edit, Refusal, ResidencyEdit, RuleChange, Topology, check_residency,
-    describe_datacenters,
-};
+use atoll_protocol::topology::{ClusterVersion, Edit, SectionEdit};
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use super::AdminService;
-use crate::cluster::state::{ChangeError, View};
+use super::creation::Creation;
+use crate::cluster::state::{ChangeError as StoreError, View};
+use crate::control::topology::ChangeError;
+use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::keyspace_sync::METADATA;
 
@@ -30,15 +32,52 @@ impl AdminService {
         &self,
         request: CreateKeyspace,
         deadline: MonoTime,
-    ) -> Result<u16, Failure> {
-        let is_merged = request.settings.is_merged();
-        if is_merged && (request.serial || request.conflict != Conflict::Siblings) {
+    ) -> Result<u16, ChangeError> {
+        if request.settings.is_merged()
+            && (request.serial || request.conflict != Conflict::Siblings)
+        {
             let detail = "a merged keyspace needs the conflict mode siblings; use --kind merged or --kind serial instead: both \
                           have counters, maps and sets";
-            return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
+            return Err(Failure::from(Invalid::Keyspace { detail: detail.to_owned() }).into());
         }
         self.check_settings(&request.settings)?;
-        let (keyspace, known_by) = self.add_definition(&request, deadline).await?;
+        let env = &self.parts.deps.env;
+        // Give up on the voters shortly before the deadline, so that the client is told the cause.
+        let until = env.mono().after(deadline.since(env.mono()) * 9 / 10);
+        let version = env.until(until, self.parts.epochs.settled_version(until)).await;
+        let version = version.ok_or_else(undecided)??;
+        if version < ClusterVersion::V8 || seeded_bug(Mutant::CreatedWithoutVoters) {
+            return Ok(self.create_without_voters(&request, deadline).await?);
+        }
+        let plan = |view: &View| {
+            let creation = Creation::new(&request, view, env.wall())?;
+            let mut edits = vec![SectionEdit::Define(creation.definition.clone()).to_edit()];
+            if creation.is_numbered() {
+                edits.extend(creation.naming(view)?);
+            }
+            edits.extend(Edit::for_extended_settings(creation.definition.id, &request.settings));
+            Ok(Plan { edits, ..Plan::default() })
+        };
+        let decided = env.until(until, self.parts.changes.decide(plan, deadline)).await;
+        let (_, topology) = decided.ok_or_else(undecided)??;
+        tracing::info!(keyspace = %request.name, "keyspace created");
+        let informed = self.spread(&topology, until).await;
+        Ok(u16::try_from(1 + informed).unwrap_or(u16::MAX))
+    }
+
+    async fn create_without_voters(
+        &self,
+        request: &CreateKeyspace,
+        deadline: MonoTime,
+    ) -> Result<u16, Failure> {
+        let Deps { cluster, peers, replica, .. } = &self.parts.deps;
+        let epoch = cluster.view().topology.epoch();
+        // A node that has lost its metadata starts from the topology file.
+        let may_have_forgotten = epoch == Epoch(1) && replica.standing() != ServingState::Serving;
+        if may_have_forgotten || peers.is_outdated(epoch) {
+            return Err(self.parts.not_serving("it may not know the cluster version yet"));
+        }
+        let (keyspace, known_by) = self.add_definition(request, deadline).await?;
         let Some(edit) = Edit::for_extended_settings(keyspace, &request.settings) else {
             return Ok(known_by);
         };
@@ -46,7 +85,7 @@ impl AdminService {
         let (_, topology) = self.parts.changes.decide(plan, deadline).await.map_err(|error| {
             let name = &request.name;
             let settings = request.settings.extended().members().into_keys().collect::<Vec<_>>().join(", ");
-            let fix = if is_merged {
+            let fix = if request.settings.is_merged() {
                 format!("If `atoll keyspace show {name}` does not list them, drop the keyspace and create it again")
             } else {
                 format!("Set them with `atoll keyspace alter {name}`")
@@ -64,26 +103,23 @@ impl AdminService {
         request: &CreateKeyspace,
         deadline: MonoTime,
     ) -> Result<(KeyspaceId, u16), Failure> {
-        let grouping = request.grouping;
-        let name = request.name.clone();
-        let rule = self.rule_for(request)?;
-        let mut wanted = self.define(request.clone(), rule.as_ref())?;
-        if request.serial {
-            wanted.conflict = Conflict::Lww;
-            wanted.id = wanted.derive_grouped_id(grouping).to_serial();
-        }
-        let wanted = self.definable(wanted, grouping, rule.as_ref())?;
+        let Deps { env, cluster, .. } = &self.parts.deps;
+        let creation = Creation::new(request, &cluster.view(), env.wall())?;
+        let (name, wanted) = (request.name.clone(), creation.definition.clone());
         self.open_tables(&wanted, deadline).await?;
         let epochs = self.parts.epochs.clone();
-        let (id, defined_as, own_name) = (wanted.id, wanted.name.clone(), wanted.own_name());
-        let (cluster, called) = (self.parts.deps.cluster.clone(), name.clone());
-        let changed = self.parts.deps.env.blocking(move || {
+        let (id, own_name) = (wanted.id, wanted.own_name());
+        let (cluster, called) = (cluster.clone(), name.clone());
+        let changed = env.blocking(move || {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
                 // Check again that the keyspace's placement tables are open, that is, usable by new keyspaces. The lock keeps
                 // this node from reporting one as unused meanwhile.
-                if !epochs.tables_to_open(&wanted, &topology).is_empty() {
+                if !epochs.tables_to_open(&wanted, &topology).is_empty()
+                    || (topology.cluster_version() >= ClusterVersion::V8
+                        && !seeded_bug(Mutant::CreatedWithoutVoters))
+                {
                     return Err(
                         "the topology has changed, and nothing was created; repeat the command"
                             .to_owned(),
@@ -100,14 +136,16 @@ impl AdminService {
         });
         match changed.await {
             Ok(_) => self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA),
-            Err(ChangeError::Refused(detail)) => return Err(Invalid::Keyspace { detail }.into()),
-            Err(ChangeError::Meta(error)) => return Err(self.keyspaces.not_stored(&error)),
+            Err(StoreError::Refused(detail)) => return Err(Invalid::Keyspace { detail }.into()),
+            Err(StoreError::Meta(error)) => return Err(self.keyspaces.not_stored(&error)),
         }
         tracing::info!(keyspace = %name, "keyspace created");
         let informed = self.keyspaces.announce(id, deadline).await.len();
         let informed = u16::try_from(informed).unwrap_or(u16::MAX);
-        if defined_as != name {
-            self.name_keyspace(id, &name, rule.as_ref(), deadline).await?;
+        if creation.is_numbered() {
+            let plan = |view: &View| Ok(Plan { edits: creation.naming(view)?, ..Plan::default() });
+            let (_, topology) = self.parts.changes.decide(plan, deadline).await?;
+            self.spread(&topology, deadline).await;
             return Ok((id, 1 + informed));
         }
         // An earlier, different definition from another node may have won the name. If so, tell the caller the name of its own
@@ -123,11 +161,9 @@ impl AdminService {
         Ok((id, 1 + informed))
     }
 
-    /// Validates `wanted`, and asks the voters to open its placement tables (make them usable by new keyspaces) if necessary.
+    /// Asks the voters to open the placement tables of `wanted` (make them usable by new keyspaces) if necessary.
     async fn open_tables(&self, wanted: &Keyspace, deadline: MonoTime) -> Result<(), Failure> {
-        let (view, now) = (self.parts.deps.cluster.view(), self.parts.deps.env.mono());
-        let checked = view.keyspaces.check(wanted, &view.topology);
-        checked.map_err(|error| Invalid::Keyspace { detail: error.to_string() })?;
+        let now = self.parts.deps.env.mono();
         // Use only half of the remaining time. The rest is needed to create the keyspace, or to report the failure.
         let until = now.after(deadline.since(now) / 2);
         let opened = self.parts.epochs.open_tables(wanted, until).await.map_err(|error| {
@@ -140,90 +176,10 @@ impl AdminService {
         }
         Ok(())
     }
-
-    /// The residency rule of a new keyspace: the requested one, or else that of its name. An empty one lifts the latter.
-    fn rule_for(&self, request: &CreateKeyspace) -> Result<Option<Datacenters>, Failure> {
-        let topology = self.parts.deps.cluster.view().topology.clone();
-        let inherited = topology.residency_of_name(&request.name);
-        let Some(rule) = request.settings.residency.clone() else {
-            return Ok(inherited.map(|rule| {
-                if seeded_bug(Mutant::RuleNotInherited) { Datacenters::new() } else { rule.clone() }
-            }));
-        };
-        // Validate it now, because a definition is permanent.
-        let change = RuleChange::new(KeyspaceId(u64::MAX), request.name.clone(), rule.clone());
-        topology.edited(&[ResidencyEdit::Create(change).into()]).map_err(refused)?;
-        Ok((!rule.is_empty() || inherited.is_some()).then_some(rule))
-    }
-
-    /// The definition that a request asks for. Datacenters that it does not name take the topology's default, if `rule` permits them.
-    fn define(
-        &self,
-        request: CreateKeyspace,
-        rule: Option<&Datacenters>,
-    ) -> Result<Keyspace, Failure> {
-        let grouping = request.grouping;
-        if !grouping.is_legal() {
-            let detail = format!(
-                "keys are grouped by what stands before an ASCII character, or by 1 to {GROUP_BYTES_MAX} bytes"
-            );
-            return Err(Invalid::Keyspace { detail }.into());
-        }
-        let view = self.parts.deps.cluster.view();
-        let mut keyspace = Keyspace::default_for(&view.topology);
-        // Cap the default replication factor at the node count, which can be lower in a datacenter that is shrinking.
-        for (index, dc) in view.topology.dc_indices().zip(view.topology.dcs()) {
-            let nodes = u8::try_from(view.topology.candidates(index).len()).unwrap_or(u8::MAX);
-            keyspace.replication_factor.insert(dc.name.clone(), dc.replication_factor.min(nodes));
-        }
-        if let Some(rule) = rule.filter(|rule| !rule.is_empty()) {
-            check_residency(
-                rule,
-                request.replication_factor.iter().map(|(dc, factor)| (dc, *factor)),
-            )
-            .map_err(refused)?;
-            keyspace.replication_factor.retain(|dc, _| rule.contains(dc));
-            if request.replication_factor.is_empty()
-                && keyspace.replication_factor.values().all(|factor| *factor == 0)
-            {
-                let (name, permitted) = (&request.name, describe_datacenters(rule));
-                let detail = format!(
-                    "the residency rule of `{name}` permits only {permitted}, where `default` has no replicas; give some with --rf DC=N, or another rule with --residency"
-                );
-                return Err(Invalid::Keyspace { detail }.into());
-            }
-        }
-        check_dcs(&view.topology, &request.replication_factor)?;
-        for (dc, factor) in request.replication_factor {
-            keyspace.replication_factor.insert(dc, factor);
-        }
-        // Omit datacenters without replicas, but keep unknown names so that validation rejects them.
-        let is_unknown = |dc: &Name| view.topology.dc_by_name(dc).is_none();
-        keyspace.replication_factor.retain(|dc, factor| *factor > 0 || is_unknown(dc));
-        keyspace.name = request.name;
-        keyspace.created = self.parts.deps.env.wall().as_micros();
-        keyspace.conflict = request.conflict;
-        keyspace.ttl = request.settings.ttl.flatten();
-        keyspace.record_bytes_max =
-            request.settings.record_bytes_max.unwrap_or(DEFAULT_RECORD_BYTES_MAX);
-        keyspace.id = keyspace.derive_grouped_id(grouping);
-        Ok(keyspace)
-    }
 }
 
-fn refused(Refusal { found, fix }: Refusal) -> Failure {
-    Invalid::Keyspace { detail: format!("{found}; {fix}") }.into()
-}
-
-/// Refuses a datacenter that is named twice; everything else is checked on the finished definition.
-fn check_dcs(topology: &Topology, wanted: &[(Name, u8)]) -> Result<(), Failure> {
-    let mut seen = VecSet::new();
-    for (dc, _) in wanted {
-        if !seen.insert(dc) {
-            let detail =
-                format!("datacenter `{dc}` is named twice (cluster {})", topology.cluster());
-            return Err(Invalid::Keyspace { detail }.into());
-        }
-    }
-    Ok(())
+fn undecided() -> Rejection {
+    let detail = "no majority of the voters agreed in time. The keyspace may still be created, and the command is safe to repeat. \
+                  `atoll status` names the voters that are down or cannot store a vote";
+    Rejection::new(Reason::Undecided, detail)
 }

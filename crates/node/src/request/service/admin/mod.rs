@@ -11,6 +11,7 @@ mod calls;
 mod catalog;
 mod cluster_view;
 mod create;
+mod creation;
 mod topology;
 mod alterations;
 
@@ -175,7 +176,10 @@ impl AdminService {
         let service = self.clone();
         let ask = async move {
             let created = service.create_keyspace(request, deadline).await;
-            created.map_or_else(Reply::Failed, |known_by| Reply::KeyspaceCreated { known_by })
+            match created {
+                Ok(known_by) => Reply::KeyspaceCreated { known_by },
+                Err(error) => Reply::Failed(error.into()),
+            }
         };
         reply_to.ask_all(ask, deadline, unknown());
     }

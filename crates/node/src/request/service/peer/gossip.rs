@@ -47,7 +47,7 @@ impl PeerService {
         if self.gossip_order.accept(peer, gossip.boot, stamp) {
             self.parts.detection.tell(Input::Silence { from: peer, silent: gossip.silent });
         }
-        if gossip.keyspaces == view.keyspaces_digest() {
+        if gossip.keyspaces == view.gossiped_digest() {
             return;
         }
         self.keyspaces.start_exchange(peer, gossip.keyspaces);
