@@ -97,7 +97,7 @@ async fn a_sync_names_what_it_cannot_cover() {
     ] {
         run(&cli, &format!("repair sync {options}")).await.expect_code(2).expect_words(&[words]);
     }
-    run(&cli, "keyspace create west --conflict serial --rf ap=0").await.expect_code(0);
+    run(&cli, "keyspace create west --conflict serial --rf eu=1,us=1,ap=0").await.expect_code(0);
     run(&cli, "set -k west key value").await.expect_code(0);
 
     let partial: Value = run(&cli, "repair sync --from eu -o json")

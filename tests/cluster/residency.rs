@@ -167,3 +167,17 @@ async fn a_rule_also_removes_the_earlier_keyspace_of_its_name() {
     .await;
     assert!(!has_marker(&cluster.path("us-0")));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn factors_that_omit_a_datacenter_are_refused() {
+    let (_cluster, cli) = regions().await;
+    for command in ["keyspace create patients", "redis create 3 patients"] {
+        run(&cli, &format!("{command} --rf eu=1"))
+            .await
+            .expect_code(2)
+            .expect_words(&["--rf eu=1,us=1", "--rf eu=1,us=0"]);
+    }
+    run(&cli, "keyspace create patients --rf eu=1,us=0").await.expect_code(0);
+    assert_eq!(placement(&cli, "patients").await[0], json!({"eu": 1}));
+    run(&cli, "keyspace create doctors --rf eu=1 --residency eu").await.expect_code(0);
+}

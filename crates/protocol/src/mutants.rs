@@ -985,7 +985,7 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     CollectIgnoresExpiry = "collect-ignores-expiry", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a read shows a state that never existed";
 
-    /// A keyspace that loses its datacenters gets the factors of `default`, despite its residency rule (`protocol/change/factors`).
+    /// A keyspace that loses its datacenters moves to another one, despite its residency rule (`protocol/change/factors`).
     /// Circumstance: the only permitted datacenter is removed as lost.
     LossUsesDefaultFactors = "loss-uses-default-factors", "Atoll 2027-01", "P13", Tests("scenarios", "residency::"),
         "new writes are stored abroad";

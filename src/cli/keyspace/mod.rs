@@ -6,7 +6,7 @@
 use atoll_admin::operator::pending_factors;
 use atoll_admin::plan::syntax::parse_replicas;
 use atoll_client::admin::{CreateKeyspace, KeyspaceReport};
-use atoll_client::{Client, Conflict, Error as ClientError, Invalid, KeyspaceDefinition, Role};
+use atoll_client::{Client, Conflict, Error as ClientError, Invalid, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
 use atoll_protocol::types::Kind;
@@ -82,7 +82,7 @@ enum KeyspaceCommand {
 struct CreateArgs {
     /// Keyspace name
     name: Name,
-    /// Replication factor per datacenter, such as eu=3,us=3; unlisted datacenters use the topology's default
+    /// Replication factor per datacenter, such as eu=3,us=0; name every datacenter that `default` uses, or use --residency [default: those of `default`]
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
     /// How concurrent writes are handled: siblings (keep all), lww (last write wins), merged (combine counters, maps and sets) or serial (consensus per key, for conditions and leases); cannot be changed later [default: siblings]
@@ -201,7 +201,6 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     let CreateArgs { name, rf, kind, conflict, data_types, settings, grouping, .. } = args;
     let (output, connection) = (args.output, args.connect);
     let client = connect(&connection, Role::Admin).await?;
-    let named: Vec<Name> = rf.iter().map(|(dc, _)| dc.clone()).collect();
     let mut params = CreateKeyspace::new(name.clone());
     params.replication_factor = rf;
     params.grouping = grouping.grouping();
@@ -216,24 +215,17 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
         console.talk("no other node has confirmed the keyspace, so it is lost if this node loses its disk first; see `atoll status`");
     }
     residency::announce(&client, &name, console).await;
-    notes_on_creation(&report, &named).iter().for_each(|note| console.talk(note));
+    notes_on_creation(&report).iter().for_each(|note| console.talk(note));
     close_and_print(client, &report, output.output, console).await
 }
 
-/// What the operator may not expect of a new keyspace, whose factors were given for the `named` datacenters.
-fn notes_on_creation(report: &KeyspaceReport, named: &[Name]) -> Vec<String> {
-    let KeyspaceDefinition { name, replication_factor, .. } = &report.definition;
-    let others = replication_factor
-        .iter()
-        .filter(|(dc, factor)| **factor > 0 && !named.is_empty() && !named.contains(dc));
-    let others: Vec<String> = others.map(|(dc, factor)| format!("{dc}={factor}")).collect();
-    let defaults = (!others.is_empty()).then(|| {
-        format!("it also has the default replicas of the datacenters that --rf does not name: {}; DC=0 gives one none", others.join(","))
-    });
+/// What the operator may not expect of a new keyspace.
+fn notes_on_creation(report: &KeyspaceReport) -> Vec<String> {
+    let name = &report.definition.name;
     let grants = report.grants.as_ref().filter(|grants| !grants.is_empty()).map(|_| {
         format!("it has the grants of the dropped keyspace `{name}`; `atoll keyspace open {name}` lets every client in")
     });
-    defaults.into_iter().chain(grants).chain([access_note(report)]).collect()
+    grants.into_iter().chain([access_note(report)]).collect()
 }
 
 async fn show(

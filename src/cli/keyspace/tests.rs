@@ -1,3 +1,4 @@
+use atoll_client::KeyspaceDefinition;
 use std::time::Duration;
 
 use super::output::{describe_size, is_second_name, json, other_definition_of, table};

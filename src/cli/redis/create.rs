@@ -35,7 +35,7 @@ pub(super) struct CreateArgs {
     available: bool,
     #[command(flatten)]
     merging: MergingArgs,
-    /// Replication factor per datacenter, such as eu=3,us=0; unlisted datacenters use the topology's default
+    /// Replication factor per datacenter, such as eu=3,us=0; name every datacenter that `default` uses, or use --residency [default: those of `default`]
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
     #[command(flatten)]

@@ -12,7 +12,8 @@ use crate::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
 use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::{
-    ClusterVersion, Edit, InternalEdit, Loss, Node, Placement, Refusal, SectionEdit, Topology,
+    ClusterVersion, Edit, InternalEdit, KeyspaceEdit, Loss, Node, Placement, Refusal, SectionEdit,
+    Topology,
 };
 
 /// The default weight of a node (1.0), in hundredths.
@@ -238,7 +239,8 @@ fn depart(
         );
     }
     if is_lost {
-        declare_lost(&departing, removal, topology, keyspaces, plan)?;
+        declare_lost(&departing, removal, topology, keyspaces, plan)
+            .map_err(|refusal| with_erasures(refusal, removal, topology, keyspaces, plan))?;
         let is_short = |dc: &DcIndex| {
             keyspaces.iter().any(|keyspace| most_in(keyspace, topology, *dc) > staying(*dc))
         };
@@ -283,6 +285,36 @@ fn depart(
         }
     }
     Ok(())
+}
+
+/// Starts the `refusal` of a loss with the keyspaces that accepting it would erase.
+fn with_erasures(
+    mut refusal: Rejection,
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+    plan: &Plan,
+) -> Rejection {
+    let mut accepted = plan.clone();
+    if removal != Removal::Lost
+        || depart(Removal::LostWithData, topology, keyspaces, &mut accepted).is_err()
+    {
+        return refusal;
+    }
+    let erased = accepted.edits.iter().filter_map(|edit| match edit {
+        Edit::Keyspace { keyspace, edit: KeyspaceEdit::Erase } => keyspaces.by_id(*keyspace),
+        _ => None,
+    });
+    let erased: Vec<String> =
+        erased.map(|keyspace| format!("`{}`", name_of(keyspace, topology))).collect();
+    if !erased.is_empty() {
+        refusal.detail = format!(
+            "with --accept-data-loss, this would erase {}, with all settings and grants, because no datacenter of theirs remains: {}",
+            erased.join(", "),
+            refusal.detail
+        );
+    }
+    refusal
 }
 
 /// Adds `nodes` to the lost ones of `plan`, and records the keys that lose their last replica or their majority.
@@ -342,8 +374,7 @@ fn record_loss(
         if removal != Removal::LostWithData {
             let detail = format!(
                 "{described}. If that data can be recovered, start the node with it. To give these keys up permanently, run `atoll \
-                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss. A keyspace that is left without \
-                 nodes then moves to the datacenters of `default`, or is erased if its residency rule forbids that"
+                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
             );
             return Err(Rejection::new(Reason::LastReplicas, detail));
         }

@@ -6,7 +6,9 @@ use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Name};
 use crate::keyspace::{Keyspace, KeyspaceMap};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
-use crate::topology::{Edit, Factors, KeyspaceEdit, Refusal, Topology};
+use crate::topology::{
+    Datacenters, Edit, Factors, KeyspaceEdit, Refusal, ResidencyEdit, RuleChange, Topology,
+};
 
 /// The name that clients use for `keyspace`, or used last.
 pub(super) fn name_of<'a>(keyspace: &'a Keyspace, topology: &'a Topology) -> &'a Name {
@@ -53,68 +55,67 @@ pub(super) fn change(
 }
 
 /// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with nonzero capacity
-/// there. A keyspace that would have no replica left gets the factors of the `default` keyspace, or else a single one, in the
-/// datacenters that its residency rule permits. Returns the keyspaces for which there is no such datacenter.
+/// there. A keyspace whose pending factors leave no replica keeps its current ones. Only `default` is ever moved to a datacenter
+/// that no command has named. Returns the keyspaces that have no datacenter left.
 pub(super) fn fit_all<'a>(
     topology: &Topology,
     keyspaces: &'a KeyspaceMap,
     plan: &mut Plan,
 ) -> Vec<&'a Keyspace> {
     let nodes = |dc: DcIndex| u8::try_from(topology.candidates(dc).len()).unwrap_or(u8::MAX);
-    let fitted = |keyspace: &Keyspace, permits: &dyn Fn(DcIndex) -> bool| {
-        let fitted =
-            target(keyspace, topology).into_iter().map(|(dc, factor)| (dc, factor.min(nodes(dc))));
-        Some(tree_of(fitted.filter(|(dc, factor)| *factor > 0 && permits(*dc))))
-            .filter(|left| !left.is_empty())
-    };
-    let mut homeless = Vec::new();
+    let mut homeless: Vec<&Keyspace> = Vec::new();
     for keyspace in keyspaces.iter().filter(|keyspace| !topology.is_erased(keyspace.id)) {
-        let permits =
-            |dc| !topology.excludes(keyspace.id, dc) || seeded_bug(Mutant::LossUsesDefaultFactors);
-        let single = || {
-            topology
-                .dc_indices()
-                .find(|dc| nodes(*dc) > 0 && permits(*dc))
-                .map(|dc| Factors::from([(dc, 1)]))
+        let fitted = |factors: Factors| {
+            let fitted = factors.into_iter().map(|(dc, factor)| (dc, factor.min(nodes(dc))));
+            let left =
+                fitted.filter(|(dc, factor)| *factor > 0 && !topology.excludes(keyspace.id, *dc));
+            Some(tree_of(left)).filter(|left| !left.is_empty())
         };
-        let fallback = || {
-            keyspaces
-                .by_id(DEFAULT_KEYSPACE_ID)
-                .and_then(|default| fitted(default, &permits))
-                .or_else(single)
-        };
-        let kept = fitted(keyspace, &permits);
-        let Some(wanted) = kept.clone().or_else(fallback) else {
-            homeless.push(&**keyspace);
-            continue;
-        };
-        debug_assert!(wanted.iter().all(|(dc, factor)| *factor <= nodes(*dc)), "they fit");
-        if kept.is_none() {
-            let dcs: Vec<&str> =
-                wanted.keys().filter_map(|dc| Some(topology.dc(*dc)?.name.as_str())).collect();
+        let kept = fitted(target(keyspace, topology))
+            .or_else(|| fitted(tree_of(keyspace.pairs(topology))));
+        if let Some(wanted) = kept {
+            replicate(keyspace, &wanted, topology, plan);
+        } else if (keyspace.id == DEFAULT_KEYSPACE_ID || seeded_bug(Mutant::LossUsesDefaultFactors))
+            && let Some((index, dc)) =
+                topology.dc_indices().zip(topology.dcs()).find(|(dc, _)| nodes(*dc) > 0)
+        {
             let detail = format!(
                 "warning: keyspace `{}` has no node left in its datacenters, so its new writes are stored in {}",
                 name_of(keyspace, topology),
-                dcs.join(", ")
+                dc.name
             );
             plan.actions.insert(0, Action::new("keyspace-relocated", detail));
+            replicate(keyspace, &Factors::from([(index, 1)]), topology, plan);
+        } else if homeless.iter().all(|other| other.id != keyspace.id) {
+            // A keyspace whose name was defined twice is listed under two names.
+            homeless.push(&**keyspace);
         }
-        replicate(keyspace, &wanted, topology, plan);
     }
     homeless
 }
 
-/// Plans the erasure of a keyspace whose residency rule permits no remaining datacenter, if all its replicas are lost.
+/// Plans the erasure of a keyspace that has no datacenter left, if all its replicas are lost.
 pub(super) fn erase_homeless(keyspace: &Keyspace, topology: &Topology, plan: &mut Plan) {
     let is_lost = |(dc, _)| topology.holders_in(dc).all(|node| topology.is_lost(node));
     if !keyspace.pairs(topology).all(is_lost) {
         return;
     }
+    let (id, has_rule) = (keyspace.id, topology.residency_of(keyspace.id).is_some());
+    // An erasure cancels a change of factors only if the keyspace has a rule. A temporary one does that in every release.
+    let needs_rule = !has_rule && topology.next_factors(id).is_some();
+    let rule = |datacenters| -> Edit {
+        let placeholder = Name::new("atoll.placeholder-for-erasing").expect("a legal name");
+        ResidencyEdit::Create(RuleChange::new(id, placeholder, datacenters)).into()
+    };
+    let everywhere = topology.dcs().iter().map(|dc| dc.name.clone());
+    plan.edits.extend(needs_rule.then(|| rule(everywhere.collect())));
     let edits = [KeyspaceEdit::Drop(WallTime::default()), KeyspaceEdit::Erase];
-    plan.edits.extend(edits.map(|edit| Edit::Keyspace { keyspace: keyspace.id, edit }));
+    plan.edits.extend(edits.map(|edit| Edit::Keyspace { keyspace: id, edit }));
+    plan.edits.extend(needs_rule.then(|| rule(Datacenters::new())));
     let detail = format!(
-        "keyspace `{}` is erased, because its residency rule permits no remaining datacenter; the name keeps the rule",
-        name_of(keyspace, topology)
+        "keyspace `{}` is erased, because none of its datacenters remains{}",
+        name_of(keyspace, topology),
+        if has_rule { "; the name keeps its residency rule" } else { "" }
     );
     plan.actions.insert(0, Action::new("keyspace-erased", detail));
 }

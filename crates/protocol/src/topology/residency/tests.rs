@@ -234,19 +234,40 @@ fn only_nodes_that_an_earlier_rule_permitted_rewrite_their_files() {
 }
 
 #[test]
-fn the_loss_of_its_datacenter_moves_a_keyspace_only_within_its_rule() {
+fn the_loss_of_its_only_datacenter_erases_a_keyspace_with_or_without_a_rule() {
     let (topology, keyspaces) = cluster(&["eu"]);
-    for (dcs, code, factors) in [
-        (&[][..], "keyspace-relocated", Some(2)),
-        (&["eu", "us"], "keyspace-relocated", Some(1)),
-        (&["eu"], "keyspace-erased", None),
-    ] {
+    for dcs in [&[][..], &["eu", "us"], &["eu"]] {
         let ruled = created(&topology, dcs);
+        let removal = Change::RemoveDc { dc: name("eu"), removal: Removal::Lost };
+        let refusal = change::plan(&removal, &ruled, &keyspaces).unwrap_err().detail;
+        assert!(
+            refusal.starts_with("with --accept-data-loss, this would erase `people`"),
+            "{refusal}"
+        );
         let plan = lose_eu(&ruled, &keyspaces).unwrap();
         let after = ruled.edited(&plan.edits).unwrap();
-        assert_eq!(plan.actions[0].code, code);
-        assert_eq!(after.next_factors(PEOPLE).map(|next| next.factors.len()), factors);
-        assert_eq!(after.is_erased(PEOPLE), factors.is_none());
+        assert_eq!(plan.actions[0].code, "keyspace-erased");
+        assert!(after.is_erased(PEOPLE) && after.next_factors(PEOPLE).is_none());
+    }
+}
+
+#[test]
+fn a_loss_during_a_change_of_factors_adds_no_datacenter() {
+    let replicate = |topology: &Topology, dc| {
+        topology
+            .after(&[Edit::Replicate { keyspace: PEOPLE, factors: vec![(name(dc), 1)] }])
+            .unwrap()
+    };
+    // The current datacenters, the pending one, and the one that has the keyspace after the loss of `eu`.
+    for (current, pending, left) in
+        [(&["eu", "us"][..], "eu", Some(2)), (&["eu"], "ap", Some(0)), (&["eu"], "eu", None)]
+    {
+        let (topology, keyspaces) = cluster(current);
+        let changing = replicate(&topology, pending);
+        let after = changing.edited(&lose_eu(&changing, &keyspaces).unwrap().edits).unwrap();
+        let factors = after.next_factors(PEOPLE).map(|next| next.factors.clone());
+        assert_eq!(factors, left.map(|dc| [(DcIndex(dc), 1)].into()));
+        assert_eq!((after.is_erased(PEOPLE), after.has_residency()), (left.is_none(), false));
     }
 }
 

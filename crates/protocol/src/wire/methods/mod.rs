@@ -136,7 +136,8 @@ impl Method for GetClusterIdentity {
 pub struct CreateKeyspace {
     /// Its name.
     pub name: Name,
-    /// Replicas per datacenter. Unlisted datacenters use the topology's default.
+    /// Replicas per datacenter; empty for those of `default`. Otherwise the list or the residency rule must name every datacenter
+    /// that would get replicas.
     #[serde(default)]
     pub replication_factor: Vec<(Name, u8)>,
     /// How concurrent writes are resolved. Ignored if the keyspace is serial.

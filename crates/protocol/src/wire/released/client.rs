@@ -204,7 +204,7 @@ pub enum PutBody {
 pub struct KeyspaceRequest {
     /// Its name.
     pub name: Name,
-    /// Replicas per datacenter; datacenters not named take the topology's default.
+    /// Replicas per datacenter; empty for those of `default`. A list that omits one of its datacenters is refused.
     pub replication_factor: Vec<(Name, u8)>,
     /// How concurrent writes are resolved.
     pub conflict: Conflict,

@@ -41,6 +41,7 @@ impl Creation {
         let definition = definable(view, wanted, request.grouping, rule.as_ref())?;
         let checked = view.keyspaces.check(&definition, &view.topology);
         checked.map_err(|error| Invalid::Keyspace { detail: error.to_string() })?;
+        check_named(request, &definition)?;
         Ok(Self { definition, name: request.name.clone(), rule })
     }
 
@@ -209,4 +210,34 @@ fn check_dcs(topology: &Topology, wanted: &[(Name, u8)]) -> Result<(), Failure> 
         }
     }
     Ok(())
+}
+
+/// Refuses factors that leave replicas to a datacenter which the request does not name. Reading the omission as 0 instead would make
+/// the keyspaces of older scripts less durable.
+fn check_named(request: &CreateKeyspace, definition: &Keyspace) -> Result<(), Failure> {
+    let is_named = |dc: &Name| {
+        request.replication_factor.iter().any(|(named, _)| named == dc)
+            || request.settings.residency.as_ref().is_some_and(|rule| rule.contains(dc))
+    };
+    let unnamed: Vec<_> =
+        definition.replication_factor.iter().filter(|(dc, _)| !is_named(dc)).collect();
+    if request.replication_factor.is_empty() || unnamed.is_empty() {
+        return Ok(());
+    }
+    let given = request.replication_factor.iter().map(|(dc, factor)| format!("{dc}={factor}"));
+    let completed = |factor_of: fn(u8) -> u8| {
+        let added = unnamed.iter().map(|(dc, default)| format!("{dc}={}", factor_of(**default)));
+        given.clone().chain(added).collect::<Vec<_>>().join(",")
+    };
+    let names: Vec<String> = unnamed.iter().map(|(dc, _)| format!("`{dc}`")).collect();
+    let mut detail = format!(
+        "keyspace `{}` was not created, because its replication factors omit {}; for the default replicas there, write --rf {}",
+        request.name,
+        names.join(", "),
+        completed(|default| default)
+    );
+    if request.replication_factor.iter().any(|(_, factor)| *factor > 0) {
+        detail += &format!(" and for none, --rf {}", completed(|_| 0));
+    }
+    Err(Invalid::Keyspace { detail }.into())
 }
