@@ -68,6 +68,8 @@ async fn a_rule_guards_factors_names_and_backups() {
     assert_eq!(run(&cli, "get ada -k people -o raw").await.text(), "one");
     for (line, cause) in [
         ("topology factor people us=1", "--residency eu,us"),
+        ("topology plan --factor people:us=1", "--residency eu,us"),
+        ("topology plan --add eu/a/eu-9=127.0.0.1:9 --factor people:eu=2,us=1", "permits only eu"),
         ("keyspace create other --residency eu --rf us=1", "permits only eu"),
         ("keyspace create other --residency mars", "no datacenter `mars`"),
         ("keyspace alter default --residency eu", "`default`"),

@@ -6,6 +6,7 @@ use atoll_client::admin::{Change, Rejection, RejectionReason, Topology, Topology
 use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
+use atoll_protocol::wire::methods::CheckEdits;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -38,12 +39,18 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    /// Plans `changes` for the current topology.
+    /// Plans `changes` for the current topology. Fails if they could not be applied.
     pub async fn new(client: &Client, changes: &ChangeSet) -> Result<Self, Error> {
         let base = client.topology().await.map_err(Error::Change)?;
         let edits = edits(client, changes).await?;
         let (plan, next) =
             compute(client, base.clone(), edits.clone()).await.map_err(Error::Change)?;
+        match client.call(&CheckEdits::new(edits.clone())).await {
+            // A node of release 0.1.4 checks a change only when it is applied.
+            Err(error) if !error.is_not_understood() => return Err(Error::Change(error)),
+            _ => {}
+        }
+        plan.refuse_full_disks().map_err(Error::Change)?;
         Ok(Self { epoch: base.epoch().0, plan, base, next, edits, remove: changes.remove.clone() })
     }
 
@@ -54,7 +61,6 @@ impl Proposal {
 
     /// Applies the changes only if the topology is at `epoch`. Nodes that are to be removed are only drained.
     pub async fn apply_at(&self, client: &Client, epoch: Epoch) -> Result<Topology, Error> {
-        self.plan.refuse_full_disks().map_err(Error::Change)?;
         let applied = client.change_at(epoch, Change::Edits(self.edits.clone())).await;
         applied.map(|(_, topology)| topology).map_err(|error| match error {
             ClientError::Rejected(Rejection { reason: RejectionReason::StalePlan, .. }) => {

@@ -264,6 +264,16 @@ impl Epochs {
             .await
     }
 
+    /// Checks that `edits` could be proposed for `topology`.
+    pub(crate) async fn check(
+        &self,
+        topology: &Arc<Topology>,
+        edits: Vec<Edit>,
+    ) -> Result<(), Refusal> {
+        let edits = self.completed(topology, edits, &self.alive(topology));
+        self.after(topology, edits, Source::New).await.map(drop)
+    }
+
     /// Commits `edits` if the current topology satisfies `may_change`. Returns the resulting topology.
     async fn decide(
         &self,

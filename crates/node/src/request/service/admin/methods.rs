@@ -6,10 +6,10 @@ use atoll_protocol::topology::{ClusterVersion, LinkChange};
 use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
-    AcceptLoss, AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade,
-    GetAudit, GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings,
-    GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetResidency, GetTablesInUse,
-    GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync, ResidencyReport,
+    AcceptLoss, AddNode, AlterKeyspace, Build, CheckEdits, ClusterIdentity, CreateKeyspace,
+    FinalizeUpgrade, GetAudit, GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest,
+    GetKeyspaceSettings, GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetResidency,
+    GetTablesInUse, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync, ResidencyReport,
     SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
 };
 
@@ -47,6 +47,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<LinkChange>(),
     Route::new::<SetLocalAddress>(),
     Route::new::<AddNode>(),
+    Route::new::<CheckEdits>(),
     Route::new::<LimitRate>(),
     Route::new::<GetPolicy>(),
     Route::new::<SetDefaultAccess>(),

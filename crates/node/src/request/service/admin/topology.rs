@@ -3,20 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::Change;
+use atoll_protocol::change::{self, Change};
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{KeyspaceEdit, Topology};
+use atoll_protocol::wire::methods::CheckEdits;
 use atoll_protocol::wire::{ChangeReport, Failure, Reply};
 use bytes::Bytes;
 
 use super::AdminService;
 use super::alterations::Alteration;
+use super::calls::{Context, Handler};
 use crate::cluster::state::{Audience, DocumentForm};
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
-use crate::request::grants::hidden_from;
+use crate::request::grants::{hidden_from, hides_keyspaces};
 use crate::request::service::reply::ReplyTo;
 
 /// How often a pending keyspace drop checks whether the cluster's time is known.
@@ -121,6 +123,28 @@ impl AdminService {
             let forced = forced.map(|topology| (ChangeReport::default(), topology));
             Form::Nodes.answer(&parts.deps, forced, reply_to).await;
         });
+    }
+}
+
+impl Handler for CheckEdits {
+    async fn handle(&self, Context { admin, caller, .. }: &Context) -> Result<(), ChangeError> {
+        let Deps { env, cluster, .. } = &admin.parts.deps;
+        let (view, change) = (cluster.view(), Change::Edits(self.edits.clone()));
+        let topology = view.topology.clone();
+        let plan =
+            env.blocking(move || change::plan(&change, &view.topology, &view.keyspaces)).await;
+        let plan = plan.map_err(|mut rejection| {
+            if hides_keyspaces(&topology, caller) {
+                "the cluster refuses this change; the reason may name keyspaces, so only an admin certificate sees it"
+                    .clone_into(&mut rejection.detail);
+            }
+            rejection
+        })?;
+        // Planning the moves can take seconds of CPU time, so other clients get no check of the size limits.
+        if caller.is_admin() {
+            admin.parts.epochs.check(&topology, plan.edits).await?;
+        }
+        Ok(())
     }
 }
 
