@@ -398,11 +398,13 @@ impl Repair {
         let is_compared =
             |peer: &NodeIndex| *peer != cluster.own() && peers.liveness(*peer) == Liveness::Alive;
         let compared = view.topology.holders().filter(is_compared);
+        // The worker of a removed peer has ended, and writes that were in flight can still schedule comparisons with it.
+        let is_member = |peer| view.topology.has(peer);
         let count = |counter| counters.get(counter);
         RepairStatus {
             paused: progress.is_paused(),
             cycle: *cycle,
-            pending: progress.pending() + pending.len(),
+            pending: progress.pending(is_member) + pending.len(is_member),
             last_round: progress.last_round(compared, env.mono()),
             compared: count(Counter::PartitionsCompared),
             differed: count(Counter::PartitionsDiffered),

@@ -135,9 +135,13 @@ impl PendingComparisons {
         MonoTime::from_nanos(self.peers[peer].deferred_until.load(Ordering::Relaxed))
     }
 
-    /// The number of pending comparisons over all peers.
-    pub(super) fn len(&self) -> u64 {
-        self.peers.used().map(|(_, comparisons)| comparisons.trees.lock().len() as u64).sum()
+    /// The number of pending comparisons with the peers that `counts` selects.
+    pub(super) fn len(&self, counts: impl Fn(NodeIndex) -> bool) -> u64 {
+        self.peers
+            .used()
+            .filter(|(peer, _)| counts(*peer))
+            .map(|(_, comparisons)| comparisons.trees.lock().len() as u64)
+            .sum()
     }
 
     /// Resolves once a comparison has been added since the previous wait.

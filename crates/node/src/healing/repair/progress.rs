@@ -72,8 +72,13 @@ impl RepairProgress {
         !std::mem::replace(&mut self.peers[peer].lock().has_failed, true)
     }
 
-    pub(super) fn pending(&self) -> u64 {
-        self.peers.used().map(|(_, progress)| progress.lock().pending as u64).sum()
+    /// The number of queued comparisons with the peers that `counts` selects.
+    pub(super) fn pending(&self, counts: impl Fn(NodeIndex) -> bool) -> u64 {
+        self.peers
+            .used()
+            .filter(|(peer, _)| counts(*peer))
+            .map(|(_, progress)| progress.lock().pending as u64)
+            .sum()
     }
 
     /// The time since the start of the last complete round, for the peer that is furthest behind; `None` if any of `peers` has
@@ -110,6 +115,6 @@ mod tests {
         assert!(progress.note_failure(peers[0]));
         progress.note_pending(peers[0], 4);
         progress.note_pending(peers[1], 3);
-        assert_eq!(progress.pending(), 7);
+        assert_eq!(progress.pending(|_| true), 7);
     }
 }

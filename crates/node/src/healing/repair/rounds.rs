@@ -96,6 +96,8 @@ impl Worker for PeerRepair {
         }
         if !self.initiator.cluster.view().topology.has(self.peer) {
             self.initiator.divergences.clear_peer(peer);
+            schedule.pending.take(peer);
+            report.pending(0);
             return Next::End;
         }
         if let Some(session) = self.session.take() {

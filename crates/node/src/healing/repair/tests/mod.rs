@@ -2,12 +2,14 @@ mod catch_up;
 
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::record::CellBody;
+use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{PeerReply, PeerRequest};
 use tempfile::TempDir;
 
 use super::*;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::{first_of_three, foreign_write, with_peer};
+use crate::healing::data_dir::tests::{change, coordinator_edits};
 use crate::store::replica::{ReadSource, StoredKey};
 use crate::telemetry::counters::Counter;
 
@@ -34,6 +36,25 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     schedule.pending.begin(peer, &trees);
     schedule.close_gaps(peer, trees.into_iter());
     assert_eq!(repair.uncompared_since(peer), None);
+}
+
+#[tokio::test]
+async fn comparisons_with_a_removed_node_are_not_pending() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let [add, _] = coordinator_edits();
+    change(&deps, add);
+    let (stays, leaves, tree) = (NodeIndex(1), NodeIndex(3), repair.owned_trees()[0].tree);
+    let pending = || repair.command(RepairCommand::Status).pending;
+    repair.compare_since(stays, Some(tree), WallTime::from_micros(7));
+    repair.compare_since(leaves, Some(tree), WallTime::from_micros(7));
+    repair.schedule().progress.note_pending(leaves, 5);
+    assert_eq!(pending(), 7);
+
+    let node = deps.cluster.view().node_name(leaves).unwrap().clone();
+    change(&deps, Edit::Remove { node });
+    assert_eq!(pending(), 1);
 }
 
 /// Repairs two replicas: replica 0 initiates, and the one with index `full` has a full disk. Returns the keys that still differ.
