@@ -297,9 +297,8 @@ fn a_datacenter_with_the_only_replicas_of_a_keyspace_stays_whole() {
     }
     cluster.make(&change(Removal::LostWithData)).unwrap();
     assert!(cluster.topology.is_shrinking(DcIndex(1)));
-    for keyspace in [DEFAULT_KEYSPACE_ID, KeyspaceId(2)] {
-        assert_eq!(cluster.next_factors(keyspace), [(0, 2)]);
-    }
+    assert_eq!(cluster.next_factors(DEFAULT_KEYSPACE_ID), [(0, 2)]);
+    assert!(cluster.topology.is_erased(KeyspaceId(2)));
     cluster.assert_repeating_changes_nothing(&change(Removal::LostWithData));
 }
 
@@ -407,7 +406,12 @@ fn clients_cannot_make_internal_edits_and_unknown_reasons_read_as_invalid() {
 fn golden_bytes_of_a_document_with_intents() {
     let mut cluster = Cluster::of(&[("eu", 1, 1), ("us", 1, 1)]).with_single_replica_in("us");
     assert!(cluster.topology.to_document().unwrap()[0] < 5, "it is written only when it is needed");
-    cluster.make(&Change::RemoveDc { dc: name("us"), removal: Removal::LostWithData }).unwrap();
+    let removal = Change::RemoveDc { dc: name("us"), removal: Removal::LostWithData };
+    let mut edits = plan(&removal, &cluster.topology, &cluster.keyspaces).unwrap().edits;
+    // The release that wrote the fixture moved the keyspace instead of erasing it.
+    edits.retain(|edit| !matches!(edit, Edit::Keyspace { .. }));
+    edits.push(Edit::Replicate { keyspace: KeyspaceId(2), factors: vec![(name("eu"), 1)] });
+    cluster.decide(&edits);
     let document = cluster.topology.to_document().unwrap();
     let hex = hex::encode(&document);
     assert_eq!(hex, include_str!("document.hex").trim());

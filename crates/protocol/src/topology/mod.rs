@@ -74,8 +74,8 @@ mod voters;
 
 use agreed::AgreedTables;
 use databases::Databases;
-use doubts::RecordedDoubts;
 use definitions::Definitions;
+use doubts::RecordedDoubts;
 use factors::FactorChanges;
 use finalization::Finalization;
 use intents::Intents;
