@@ -88,7 +88,7 @@ groups:
           summary: '{{ $labels.dc }} needs more servers than its maximum'
           runbook_url: docs/recover/alerts.md#atollscalingatmaximum
       - alert: AtollDataAtRisk
-        expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost"}) or vector(0)) > 0'
+        expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost|keys-in-doubt"}) or vector(0)) > 0'
         for: 1m
         labels:
           severity: critical

@@ -71,9 +71,7 @@ fn run_plan(plan: Plan, trace: Trace) -> Verdict {
         eprintln!("  {line}");
     }
     let outcome = execute(&Job::Plan(Box::new(plan)), trace);
-    if matches!(trace, Trace::Print) {
-        eprintln!("situations: {:?}", outcome.situations);
-    }
+    eprintln!("situations: {:?}", outcome.situations);
     say(&describe_outcome(&outcome));
     judge(&outcome)
 }

@@ -71,7 +71,7 @@ enum What {
     Pause(ReachArgs),
     /// Resume data transfers to new owners; needs the profile's admin certificate
     Resume(ReachArgs),
-    /// Clear `data-lost` and `majority-lost`, and serve serial keys in doubt again; needs the profile's admin certificate
+    /// Clear `data-lost`, `majority-lost` and `keys-in-doubt`; needs the profile's admin certificate
     AcknowledgeLoss(ReachArgs),
     /// Revert nodes to their earlier weights; needs the profile's admin certificate
     Revert(RevertArgs),

@@ -20,7 +20,9 @@ use std::sync::Arc;
 use atoll_client::admin::Topology;
 use atoll_client::{KeyspaceDefinition, Level, Name};
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::report::{Availability, ClusterAvailability, GroupAvailability, IsCut};
+use atoll_protocol::report::{
+    Availability, ClusterAvailability, ConditionKind, GroupAvailability, IsCut,
+};
 use atoll_protocol::wire::methods::{NetworkSettings, ResidencyReport, UpgradeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -110,7 +112,10 @@ impl ClusterReport {
             let unreachable = dcs.iter().filter(|to| from.link_to(to) == LinkState::Down);
             cuts.extend(unreachable.map(|to| (from.name, to.name)));
         }
-        let availability = availability(&|from, to| cuts.contains(&(from, to)));
+        let mut availability = availability(&|from, to| cuts.contains(&(from, to)));
+        if report.nodes.iter().any(|node| node.reports(ConditionKind::KeysInDoubt)) {
+            availability.serial.values_mut().for_each(|share| *share = 0.0);
+        }
         Self {
             availability: availability.levels,
             serial_availability: availability.serial,

@@ -96,6 +96,7 @@ pub(super) fn without_names(conditions: &mut Vec<Condition>) {
     for (kind, problem) in [
         (ConditionKind::DataLost, "data is lost"),
         (ConditionKind::MajorityLost, "acknowledged writes may be lost"),
+        (ConditionKind::KeysInDoubt, "serial keys are refused"),
         (ConditionKind::FilesDamaged, "files are damaged"),
         (ConditionKind::KeyspaceIdShared, "two keyspaces share their data"),
     ] {
@@ -123,6 +124,7 @@ mod tests {
             ConditionKind::KeyspaceDefinedTwice,
             ConditionKind::DataLost,
             ConditionKind::MajorityLost,
+            ConditionKind::KeysInDoubt,
             ConditionKind::FilesDamaged,
             ConditionKind::KeyspaceIdShared,
         ];

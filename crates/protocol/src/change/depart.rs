@@ -396,17 +396,7 @@ fn record_loss(
     }
     let mut loss = Loss { nodes, keyspaces: serial };
     if !loss.keyspaces.is_empty() {
-        let risk = format!(
-            "{}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again",
-            describe_loss(&loss, topology, keyspaces)
-        );
-        if removal != Removal::LostWithData && !seeded_bug(Mutant::SerialMajorityDropped) {
-            let detail = format!(
-                "{risk}. If that data can be recovered, start a node with it. Otherwise stop the lease holders, and run `atoll \
-                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
-            );
-            return Err(Rejection::new(Reason::LastReplicas, detail));
-        }
+        let risk = check_serial_loss(&loss, removal, topology, keyspaces)?;
         warnings.push(format!("{risk}. {reminder}"));
     }
     if !warnings.is_empty() {
@@ -420,6 +410,27 @@ fn record_loss(
         plan.edits.push(Edit::Internal(InternalEdit::RecordLoss(loss)));
     }
     Ok(())
+}
+
+/// Describes the `loss` of a majority in serial keyspaces, or rejects it if `removal` does not accept that.
+fn check_serial_loss(
+    loss: &Loss,
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<String, Rejection> {
+    let risk = format!(
+        "{}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again",
+        describe_loss(loss, topology, keyspaces)
+    );
+    if removal == Removal::LostWithData || seeded_bug(Mutant::SerialMajorityDropped) {
+        return Ok(risk);
+    }
+    let detail = format!(
+        "{risk}. If that data can be recovered, start a node with it. Otherwise stop the lease holders, and run `atoll topology \
+         lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
+    );
+    Err(Rejection::new(Reason::LastReplicas, detail))
 }
 
 /// The warning for keys that lose the majority of their replicas in one datacenter, except in the keyspaces of `reported` that have

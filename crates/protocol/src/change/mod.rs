@@ -68,7 +68,7 @@ pub enum Change {
         /// The epoch to restore. `None` reverts the last change of capacities, unless that was itself such a revert.
         to: Option<Epoch>,
     },
-    /// Clears the conditions `data-lost` and `majority-lost`.
+    /// Clears the conditions `data-lost`, `majority-lost` and `keys-in-doubt`.
     AcknowledgeLoss,
     /// Changes the settings and the replication factors of a keyspace together.
     Keyspace {

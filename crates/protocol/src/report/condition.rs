@@ -61,6 +61,8 @@ pub enum ConditionKind {
     RepairedWithoutQuorum,
     /// An operator declared a majority of the replicas of some keys lost.
     MajorityLost,
+    /// Serial keys are refused, because acknowledged writes may be lost.
+    KeysInDoubt,
     /// The scaling command fails, or the servers that it starts do not join.
     ScalingFails,
     /// Autoscaling needs more servers than its rules allow.
@@ -106,6 +108,7 @@ impl ConditionKind {
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
             Self::MajorityLost => "majority-lost",
+            Self::KeysInDoubt => "keys-in-doubt",
             Self::ScalingFails => "scaling-fails",
             Self::ScalingAtMaximum => "scaling-at-maximum",
             Self::ReplicasDiffer => "replicas-differ",
@@ -157,6 +160,7 @@ impl ConditionKind {
             | Self::DataMayBeLost
             | Self::DataLost
             | Self::MajorityLost
+            | Self::KeysInDoubt
             | Self::ScalingFails
             | Self::ReplicasDiffer
             | Self::Removed

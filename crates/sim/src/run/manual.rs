@@ -111,7 +111,7 @@ impl Operator {
                 self.force_if_needed(lost).await;
             } else if problems.iter().any(|line| line.contains("acknowledge-loss")) {
                 self.recorder.reach(LOSS_REPORTED);
-                if problems.iter().any(|line| line.contains("serial keys are refused")) {
+                if problems.iter().any(|line| line.contains("keys-in-doubt")) {
                     self.recorder.reach("serial keys in doubt");
                 }
                 _ = self.command(&Change::AcknowledgeLoss).await;

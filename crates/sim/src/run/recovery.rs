@@ -23,7 +23,7 @@ use crate::world::World;
 pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 
 /// The codes of the status conditions that a healthy cluster must not report.
-const UNHEALTHY: [&str; 3] = ["replicas-differ", "data-lost", "majority-lost"];
+const UNHEALTHY: [&str; 4] = ["replicas-differ", "data-lost", "majority-lost", "keys-in-doubt"];
 
 /// The deadline for creating a keyspace with settings. It is long because the request cannot be repeated after a timeout, and may
 /// have to wait for other topology changes.

@@ -208,7 +208,7 @@ const NODES: &[Figure] = &[
     },
     Figure {
         title: "Lost or diverged data",
-        query: r#"sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost"}) or vector(0)"#,
+        query: r#"sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost|keys-in-doubt"}) or vector(0)"#,
         legend: "{{code}}",
         unit: Unit::Count,
         alert: Some(Alert {

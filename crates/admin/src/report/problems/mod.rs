@@ -221,7 +221,9 @@ impl ClusterReport {
     }
 
     fn lost_serial_quorum(&self, dc: &Name) -> Option<ClusterProblem> {
-        let share = self.serial_availability.get(dc).filter(|share| **share < 1.0)?;
+        // Only the groups count, because `keys-in-doubt` reports its own failures.
+        let shares = self.groups.iter().filter_map(|group| group.serial.get(dc));
+        let share = shares.copied().min_by(f64::total_cmp).filter(|share| *share < 1.0)?;
         let total = self.topology.partitions().count();
         let lost = (1.0 - share) * f64::from(total);
         let failing = self.failing_serial_keyspaces(dc);

@@ -27,9 +27,6 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for querying the hints of a departing node. A node that does not answer cannot deliver its hints either.
 const HINTS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The subject of `majority-lost` for serial keys in doubt.
-const SERIAL: &str = "serial keys";
-
 /// The worker that proposes due steps if this node is the first live voter.
 pub(super) struct Finisher(pub(super) Changes);
 
@@ -59,7 +56,7 @@ impl Worker for Finisher {
 }
 
 impl Changes {
-    /// Raises or clears the conditions `data-lost` and `majority-lost`, by the current topology.
+    /// Raises or clears the conditions `data-lost`, `majority-lost` and `keys-in-doubt`.
     pub fn report_losses(&self) {
         let (view, conditions) = (self.deps.cluster.view(), &self.deps.conditions);
         let report = |kind,
@@ -99,9 +96,9 @@ impl Changes {
                 let lost = describe_loss(&loss, &view.topology, &view.keyspaces);
                 let detail =
                     format!("serial keys are refused, because writes may be lost; {fix}: {lost}");
-                conditions.raise(ConditionKind::MajorityLost, SERIAL, detail);
+                conditions.raise(ConditionKind::KeysInDoubt, "", detail);
             }
-            None => conditions.clear(ConditionKind::MajorityLost, SERIAL),
+            None => conditions.clear(ConditionKind::KeysInDoubt, ""),
         }
     }
 

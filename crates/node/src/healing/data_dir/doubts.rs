@@ -3,7 +3,7 @@
 //! 1. A refill or the repair of a damaged file raises the doubt. This node's replica then takes no part in requests for these keys.
 //! 2. The node serves all other keys, and votes on the topology. But it stays stored and announced as refilling, and hands no
 //!    partition over. So a restart finds the doubt again, and no other replica counts this one as intact.
-//! 3. The voters record the doubt (`control/changes/finish.rs`). From then on all nodes refuse the keys, whoever their owners are.
+//! 3. The voters record the doubt (`control/changes/finish.rs`). From then on all nodes refuse the keys, also after a move.
 //!
 //! Before cluster version 8, a possible loss is only reported.
 
