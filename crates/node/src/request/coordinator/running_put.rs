@@ -484,9 +484,7 @@ impl Minter for RunningPut {
             && let Some(term) =
                 self.operation.minted.get().and_then(|minted| minted.record.promise())
         {
-            // The stored record lacks this promise, so it would not keep the term from being used again.
-            let frontiers = self.coordinator.inner.replica.frontiers();
-            frontiers.end_terms(self.operation.target.partition, term.time);
+            self.coordinator.inner.transactions.note_unstored(&self.operation.target.key, term);
         }
         let is_admitted = self.coordinator.admits_own(&self.operation.target);
         let input = match outcome {

@@ -19,6 +19,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::transaction::{
     self, Driver, Limits, Results, RunTransaction, Transaction, decision_key, is_snapshot,
+    transaction_of,
 };
 use atoll_protocol::types::{Reply, RequestHorizon, RequestId};
 use atoll_protocol::version::Timestamp;
@@ -39,6 +40,9 @@ use crate::telemetry::counters::Counter;
 
 /// The pauses between attempts. The first follows at once, because a lost attempt has already waited for its finishes.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
+
+/// The refused promises that are remembered. A node with a full disk drives no further transactions, so few writes fail this way.
+const UNSTORED_MAX: usize = 1 << 16;
 
 /// A checked transaction of a serial keyspace.
 pub(crate) struct TransactionRequest {
@@ -68,6 +72,8 @@ pub(crate) struct DriveTransaction {
 pub(in crate::request::coordinator) struct Transactions {
     /// A sender is dropped when its transaction has ended.
     running: Mutex<BTreeMap<(KeyspaceId, RequestId), watch::Sender<()>>>,
+    /// The last term of each transaction whose promise a full disk has refused after its locks were sent.
+    unstored: Mutex<BTreeMap<RequestId, Timestamp>>,
     /// `purge_after`: a purge forgets which rounds took effect, so no change may run longer.
     change_time_max: OnceLock<Duration>,
 }
@@ -96,6 +102,16 @@ impl PeerMethod for DriveTransaction {
 impl Transactions {
     pub(super) fn change_time_max(&self) -> Duration {
         self.change_time_max.get().copied().unwrap_or(Duration::MAX)
+    }
+
+    /// Keeps later attempts above `term`, if `key` is a decision key: its record lacks that promise.
+    pub(in crate::request::coordinator) fn note_unstored(&self, key: &[u8], term: Term) {
+        let Some(id) = transaction_of(key) else { return };
+        let mut unstored = self.unstored.lock();
+        unstored.insert(id, term.time);
+        if unstored.len() > UNSTORED_MAX {
+            unstored.pop_first();
+        }
     }
 
     async fn enter(&self, name: (KeyspaceId, RequestId)) -> Running<'_> {
@@ -314,8 +330,9 @@ impl Coordinator {
         let (env, replica) = (&self.inner.env, &self.inner.replica);
         let (frontier, age) =
             replica.frontiers().timestamp_and_age(&target.stored, replica.partitions(), env.mono());
-        let now = env.wall();
-        let time = Timestamp(now.as_micros().max(above.max(frontier).0.saturating_add(1)));
+        let unstored = self.inner.transactions.unstored.lock().get(&transaction.id).copied();
+        let (now, used) = (env.wall(), above.max(frontier).max(unstored.unwrap_or_default()));
+        let time = Timestamp(now.as_micros().max(used.0.saturating_add(1)));
         if transaction.program.right() == Right::Read {
             return (Term { time, incarnation: Incarnation(env.random_u64()) }, false);
         }
