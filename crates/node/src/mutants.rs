@@ -566,6 +566,11 @@ atoll_seeded_bug::mutants! {
     RestartClearsDoubt = "restart-clears-doubt", "Atoll 0.1.4", "P1", Tests("scenarios", "doubts::a_restart"),
         "a counter goes back without an operator's consent";
 
+    /// Voters with new data directories are named without a record of the loss (`control/topology/force`).
+    /// Circumstance: two of three voters are emptied, and the third has missed the creation of a serial keyspace.
+    LostVotesNotRecorded = "lost-votes-not-recorded", "Atoll 0.1.4", "P1", Tests("scenarios", "doubts::a_forgotten_keyspace"),
+        "a counter starts again without an operator's consent";
+
     /// A replica in doubt is announced as intact (`deps`).
     /// Circumstance: the voters cannot record the doubt yet.
     DoubtNotAnnounced = "doubt-not-announced", "Atoll 2027-01", "P1", Tests("scenarios", "doubts::a_replica_in_doubt"),

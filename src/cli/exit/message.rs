@@ -170,6 +170,7 @@ fn outcome(error: &ClientError, intent: Intent, said: &str) -> Option<&'static s
 /// What to do about it, where the text itself does not say.
 fn advice(error: &ClientError, intent: Intent) -> Option<&'static str> {
     match error.kind() {
+        ErrorKind::Unavailable if error.to_string().contains("acknowledge-loss") => None,
         ErrorKind::Unavailable if intent == Intent::Change => {
             Some("try: again in a moment; `atoll status` shows the nodes")
         }

@@ -113,7 +113,7 @@ impl ClusterReport {
             cuts.extend(unreachable.map(|to| (from.name, to.name)));
         }
         let mut availability = availability(&|from, to| cuts.contains(&(from, to)));
-        if report.nodes.iter().any(|node| node.reports(ConditionKind::KeysInDoubt)) {
+        if report.has_keys_in_doubt() {
             availability.serial.values_mut().for_each(|share| *share = 0.0);
         }
         Self {
@@ -122,6 +122,11 @@ impl ClusterReport {
             groups: availability.groups,
             ..report
         }
+    }
+
+    /// Whether serial keys are refused until an operator acknowledges a loss.
+    pub(crate) fn has_keys_in_doubt(&self) -> bool {
+        self.nodes.iter().any(|node| node.reports(ConditionKind::KeysInDoubt))
     }
 
     /// Removes the keyspaces that a caller may not see, except from the conditions of nodes.

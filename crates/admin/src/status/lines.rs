@@ -98,6 +98,9 @@ impl Status {
         }
         let serial: Vec<_> =
             self.problems.iter().filter_map(ClusterProblem::serial_outage).collect();
+        if report.has_keys_in_doubt() {
+            parts.push("serial keys in doubt".to_owned());
+        }
         if !lost.is_empty() {
             parts.push(format!("quorum lost in {}", lost.join(" ")));
         } else if self.problems.iter().any(|problem| matches!(problem.cause, Cause::Link(..))) {

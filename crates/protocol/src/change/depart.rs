@@ -184,6 +184,13 @@ pub fn describe_loss(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) 
 
 /// A human-readable description of one of [`Topology::lost_majorities`].
 pub fn describe_lost_majority(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) -> String {
+    if loss.keyspaces.is_empty() {
+        let voters: Vec<&str> = loss.nodes.iter().map(Name::as_str).collect();
+        return format!(
+            "recent keyspaces, grants, revocations and passwords may have been only on the voters {}",
+            voters.join(", ")
+        );
+    }
     describe_replicas(MAJORITY, &loss.keyspaces, &loss.nodes, topology, keyspaces)
 }
 

@@ -108,6 +108,7 @@ impl Topology {
     }
 
     /// The unacknowledged losses of a majority of the replicas, in keyspaces that are not serial. The oldest is first.
+    /// One without keyspaces is that of a majority of the voters.
     #[doc(hidden)]
     pub fn lost_majorities(&self) -> &[Loss] {
         &self.lost_majorities

@@ -23,6 +23,12 @@ fn a_replica_in_doubt_is_not_intact() {
     Scenario::nodes(3).seeds(1..=4).drill(Drill::RefillFromReplicaInDoubt);
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_forgotten_keyspace_is_created_again_only_with_consent() {
+    Scenario::nodes(3).seeds(1..=4).drill(Drill::ForgottenKeyspace);
+}
+
 fn serial_clients(scenario: Scenario) -> Scenario {
     scenario.seeds(1..=2).adjusted(|plan| {
         (plan.workload.data.serial_clients, plan.workload.data.transaction_clients) = (3, 2)

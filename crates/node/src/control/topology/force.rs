@@ -12,11 +12,14 @@ use std::sync::Arc;
 use atoll_protocol::ballot::{Accepted, Ballot, BallotReply, BallotRequest, Parent};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Refusal, Topology};
+use atoll_protocol::topology::{
+    ClusterVersion, DirectoryVersion, Edit, Loss, Refusal, SectionEdit, Topology,
+};
 use atoll_protocol::wire::{PeerReply, PeerRequest};
 
 use super::{ChangeError, Epochs};
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::join::join_all;
 
 impl Epochs {
@@ -60,6 +63,11 @@ impl Epochs {
         let mut forced =
             newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
         if let Some(edit) = self.closing_at_founding(&newest) {
+            forced = forced.after(&[edit])?;
+        }
+        if lost.is_empty()
+            && let Some(edit) = lost_votes(&newest, &directories)
+        {
             forced = forced.after(&[edit])?;
         }
         let forced = self.install(forced).await?.topology.clone();
@@ -122,4 +130,17 @@ impl Epochs {
         let fix = "start it, or name it if it is gone for good".to_owned();
         Err(Refusal { found, fix }.into())
     }
+}
+
+/// The record that several voters of `topology` have other `directories` now. Changes that only they had stored are gone.
+fn lost_votes(topology: &Topology, directories: &[(NodeIndex, DirectoryVersion)]) -> Option<Edit> {
+    let replaced = directories.iter().filter(|(node, directory)| {
+        topology.voters().contains(node) && topology.member(*node).directory != Some(*directory)
+    });
+    let nodes: Vec<_> =
+        replaced.filter_map(|(node, _)| Some(topology.node(*node)?.name.clone())).collect();
+    let is_due = nodes.len() > 1
+        && topology.cluster_version() >= ClusterVersion::V8
+        && !seeded_bug(Mutant::LostVotesNotRecorded);
+    is_due.then(|| SectionEdit::LostMajority(Loss { nodes, keyspaces: Vec::new() }).to_edit())
 }

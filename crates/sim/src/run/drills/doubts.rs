@@ -65,16 +65,42 @@ pub(super) fn refill_from_replica_in_doubt(world: &mut World) -> Option<()> {
     })
 }
 
+/// The third replica has also missed the creation of the keyspace, so no node remembers it.
+pub(super) fn forget_keyspace(world: &mut World) -> Option<()> {
+    switch_off(world, BEHIND);
+    command(world, FOUNDER, creation())?;
+    command(world, FOUNDER, increment(Level::Quorum))?;
+    replace_disks(world);
+    pause(world);
+    pause(world);
+    require(world, CONSENT, "the keyspace is created again", |world| {
+        !accepts(world, FOUNDER, creation())
+    })?;
+    command(world, BEHIND, Request::Change(Command::AcknowledgeLoss))?;
+    command(world, FOUNDER, creation())
+}
+
+fn creation() -> Request {
+    Request::CreateSerialKeyspace(definition(name(KEYSPACE), Conflict::Lww), Grouping::WholeKey)
+}
+
+fn replace_disks(world: &mut World) {
+    for node in EMPTIED {
+        switch_off(world, node);
+    }
+    for node in EMPTIED {
+        start_empty(world, node);
+    }
+    world.bring_back(BEHIND.0)();
+}
+
 fn lose_majority(world: &mut World, meanwhile: fn(&mut World) -> Option<()>) -> Option<()> {
-    let keyspace = definition(name(KEYSPACE), Conflict::Lww);
-    command(world, FOUNDER, Request::CreateSerialKeyspace(keyspace, Grouping::WholeKey))?;
+    command(world, FOUNDER, creation())?;
     pause(world);
     command(world, FOUNDER, increment(Level::All))?;
     switch_off(world, BEHIND);
     (1..ISSUED).try_for_each(|_| command(world, FOUNDER, increment(Level::Quorum)))?;
-    EMPTIED.into_iter().for_each(|node| switch_off(world, node));
-    EMPTIED.into_iter().for_each(|node| start_empty(world, node));
-    world.bring_back(BEHIND.0)();
+    replace_disks(world);
     let least = count_everywhere(world);
     meanwhile(world)?;
     pause(world);

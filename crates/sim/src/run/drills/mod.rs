@@ -106,6 +106,8 @@ pub enum Drill {
     RestartInDoubt,
     /// Like `TwoEmptiedDisks`, but one disk is emptied again as soon as the refills have ended.
     RefillFromReplicaInDoubt,
+    /// Like `TwoEmptiedDisks`, but the third node has also missed the creation of the keyspace.
+    ForgottenKeyspace,
     /// The only datacenter of a resident keyspace is removed as lost.
     LostHome,
 }
@@ -145,6 +147,7 @@ impl Drill {
             Self::TwoEmptiedDisks => doubts::empty_two_disks,
             Self::RestartInDoubt => doubts::restart_in_doubt,
             Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,
+            Self::ForgottenKeyspace => doubts::forget_keyspace,
             Self::LostHome => super::residency::lose_home,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,

@@ -50,6 +50,13 @@ impl AdminService {
             return Ok(self.create_without_voters(&request, deadline).await?);
         }
         let plan = |view: &View| {
+            if request.serial
+                && view.topology.lost_majorities().iter().any(|loss| loss.keyspaces.is_empty())
+            {
+                let detail = "most voters have lost their data, so a serial keyspace of this name may have existed, and its counters \
+                              would start again. See `atoll status`, and run `atoll topology acknowledge-loss` first";
+                return Err(Failure::from(Invalid::Keyspace { detail: detail.to_owned() }).into());
+            }
             let creation = Creation::new(&request, view, env.wall())?;
             let mut edits = vec![SectionEdit::Define(creation.definition.clone()).to_edit()];
             if creation.is_numbered() {
