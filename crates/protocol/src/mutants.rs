@@ -767,7 +767,12 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
 
     /// A sibling's timestamp counts as proof that an expiry has passed (`protocol/types/late`).
     /// Circumstance: timestamps are ahead of the clocks after a correction.
-    LateByTimestamp = "late-by-timestamp", "Atoll design", "P1", Tests("atoll_protocol", "version_8::"),
+    LateByTimestamp = "late-by-timestamp", "Atoll design", "P6", Tests("atoll_protocol", "version_8::"),
+        "a field outlives its key's expiry";
+
+    /// A writer's clock alone counts as proof that an expiry has passed (`protocol/types/late`).
+    /// Circumstance: a cut-off region writes under a fast clock.
+    LateBeforeExpiry = "late-before-expiry", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_8::"),
         "a key loses its contents before its expiry";
 
     /// Siblings that had expired before the key was created again are merged into its new value (`record/ledger`).

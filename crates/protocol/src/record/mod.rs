@@ -319,7 +319,7 @@ impl Record {
     /// Bytes of the [values that a reader gets](Self::distinct_values) at `now`; `None` if it gets none.
     pub fn value_bytes(&self, now: WallTime) -> Option<u32> {
         let length = |value: &Bytes| u32::try_from(value.len()).unwrap_or(u32::MAX);
-        if let Some((_, cell)) = self.merged_cell() {
+        if let Some((_, cell)) = self.merged_cell_at(now) {
             return cell.body.value().filter(|_| cell.is_visible(now)).map(length);
         }
         let values =

@@ -8,7 +8,9 @@
 //!    these siblings an expiry: a rate limiter's counter must not become permanent.
 //! 3. The key gets the latest expiry of the siblings whose writes may stay.
 //!
-//! Invariant: only a cell of ledger version 4 can be late, so earlier cells merge as they always did.
+//! Invariants
+//! - No sibling is late until the merging node's clock has passed the expiry too, so a fast writer cannot bring it forward.
+//! - Only a cell of ledger version 4 can be late, so earlier cells merge as they always did.
 
 use super::default_ttl;
 use crate::mutants::{Mutant, seeded_bug};
@@ -28,14 +30,17 @@ pub(super) struct LateWrites {
 }
 
 impl LateWrites {
-    /// Finds the late ones among `siblings`, whose plain merge is `merged`. A clock beyond `trusted` proves nothing.
+    /// Finds the late ones among `siblings`, whose plain merge is `merged`. There are none while its expiry is after `now`.
     pub(super) fn find(
         merged: &Ledger,
         siblings: &[(&Cell, Ledger)],
         lineages: &[Lineage],
-        trusted: WallTime,
+        now: WallTime,
     ) -> Option<Self> {
         let expiry: WallTime = merged.explicit_expiry()?;
+        if now < expiry && !seeded_bug(Mutant::LateBeforeExpiry) {
+            return None;
+        }
         let is_late = |cell: &Cell, own: &Ledger| {
             let timestamp = WallTime::from_micros(cell.timestamp.0);
             let written = match own.written {
@@ -45,7 +50,7 @@ impl LateWrites {
             };
             !cell.body.is_deletion()
                 && cell.end() > expiry
-                && written.is_some_and(|at| (expiry..=trusted).contains(&at))
+                && written.is_some_and(|at| at >= expiry)
         };
         let late = siblings.iter().enumerate().filter(|(_, (cell, own))| is_late(cell, own));
         let positions: Vec<usize> = late.map(|(position, _)| position).collect();

@@ -6,7 +6,7 @@
 //! - Siblings that only native clients wrote expire and are purged one by one, so the newest live one is shown.
 //! - A merged key also has per-writer counter totals, and its own rule for expiry (`tallied.rs`).
 //!
-//! Invariant: the result depends only on the set of cells, so it converges as records do.
+//! Invariant: the result depends only on the set of cells and the time, so it converges as records do.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -51,7 +51,7 @@ pub enum Update {
 impl<'a> Merged<'a> {
     /// The value of `record` at `now`.
     pub fn new(record: &'a Record, now: WallTime) -> Self {
-        if let Some((_, cell)) = record.merged_cell() {
+        if let Some((_, cell)) = record.merged_cell_at(now) {
             let merged = Self { record, cell, origin: None, fields: None };
             return if merged.cell.is_visible(now) { merged } else { Self::missing(record) };
         }
@@ -210,7 +210,7 @@ pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
     if !record.is_typed() {
         return native_values(record, now);
     }
-    if let Some(merged) = record.merged_cell() {
+    if let Some(merged) = record.merged_cell_at(now) {
         return [merged].into_iter().filter(|(_, cell)| cell.is_visible(now)).collect();
     }
     let values = record.distinct_values(now).into_iter();

@@ -4,10 +4,11 @@
 //!    a hash with one field.
 //! 2. The bases merge like the fields of any hash (`fields.rs`), and the tallies as in `record/ledger`.
 //! 3. A field shows its newest base plus its tallies. The newest sibling of whose type something survives decides the type.
-//! 4. If writes outlast the merged expiry (`late.rs`), they alone are the value.
+//! 4. Once the merged expiry has passed, the writes that outlast it (`late.rs`) alone are the value.
 //!
 //! Invariants
-//! - The result depends only on the set of cells, and not on the time, except in [`Tallied::for_write`].
+//! - The result depends only on the set of cells and on whether their expiry has passed, except in [`Tallied::for_write`].
+//! - The time from which nothing is visible depends only on the set of cells.
 //! - The data of a cell is the value that it shows on its own, so reading a single cell needs no merge.
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use crate::record::{AccountEntry, Cell, CellBody, Ledger, Lineage, Origin, Recor
 use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
 
-/// A write distrusts a sibling's time of creation or writing that is further ahead than this. The margin is wide, because a slow clock would
+/// A write distrusts a sibling's time of creation that is further ahead than this. The margin is wide, because a slow clock would
 /// otherwise restore a rate limiter's previous window.
 const CREATION_AHEAD_MAX: Duration = Duration::from_secs(60);
 
@@ -55,17 +56,18 @@ pub(super) struct Bases {
 }
 
 impl Tallied {
-    pub(super) fn new(record: &Record) -> Self {
-        Self::merge(record, None)
+    pub(super) fn new(record: &Record, now: WallTime) -> Self {
+        Self::merge(record, now, WallTime::MAX)
     }
 
     /// Like [`new`](Self::new), but first lowers the creation times that a fast clock has set. The write would otherwise discard
     /// the siblings that expire before such a time.
     pub(super) fn for_write(record: &Record, now: WallTime) -> Self {
-        Self::merge(record, Some(now))
+        Self::merge(record, now, now.after(CREATION_AHEAD_MAX))
     }
 
-    fn merge(record: &Record, now: Option<WallTime>) -> Self {
+    /// Merges the siblings at `now`. A creation time beyond `trusted` is lowered.
+    fn merge(record: &Record, now: WallTime, trusted: WallTime) -> Self {
         let mut cells: Vec<(Dot, &Cell)> = record.cells().collect();
         if let [(dot, cell)] = cells[..] {
             let ledger = Ledger::of(dot, cell);
@@ -80,12 +82,11 @@ impl Tallied {
         let mut siblings: Vec<(&Cell, Ledger)> =
             cells.iter().map(|&(dot, cell)| (cell, Ledger::of(dot, cell))).collect();
         let mut ledger = Ledger::merge(&siblings, &lineages);
-        if let Some(now) = now.filter(|now| ledger.created > now.after(CREATION_AHEAD_MAX)) {
+        if ledger.created > trusted {
             siblings.iter_mut().for_each(|(_, own)| own.correct_creation(now));
             ledger = Ledger::merge(&siblings, &lineages);
         }
-        let trusted: WallTime = now.map_or(WallTime::MAX, |now| now.after(CREATION_AHEAD_MAX));
-        let late = LateWrites::find(&ledger, &siblings, &lineages, trusted);
+        let late = LateWrites::find(&ledger, &siblings, &lineages, now);
         for ((cell, own), lineage) in siblings.iter().zip(&mut lineages) {
             // In version 1, `PFADD` looks like a replacement of the sketch. It must not remove a concurrent `PFADD` of version 2.
             let sketch = cell.body.value().filter(|_| own.version < ledger.version);
@@ -199,11 +200,16 @@ impl Record {
             && self.merged_cell().is_some_and(|(_, cell)| !cell.is_visible(at))
     }
 
-    /// The newest write and the merged value, which may have expired. `None` unless the record is mergeable.
+    /// The last form of the [merged value](Self::merged_cell_at), which tells when the key ends. It depends on no clock.
     pub(crate) fn merged_cell(&self) -> Option<(Dot, Cell)> {
+        self.merged_cell_at(WallTime::MAX)
+    }
+
+    /// The newest write and the merged value at `now`, which may have expired. `None` unless the record is mergeable.
+    pub(crate) fn merged_cell_at(&self, now: WallTime) -> Option<(Dot, Cell)> {
         let (dot, latest) = self.is_mergeable().then(|| self.latest())??;
         let is_alone = self.sibling_count() == 1;
-        let cell: Cell = if is_alone { latest.clone() } else { Tallied::new(self).cell };
+        let cell: Cell = if is_alone { latest.clone() } else { Tallied::new(self, now).cell };
         Some((dot, Cell { body: cell.body.without_metadata(), ..cell }))
     }
 }

@@ -203,7 +203,7 @@ impl World {
     }
 
     fn mint(&mut self, index: usize, get: &Get, action: Action) {
-        let (read, ended) = self.oracle.check(&get.record, at(self.now + SKEW_MAX));
+        let (read, ended) = self.oracle.check(&get.record, at(get.clock), at(self.now + SKEW_MAX));
         let is_new = !read.cell.is_visible(at(get.clock));
         let created: WallTime = if is_new { at(get.clock) } else { read.ledger.created };
         let version: ClusterVersion = self.version(index);
@@ -269,7 +269,8 @@ impl World {
         self.touches |= Bits::from(
             action == Action::Expire || is_idle || action == Action::Retry && known & effects != 0,
         ) << number;
-        self.oracle.writes[number].shown = self.oracle.shown(&Tallied::new(&node.record.only(dot)));
+        let own = Tallied::new(&node.record.only(dot), at(clock));
+        self.oracle.writes[number].shown = self.oracle.shown(&own);
         self.replicate(index);
     }
 
@@ -310,7 +311,9 @@ impl World {
         if incoming.sibling_count() > 0 && !node.record.absorbs(&incoming) {
             let both: Bits = self.oracle.history(&node.record) | self.oracle.history(&incoming);
             node.record.join(&incoming);
-            self.oracle.check(&node.record, at(self.now + SKEW_MAX));
+            for now in [at(self.now + node.skew - node.lag), WallTime::MAX] {
+                self.oracle.check(&node.record, now, at(self.now + SKEW_MAX));
+            }
             let dropped: Bits = both & !self.oracle.history(&node.record) & !self.oracle.lost;
             assert_eq!(
                 self.oracle.effects_of(dropped) & !self.oracle.purged,

@@ -114,10 +114,15 @@ impl Oracle {
         shown
     }
 
-    /// Checks the merge of `record` against the history. Returns the merge, and the changes that it is allowed to drop because
+    /// Checks the merge of `record` at `now` against the history. Returns the merge, and the changes that it is allowed to drop because
     /// the key expired and was created again, or other writes have outlasted its expiry.
-    pub(super) fn check(&self, record: &Record, latest_clock: WallTime) -> (Tallied, Bits) {
-        let (merged, history) = (Tallied::new(record), self.history(record));
+    pub(super) fn check(
+        &self,
+        record: &Record,
+        now: WallTime,
+        latest_clock: WallTime,
+    ) -> (Tallied, Bits) {
+        let (merged, history) = (Tallied::new(record, now), self.history(record));
         let (shown, written) = (self.shown(&merged), self.effects_of(history));
         let values = || record.values(at(0));
         let created = values().map(|(dot, _)| self.write(dot).created).max().unwrap_or_default();
@@ -130,7 +135,7 @@ impl Oracle {
             "a renewal has lost contents: {:?}",
             self.select(history).collect::<Vec<_>>()
         );
-        let outlasted = self.check_late_writes(record, created, &merged);
+        let outlasted = self.check_late_writes(record, created, now, &merged);
         let created = if is_renewed { created.min(merged.ledger.created) } else { created };
         let created = outlasted.map_or(created, |(expiry, _)| expiry);
         assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
@@ -184,15 +189,17 @@ impl Oracle {
         (merged, ended)
     }
 
-    /// Checks that the writes which were made after an unseen expiry outlast it, and no others. If there are any, returns that
-    /// expiry and the effects that it may spare.
+    /// Checks that the writes which were made after an unseen expiry outlast it once it has passed, and no others. If there are
+    /// any, returns that expiry and the effects that it may spare.
     fn check_late_writes(
         &self,
         record: &Record,
         created: WallTime,
+        now: WallTime,
         merged: &Tallied,
     ) -> Option<(WallTime, Bits)> {
-        let expiry: WallTime = self.latest_expiry(record).filter(|at| *at > created)?;
+        let expiry: WallTime =
+            self.latest_expiry(record).filter(|at| *at > created && *at <= now)?;
         let shown_by = |test: &dyn Fn(&Cell, &Write) -> bool| {
             let siblings = record.values(at(0)).map(|(dot, cell)| (cell, self.write(dot)));
             union(siblings.filter(|(cell, write)| test(cell, write)).map(|(_, write)| write.shown))

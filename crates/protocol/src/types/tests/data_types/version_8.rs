@@ -149,16 +149,52 @@ fn timestamps_ahead_of_the_clock_do_not_bring_an_expiry_forward() {
     replicas.clock = 20;
     replicas.assert_converges_to("hash a 1 b 2");
     assert_eq!(replicas.shown(0).expires_at, Some(at(50)));
+    replicas.clock = 70;
+    replicas.assert_converges_to("none");
+}
+
+/// Replica 0 makes the result of `first` expire at 50 s. Replica 1 is cut off, and runs `fast` while its clock shows `clock`.
+fn after_fast_clock(first: &str, fast: &str, clock: u64) -> Replicas {
+    let mut replicas = Replicas::concurrent(first, "exists k", "exists k");
+    replicas.write(0, "pexpireat k 50000");
+    replicas.clock = clock;
+    replicas.write(1, fast);
+    replicas.clock = 20;
+    replicas
 }
 
 #[test]
-fn a_write_restores_what_a_fast_clock_let_expire() {
-    let mut replicas = Replicas::concurrent("hset k a 1", "exists k", "exists k");
-    replicas.write(0, "expire k 600");
-    replicas.clock = 3_600_000;
-    replicas.write(1, "hset k b 2");
-    replicas.clock = 20;
-    replicas.repair();
+fn a_fast_writer_does_not_bring_an_expiry_forward() {
+    for ([first, fast, next], [merged, written]) in [
+        (["hset k a 1", "hset k b 2", "hset k c 3"], ["hash a 1 b 2", "hash a 1 b 2 c 3"]),
+        (["incrby k 100; expire k 9000", "incr k", "incr k"], ["string 101", "string 102"]),
+    ] {
+        for clock in [55_000, 3_600_000] {
+            let mut replicas = after_fast_clock(first, fast, clock);
+            replicas.assert_converges_to(merged);
+            let (record, shown) = (&replicas.stored[0], replicas.shown(0));
+            assert_eq!(shown.expires_at, Some(at(50_000)));
+            assert_eq!(portable(record, at(20))[0].1, shown);
+            let length = shown.body.value().map(|value| u32::try_from(value.len()).unwrap());
+            assert_eq!(record.value_bytes(at(20)), length);
+
+            replicas.write(0, next);
+            replicas.assert_converges_to(written);
+            replicas.write(0, "expire k 9999");
+            replicas.clock = 60_000;
+            replicas.assert_converges_to(written);
+        }
+    }
+}
+
+#[test]
+fn reads_writes_and_purges_agree_on_what_a_fast_writer_leaves() {
+    let mut replicas = after_fast_clock("hset k a 1", "hset k b 2", 3_600_000);
+    replicas.clock = 49_999;
+    replicas.assert_converges_to("hash a 1 b 2");
+    assert_eq!(replicas.stored[0].live_until(), WallTime::MAX);
+    replicas.clock = 50_000;
+    replicas.assert_converges_to("hash b 2");
     replicas.write(0, "hset k c 3");
-    replicas.assert_converges_to("hash a 1 b 2 c 3");
+    replicas.assert_converges_to("hash b 2 c 3");
 }
