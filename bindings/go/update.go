@@ -179,5 +179,5 @@ func (u *update[T]) expiry(ctx context.Context, found Entry[T]) ([]Option, error
 			return nil, err
 		}
 	}
-	return []Option{{"expires_at", found.ExpiresAt.Format(time.RFC3339Nano)}}, nil
+	return []Option{{"min_expires_at", found.ExpiresAt.Format(time.RFC3339Nano)}}, nil
 }

@@ -201,7 +201,7 @@ impl Plain {
             Verb::Put => write!(with!(
                 keyspace.put(key, value.clone()).value_type(self.value_type),
                 ttl(*ttl),
-                expires_at(self.expires_at),
+                min_expires_at(self.expires_at),
                 after(after)
             )),
             Verb::Delete => write!(with!(keyspace.delete(key), after(after))),

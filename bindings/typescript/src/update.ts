@@ -113,7 +113,7 @@ export class Update<T> {
     return this.#settings;
   }
 
-  /** Returns when the result expires, or undefined if a TTL decides that. */
+  /** Returns the earliest time at which the result expires, or undefined if a TTL decides that. */
   async #expiry(): Promise<string | undefined> {
     const { ttlMs, keepTtl, removeTtl } = this.options;
     if (removeTtl) return "never";
@@ -144,6 +144,6 @@ export class Update<T> {
     if (value === DELETE) return stepOf({ op: "delete", key, ...condition }, format.codec);
     const ttlMs = options.keepTtl && found.exists ? undefined : options.ttlMs;
     const step = stepOf({ op: "set", key, value, ttlMs, flags: found.flags, ...condition }, format.codec);
-    return { ...step, params: { ...step.params, expires_at: await this.#expiry() } };
+    return { ...step, params: { ...step.params, min_expires_at: await this.#expiry() } };
   }
 }

@@ -11,6 +11,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// What the expiry time of a put means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExpiryBound {
+    /// The value expires at that time.
+    #[default]
+    Exact,
+    /// The value expires at that time, or when the value that it replaces would have, whichever is later.
+    AtLeast,
+}
+
 /// Nanoseconds since an arbitrary start of this process; never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MonoTime(u64);

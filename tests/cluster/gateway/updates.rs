@@ -121,7 +121,10 @@ async fn a_put_sets_an_expiry_time(gateway: &Gateway, keyspace: &str) {
         let read = gateway.get(&key).await.is(200);
         assert_eq!((read.header("atoll-expires-at"), read.header("atoll-flags")), (expected, "2"));
     }
-    for wrong in ["expires_at=tomorrow", "expires_at=never&ttl=1h"] {
+    gateway.send(&format!("PUT {key}&expires_at={LATER}"), "v").await.is(204);
+    gateway.send(&format!("PUT {key}&min_expires_at=2998-01-01T00:00:00Z"), "w").await.is(204);
+    assert_eq!(gateway.get(&key).await.is(200).header("atoll-expires-at"), LATER);
+    for wrong in ["expires_at=tomorrow", "expires_at=never&ttl=1h", "min_expires_at=never&ttl=1h"] {
         gateway.send(&format!("PUT {key}&{wrong}"), "v").await.refused(400, "invalid-request");
     }
     let expired =

@@ -14,6 +14,7 @@ use atoll_protocol::limits::TRANSACTION_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Cell;
 use atoll_protocol::serial::{self, Change, Outcome, Precondition};
+use atoll_protocol::time::ExpiryBound;
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::Right;
 use atoll_protocol::trace::TraceContext;
@@ -206,8 +207,11 @@ impl AtomicBatch {
                 }
                 BatchRequest::Set(Set { write, .. })
                 | BatchRequest::Put(Put { write, .. })
-                | BatchRequest::Delete(Delete { write, .. }) => change_of(write)
-                    .ok_or_else(|| invalid("is sloppy, which a transaction cannot be"))?,
+                | BatchRequest::Delete(Delete { write, .. }) => {
+                    change_of(write).ok_or_else(|| {
+                        invalid("is sloppy or has `min_expires_at`; omit that in a transaction")
+                    })?
+                }
                 BatchRequest::Add(add) => {
                     let refusal = || {
                         invalid(
@@ -281,11 +285,12 @@ async fn send(
     }
 }
 
-/// The change of a set or delete, with its value; `None` if it is sloppy.
+/// The change of a set or delete, with its value; `None` if it is sloppy or has a minimum expiry.
 fn change_of(write: &Write) -> Option<(Change, Bytes)> {
     let condition = seen_by(write).as_ref().map_or(write.condition, serial::condition_of);
     let change = Change { condition, action: write.body.action(write.ttl) };
-    (write.quorum == QuorumKind::Strict).then(|| (change, write.value.clone()))
+    (write.quorum == QuorumKind::Strict && write.expiry_bound == ExpiryBound::Exact)
+        .then(|| (change, write.value.clone()))
 }
 
 /// The context that `write` depends on. An explicit condition replaces it.

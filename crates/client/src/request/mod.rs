@@ -21,7 +21,7 @@ use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::serial::{Change, Precondition};
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{ExpiryBound, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::types::FieldEdit;
@@ -88,7 +88,17 @@ macro_rules! value_options {
         pub fn expires_at(mut self, at: std::time::SystemTime) -> Self {
             let (value_type, _) = self.write.type_and_expiry();
             self.write.body = PutBody::value(value_type, Some(crate::versions::wall_time(at)));
+            self.write.expiry_bound = atoll_protocol::time::ExpiryBound::Exact;
             self
+        }
+
+        /// Like [`expires_at`](Self::expires_at), but if the value that is replaced expires later,
+        /// or never, so does the new one. Use it to write back an expiry that was read, which a
+        /// touch may have extended since. Not allowed in an atomic batch.
+        pub fn min_expires_at(self, at: std::time::SystemTime) -> Self {
+            let mut request = self.expires_at(at);
+            request.write.expiry_bound = atoll_protocol::time::ExpiryBound::AtLeast;
+            request
         }
 
         /// Sets the value's type, as returned by a read [with types](crate::Get::with_types).
@@ -336,6 +346,7 @@ struct Write {
     value: Bytes,
     context: Option<Context>,
     ttl: Option<Duration>,
+    expiry_bound: ExpiryBound,
     quorum: QuorumKind,
     condition: Precondition,
     /// Set if the write is correct only in this keyspace. A context implies its keyspace.
@@ -424,7 +435,7 @@ impl Target {
 
     /// Runs one put.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
-        let Write { body, value, context, ttl, quorum, condition, expected } = write;
+        let Write { body, value, context, ttl, expiry_bound, quorum, condition, expected } = write;
         if condition != Precondition::Always {
             if quorum == QuorumKind::Sloppy {
                 return Err(Error::message(
@@ -432,7 +443,7 @@ impl Target {
                 ));
             }
             let change = Change { condition, action: body.action(ttl) };
-            return Ok(Box::pin(self.change(change, value, limits)).await?.0);
+            return Ok(Box::pin(self.change_with(change, value, expiry_bound, limits)).await?.0);
         }
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
         let context = context.as_ref().map(Context::to_bytes);
@@ -441,6 +452,7 @@ impl Target {
         let request = Request::Put(put);
         let mut job = self.job(request, value, (Operation::Write, level), limits)?;
         job.extensions.expected_keyspace = expected;
+        job.extensions.expiry_bound = expiry_bound;
         let mut answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Put(acknowledged) = &mut answer.reply else { return Err(answer.unexpected()) };
         let context: Bytes = std::mem::take(&mut acknowledged.context);
@@ -547,6 +559,7 @@ impl Write {
             value,
             context,
             ttl: None,
+            expiry_bound: ExpiryBound::Exact,
             quorum: QuorumKind::Strict,
             condition: Precondition::Always,
             expected: None,
@@ -568,6 +581,7 @@ impl Write {
             value,
             context,
             ttl: None,
+            expiry_bound: ExpiryBound::Exact,
             quorum: QuorumKind::Strict,
             condition: Precondition::Always,
             expected: None,

@@ -4,6 +4,7 @@
 //! a precondition could fail because of the first attempt.
 
 use atoll_protocol::serial::{Action, Change, Outcome};
+use atoll_protocol::time::ExpiryBound;
 use atoll_protocol::wire::{Reply, Request, SerialRequest};
 use bytes::Bytes;
 
@@ -13,10 +14,21 @@ use crate::versions::Written;
 
 impl Target {
     /// Applies `change`. Returns the write and the sum of an addition (0 for other changes).
-    pub(super) async fn change(
+    pub(super) fn change(
         &self,
         change: Change,
         value: Bytes,
+        limits: Limits,
+    ) -> impl Future<Output = Result<(Written, i64), Error>> {
+        self.change_with(change, value, ExpiryBound::Exact, limits)
+    }
+
+    /// Like [`Self::change`], and says what the expiry time of a put means.
+    pub(super) async fn change_with(
+        &self,
+        change: Change,
+        value: Bytes,
+        expiry_bound: ExpiryBound,
         limits: Limits,
     ) -> Result<(Written, i64), Error> {
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
@@ -25,6 +37,7 @@ impl Target {
             Request::Serial(SerialRequest { keyspace, key, level, change, trace: self.trace });
         let mut job = self.job(request, value, (Operation::Write, level), limits)?;
         job.extensions.session = session;
+        job.extensions.expiry_bound = expiry_bound;
         let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Serial(reply) = &answer.reply else { return Err(answer.unexpected()) };
         let written = Written::new(reply.acknowledged.clone());

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{ExpiryBound, WallTime};
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::PutBody;
 use bytes::Bytes;
@@ -72,7 +72,8 @@ pub enum Decision<T = Bytes> {
 ///
 /// The result keeps the expiry time that was read, or gets the keyspace's default TTL if there is
 /// one. [`ttl`](Self::ttl), [`keep_ttl`](Self::keep_ttl) and [`remove_ttl`](Self::remove_ttl) change
-/// that. It keeps the memcached flags of the newest value.
+/// that. A kept expiry includes a touch since the read, if the coordinating replica has it; in a
+/// serial keyspace, always. The result keeps the memcached flags of the newest value.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace, score: u64) -> Result<(), atoll_client::Error> {
@@ -379,7 +380,10 @@ impl Plan {
             }
             _ => (None, self.ttl),
         };
-        Write { body: PutBody::value(value_type, expires_at), ttl, ..Write::value(value, None) }
+        // A touch since the read has changed neither the context nor the version.
+        let expiry_bound = expires_at.map_or(ExpiryBound::Exact, |_| ExpiryBound::AtLeast);
+        let body = PutBody::value(value_type, expires_at);
+        Write { body, ttl, expiry_bound, ..Write::value(value, None) }
     }
 }
 

@@ -27,9 +27,11 @@ export async function writeKey(
 ): Promise<void> {
   const request = basedOn(scope, key, read);
   const expires_at = await currentExpiry(scope, key, read, sources);
+  // A sibling that is chosen must not inherit the expiry of those that are discarded.
+  const expiry = sources.length === read.values?.length ? { min_expires_at: expires_at } : { expires_at };
   await call("PUT /v1/keyspaces/{keyspace}/keys", {
     ...request,
-    query: { ...request.query, expires_at, flags: sources[0]?.flags },
+    query: { ...request.query, ...expiry, flags: sources[0]?.flags },
     body: new Blob([valueBytes(content)]),
   }).catch(explain);
 }

@@ -79,6 +79,8 @@ pub(super) struct BatchOperation {
     ttl: Option<Ttl>,
     /// For a put: as the parameter `expires_at`.
     expires_at: Option<String>,
+    /// For a put: as the parameter `min_expires_at`.
+    min_expires_at: Option<String>,
     /// For an add or edit: as the parameter `renew_ttl`.
     renew_ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
@@ -391,6 +393,7 @@ impl BatchOperation {
         for (param, text) in [
             (Param::Ttl, self.ttl.map(Ttl::into_text)),
             (Param::ExpiresAt, self.expires_at),
+            (Param::MinExpiresAt, self.min_expires_at),
             (Param::RenewTtl, self.renew_ttl.map(Ttl::into_text)),
             (Param::Context, self.context),
             (Param::Flags, self.flags.map(|flags| flags.to_string())),

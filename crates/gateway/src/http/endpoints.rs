@@ -5,8 +5,8 @@ use hyper::Method;
 
 use super::params::Param::{
     self, By, Contains, Context, Cursor, ExpiresAt, Field, Flags, From, Key, KeysOnly, Level,
-    Limit, LowestFirst, Max, Min, Prefix, Rank, RenewTtl, Reverse, Score, Segment, Session,
-    SiblingsOnly, Sloppy, Timeout, To, Top, Ttl, Types,
+    Limit, LowestFirst, Max, Min, MinExpiresAt, Prefix, Rank, RenewTtl, Reverse, Score, Segment,
+    Session, SiblingsOnly, Sloppy, Timeout, To, Top, Ttl, Types,
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
@@ -132,7 +132,18 @@ impl Operation {
     pub(super) fn params(self) -> &'static [Param] {
         match self {
             Self::Get => &[Key, Level, Timeout, Session, Types],
-            Self::Put => &[Key, Level, Timeout, Session, Ttl, ExpiresAt, Context, Sloppy, Flags],
+            Self::Put => &[
+                Key,
+                Level,
+                Timeout,
+                Session,
+                Ttl,
+                ExpiresAt,
+                MinExpiresAt,
+                Context,
+                Sloppy,
+                Flags,
+            ],
             Self::Delete => &[Key, Level, Timeout, Session, Context, Sloppy],
             Self::Touch => &[Key, Level, Timeout, Session, Ttl, Types],
             Self::Add => &[Key, Level, Timeout, Session, Ttl, RenewTtl, By, Min, Max],

@@ -114,18 +114,20 @@ pub(super) fn prepare(
     value: Bytes,
 ) -> Result<(BatchRequest, Option<EditRequest>), Problem> {
     let key = key_of(options)?;
-    if options.ttl.is_some() && options.expires_at.is_some() {
-        return Err(Problem::invalid("give only one of `ttl` and `expires_at`"));
+    let expiries =
+        [options.ttl.is_some(), options.expires_at.is_some(), options.min_expires_at.is_some()];
+    if expiries.into_iter().filter(|is_given| *is_given).count() > 1 {
+        return Err(Problem::invalid("give only one of `ttl`, `expires_at` and `min_expires_at`"));
     }
     let request: BatchRequest = match (operation, &options.replaces) {
         (Operation::Put, Replaces::Current) => {
-            configured!(keyspace.set(key, value), options, ttl, expires_at, value_type; sloppy).into()
+            configured!(keyspace.set(key, value), options, ttl, expires_at, min_expires_at, value_type; sloppy).into()
         }
         (Operation::Put, Replaces::Nothing) => {
-            configured!(keyspace.put(key, value), options, ttl, expires_at, value_type; sloppy).into()
+            configured!(keyspace.put(key, value), options, ttl, expires_at, min_expires_at, value_type; sloppy).into()
         }
         (Operation::Put, Replaces::Seen(seen)) => {
-            configured!(keyspace.put(key, value).after(seen), options, ttl, expires_at, value_type; sloppy)
+            configured!(keyspace.put(key, value).after(seen), options, ttl, expires_at, min_expires_at, value_type; sloppy)
                 .into()
         }
         (Operation::Delete, Replaces::Current) => {

@@ -59,6 +59,9 @@ pub enum Action {
     PutTyped(ValueType, Option<WallTime>, Option<Duration>),
     /// Runs the [operations](crate::redis::Operation) that are encoded in the value. Only between nodes.
     Redis(Rules),
+    /// Writes the value with this type. It expires at the given time, or when the value that it replaces would have, whichever is
+    /// later. Only between nodes, from cluster version 8 on.
+    PutAtLeast(ValueType, WallTime),
 }
 
 /// An addition to a value that is a 64-bit integer in decimal. A missing value counts as 0.
@@ -126,6 +129,11 @@ impl Change {
                 let plain = written(Bytes::new(), expires_at);
                 *cell = Cell { body: CellBody::of_type(value_type, value.clone()), ..plain };
             }
+            Action::PutAtLeast(value_type, at) => {
+                let replaced: Option<WallTime> = current.map_or(Some(at), |_| cell.expires_at);
+                let plain = written(Bytes::new(), replaced.map(|replaced| replaced.max(at)));
+                *cell = Cell { body: CellBody::of_type(value_type, value.clone()), ..plain };
+            }
             Action::Put(ttl) => *cell = written(value.clone(), ttl.map(expiry)),
             Action::PutUntil(at) => *cell = written(value.clone(), Some(at)),
             Action::Delete => *cell = tombstone(timestamp),
@@ -182,6 +190,18 @@ impl Action {
         matches!(self, Self::Read | Self::Touch(_))
     }
 
+    /// Returns a copy that does not shorten the key's expiry, if this is a put with an expiry time.
+    #[must_use]
+    pub fn keeping_later_expiry(self) -> Self {
+        match self {
+            Self::PutUntil(at) => Self::PutAtLeast(ValueType::PLAIN, at),
+            Self::PutTyped(value_type, Some(at), _) if at != WallTime::MAX => {
+                Self::PutAtLeast(value_type, at)
+            }
+            _ => self,
+        }
+    }
+
     /// Returns a copy that uses the keyspace's `default` TTL if no TTL is specified.
     #[must_use]
     pub fn or_ttl(self, default: Option<Duration>) -> Self {
@@ -193,7 +213,12 @@ impl Action {
             Self::PutTyped(value_type, until, ttl) => {
                 Self::PutTyped(value_type, until, ttl.or(default))
             }
-            Self::Read | Self::PutUntil(_) | Self::Redis(_) | Self::Delete | Self::Touch(_) => self,
+            Self::Read
+            | Self::PutUntil(_)
+            | Self::PutAtLeast(..)
+            | Self::Redis(_)
+            | Self::Delete
+            | Self::Touch(_) => self,
         }
     }
 }
@@ -246,5 +271,28 @@ mod tests {
             WallTime::default(),
         );
         assert_eq!(cell.body, flagged("42"));
+    }
+
+    #[test]
+    fn an_update_keeps_a_later_expiry() {
+        let at = WallTime::from_micros;
+        let after = |action: Action, mut cell: Cell| {
+            Change::always(action).apply(&Bytes::from("new"), &mut cell, at(2));
+            assert_eq!(cell.body, CellBody::Value("new".into()));
+            cell.expires_at
+        };
+        let missing = tombstone(Timestamp(1));
+        let old = |expires_at: Option<WallTime>| Cell {
+            timestamp: Timestamp(1),
+            expires_at,
+            body: CellBody::Value("old".into()),
+        };
+        let exact = Action::PutUntil(at(20));
+        let update = exact.keeping_later_expiry();
+        assert_eq!(after(update, old(Some(at(90)))), Some(at(90)));
+        assert_eq!(after(update, old(Some(at(10)))), Some(at(20)));
+        assert_eq!(after(update, old(None)), None);
+        assert_eq!(after(update, missing), Some(at(20)));
+        assert_eq!(after(exact, old(Some(at(90)))), Some(at(20)));
     }
 }

@@ -202,8 +202,12 @@ impl Program {
             }
         }
         let Self::Writes(writes) = self else { return Ok(()) };
-        let is_foreign =
-            |write: &KeyWrite| matches!(write.change.action, Action::Touch(_) | Action::Redis(_));
+        let is_foreign = |write: &KeyWrite| {
+            matches!(
+                write.change.action,
+                Action::Touch(_) | Action::Redis(_) | Action::PutAtLeast(..)
+            )
+        };
         if let Some(index) = writes.iter().position(is_foreign) {
             return invalid(format!("operation {index} is not a set, delete, addition or check"));
         }

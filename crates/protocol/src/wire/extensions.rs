@@ -20,6 +20,7 @@ use crate::keyspace::ExpectedKeyspace;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::scan::Order;
 use crate::tagged::{self, CRITICAL, Reader, Writer};
+use crate::time::ExpiryBound;
 use crate::topology::difference::KnownTopology;
 use crate::trace::TraceContext;
 
@@ -48,6 +49,7 @@ const BULK: u16 = 38;
 const REVERSE: u16 = 39 | CRITICAL;
 const LOOKUP: u16 = 41 | CRITICAL;
 const TRANSACTION_STEP: u16 = 42 | CRITICAL;
+const EXPIRY_AT_LEAST: u16 = 43;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -111,6 +113,9 @@ pub struct Extensions {
     /// On a forwarded change: the payload is a [`Step`](crate::serial::Step) of a transaction, which replaces the change. A receiver that
     /// does not know this extension refuses the message.
     pub is_transaction_step: bool,
+    /// On a put or a client's change with an expiry time: what that time means. A receiver that does not know this extension takes it
+    /// as exact.
+    pub expiry_bound: ExpiryBound,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -168,6 +173,7 @@ impl Extensions {
             order: Order::Forward,
             is_lookup: false,
             is_transaction_step: false,
+            expiry_bound: ExpiryBound::Exact,
         }
     }
 
@@ -213,6 +219,7 @@ impl Extensions {
             order,
             is_lookup,
             is_transaction_step,
+            expiry_bound,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
@@ -250,6 +257,7 @@ impl Extensions {
         fields.put_flag((*order == Order::Reverse).then_some(REVERSE));
         fields.put_flag(is_lookup.then_some(LOOKUP));
         fields.put_flag(is_transaction_step.then_some(TRANSACTION_STEP));
+        fields.put_flag((*expiry_bound == ExpiryBound::AtLeast).then_some(EXPIRY_AT_LEAST));
         Ok(())
     }
 
@@ -279,6 +287,7 @@ impl Extensions {
                 REVERSE => extensions.order = Order::Reverse,
                 LOOKUP => extensions.is_lookup = true,
                 TRANSACTION_STEP => extensions.is_transaction_step = true,
+                EXPIRY_AT_LEAST => extensions.expiry_bound = ExpiryBound::AtLeast,
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

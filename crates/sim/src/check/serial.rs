@@ -83,6 +83,7 @@ impl State {
             | Action::Touch(_)
             | Action::PutUntil(_)
             | Action::PutTyped(..)
+            | Action::PutAtLeast(..)
             | Action::Redis(_) => None,
         };
         match (operation.told, holds) {

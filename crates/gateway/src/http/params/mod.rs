@@ -41,6 +41,7 @@ const PAGE_MAX: u32 = 10_000;
 /// The form of contexts, sessions and cursors: base64url of a version byte and a checksum at least.
 const TOKEN_PATTERN: &str = "A[A-Za-z0-9_-]{15,}";
 
+const EXPECTED_EXPIRY: &str = "`never` or a time such as 2027-01-31T18:00:00Z";
 const EXPECTED_CONTEXT: &str = "`none` or the context of a response";
 const EXPECTED_SESSION: &str = "`new` or the session of a response";
 
@@ -52,6 +53,7 @@ pub(super) enum Param {
     Timeout,
     Ttl,
     ExpiresAt,
+    MinExpiresAt,
     Context,
     Session,
     Sloppy,
@@ -86,6 +88,7 @@ pub(super) struct Options {
     pub(super) timeout: Option<Duration>,
     pub(super) ttl: Option<Duration>,
     pub(super) expires_at: Option<SystemTime>,
+    pub(super) min_expires_at: Option<SystemTime>,
     pub(super) renew_ttl: Option<Duration>,
     pub(super) replaces: Replaces,
     pub(super) session: Option<SessionStart>,
@@ -166,6 +169,7 @@ impl Param {
             Self::Timeout => "timeout",
             Self::Ttl => "ttl",
             Self::ExpiresAt => "expires_at",
+            Self::MinExpiresAt => "min_expires_at",
             Self::Context => "context",
             Self::Session => "session",
             Self::Sloppy => "sloppy",
@@ -213,6 +217,7 @@ impl Param {
             Self::ExpiresAt => {
                 "Instead of `ttl`: when the value expires by the nodes' clocks (RFC 3339), or `never`, which overrides a default TTL."
             }
+            Self::MinExpiresAt => "Like `expires_at`, but keeps a later expiry of the old value.",
             Self::Context => {
                 "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing. In a serial or merged keyspace, the write fails if the key has changed since."
             }
@@ -264,7 +269,7 @@ impl Param {
                 json!({"type": "string", "enum": Level::NAMED.into_iter().chain(others).collect::<Vec<_>>()})
             }
             Self::Timeout | Self::Ttl | Self::RenewTtl => matching("[1-9][0-9]{0,9}(ms|s|m|h|d)?"),
-            Self::ExpiresAt => {
+            Self::ExpiresAt | Self::MinExpiresAt => {
                 json!({"type": "string", "anyOf": [{"format": "date-time"}, {"const": "never"}]})
             }
             Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
@@ -350,6 +355,7 @@ impl Options {
         let integer = || text.parse().map(Some).map_err(|_| wrong("a 64-bit integer"));
         let unsigned = || text.parse::<u32>().map_err(|_| wrong("an unsigned 32-bit integer"));
         let name = || Bytes::copy_from_slice(value);
+        let expiry = || parse_expiry(text).ok_or_else(|| wrong(EXPECTED_EXPIRY));
         let duration = || {
             parse_duration(text).ok_or_else(|| {
                 wrong("a positive whole number of seconds, or one with the unit ms, s, m, h or d")
@@ -363,10 +369,8 @@ impl Options {
             }
             Param::Timeout => self.timeout = Some(duration()?.clamp(TIMEOUT_MIN, TIMEOUT_MAX)),
             Param::Ttl => self.ttl = Some(duration()?),
-            Param::ExpiresAt => {
-                let expected = "`never` or a time such as 2027-01-31T18:00:00Z";
-                self.expires_at = Some(parse_expiry(text).ok_or_else(|| wrong(expected))?);
-            }
+            Param::ExpiresAt => self.expires_at = Some(expiry()?),
+            Param::MinExpiresAt => self.min_expires_at = Some(expiry()?),
             Param::Context if text == "none" => self.replaces = Replaces::Nothing,
             Param::Context => {
                 let seen = parse_token(text).ok_or_else(|| wrong(EXPECTED_CONTEXT))??;

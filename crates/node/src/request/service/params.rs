@@ -1,11 +1,11 @@
-//! The parameters that a request has besides its message: deadline, local datacenter, trace context and expected keyspace.
+//! The parameters that a request has besides its message: deadline, local datacenter, trace context, expected keyspace and expiry bound.
 
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::Invalid;
 
@@ -29,6 +29,8 @@ pub(super) struct RequestParams {
     pub(super) arrival: Arrival,
     /// The keyspace that the request was prepared for, if it says so.
     pub(super) expected: Option<ExpectedKeyspace>,
+    /// What the expiry time of a put means.
+    pub(super) expiry_bound: ExpiryBound,
 }
 
 impl RequestParams {
@@ -41,6 +43,7 @@ impl RequestParams {
             deadline,
             arrival: Arrival { at, trace },
             expected: None,
+            expiry_bound: ExpiryBound::Exact,
         }
     }
 

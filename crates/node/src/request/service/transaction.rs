@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::serial::Action;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::topology::{ClusterVersion, Right};
 use atoll_protocol::transaction::{Limits, Program, Results, Transaction, decision_key};
 use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
@@ -72,7 +72,13 @@ pub(super) async fn drive(
         return Err(reports.parts.not_serving("its topology differs from the sender's"));
     }
     let arrival = Arrival { at: deps.env.mono(), trace: None };
-    let params = RequestParams { local: deps.cluster.own_dc(), deadline, arrival, expected: None };
+    let params = RequestParams {
+        local: deps.cluster.own_dc(),
+        deadline,
+        arrival,
+        expected: None,
+        expiry_bound: ExpiryBound::Exact,
+    };
     Ok(run(reports, &drive.call.keyspace, transaction, params, Source::Peer, None).await?.1)
 }
 

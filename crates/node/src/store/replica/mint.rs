@@ -10,7 +10,7 @@ use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::types::{RequestHorizon, replacement};
+use atoll_protocol::types::{RequestHorizon, portable, replacement};
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
 use atoll_protocol::wire::Failure;
 
@@ -46,16 +46,8 @@ pub enum Expiry {
     After(Duration),
     /// An absolute time, which may be in the past.
     At(WallTime),
-}
-
-impl Expiry {
-    fn moment(self, now: WallTime) -> WallTime {
-        match self {
-            Self::After(ttl) => now.after(ttl),
-            // A record encodes "never expires" as 0, so the earliest usable expiry time is 1.
-            Self::At(at) => at.max(WallTime::from_micros(1)),
-        }
-    }
+    /// An absolute time, or the expiry of a value that the put replaces, whichever is later.
+    AtLeast(WallTime),
 }
 
 /// Why nothing was minted. Nothing was written.
@@ -145,11 +137,12 @@ pub(super) fn mint_mergeable(
     // Compute the timestamp before the context is replaced below: the client's own context decides whether a backfill (a put that
     // restores a missing value) is still allowed.
     let timestamp: Timestamp = timestamp(record, request, time)?;
-    let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
+    let expires_at: Option<WallTime> = expiry_of(record, request, time.now);
     let (body, context) =
         replacement(version, record, (&request.body, expires_at), &request.context, time.now)
             .map_err(|failure| MintError::NotReplaced(Box::new(failure)))?;
-    add_cell(record, &MintRequest { body, context, ..*request }, life, counter, timestamp, time.now)
+    let request = MintRequest { body, context, expiry: expires_at.map(Expiry::At), ..*request };
+    add_cell(record, &request, life, counter, timestamp, time.now)
 }
 
 fn add_cell(
@@ -175,17 +168,48 @@ fn add_cell(
         CounterHistory::Consistent
     };
     *counter += 1;
-    let cell = Cell {
-        timestamp,
-        expires_at: request.expiry.map(|expiry| expiry.moment(now)),
-        body: request.body.clone(),
-    };
+    let cell =
+        Cell { timestamp, expires_at: expiry_of(record, request, now), body: request.body.clone() };
     record.apply_put(Dot { incarnation, counter: *counter }, cell, &request.context);
     if record.incarnation_count() > VERSION_ENTRIES_MAX {
         let detail = format!("the context names more than {VERSION_ENTRIES_MAX} writers");
         return Err(MintError::Context { detail });
     }
     Ok(history)
+}
+
+/// When the value that `request` adds to `record` expires; `None` means never.
+fn expiry_of(record: &Record, request: &MintRequest, now: WallTime) -> Option<WallTime> {
+    let at: WallTime = match request.expiry? {
+        Expiry::After(ttl) => return Some(now.after(ttl)),
+        Expiry::At(at) => at,
+        Expiry::AtLeast(at) => latest_expiry(record, &request.context, at, now)?,
+    };
+    // A record encodes "never expires" as 0, so the earliest usable expiry time is 1.
+    Some(at.max(WallTime::from_micros(1)))
+}
+
+/// The latest of `at` and the expiries of the values that a put with `context` replaces; `None` if one of them is permanent.
+///
+/// A replica that is behind the context may hold values that were overwritten before the client's read. Their expiry must not return.
+fn latest_expiry(
+    record: &Record,
+    context: &Context,
+    at: WallTime,
+    now: WallTime,
+) -> Option<WallTime> {
+    let later = |latest: WallTime, cell: &Cell| cell.expires_at.map(|own| own.max(latest));
+    let is_current: bool = record.has_seen(context);
+    if record.is_mergeable() {
+        let merged = portable(record, now);
+        return merged.iter().filter(|_| is_current).map(|(_, cell)| cell).try_fold(at, later);
+    }
+    record
+        .values(now)
+        .filter(|(dot, _)| record.conflict() == Conflict::Lww || context.covers(*dot))
+        .map(|(_, cell)| cell)
+        .filter(|cell| is_current || cell.timestamp == context.timestamp())
+        .try_fold(at, later)
 }
 
 fn timestamp(

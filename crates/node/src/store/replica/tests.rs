@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use super::mint::{CounterHistory, MintError, MintRequest, MintTime, mint};
+use super::mint::{CounterHistory, Expiry, MintError, MintRequest, MintTime, mint};
 use super::stripe::BATCH_JOBS_MAX;
 use super::{
     Applied, JoinRecords, Minted, Minter, ReadSource, Replica, ReplicaStart, StoredKey,
@@ -714,4 +714,33 @@ fn a_request_id_is_not_minted_after_its_deadline() {
     assert!(record.is_empty());
     mint(&mut record, &request, Incarnation(1), &mut 0, MintTime { now, ..MintTime::default() })
         .unwrap();
+}
+
+#[test]
+fn an_update_keeps_the_later_expiry_of_the_value_that_it_replaces() {
+    let at = WallTime::from_micros;
+    for conflict in [Conflict::Siblings, Conflict::Lww] {
+        let put = |before: &Record, context: Context, expiry: Option<Expiry>, node: u64| {
+            let body = CellBody::Value("v".into());
+            let request = MintRequest { conflict, body, context, expiry, deadline: FAR };
+            let mut record = before.clone();
+            mint(&mut record, &request, Incarnation(node), &mut 0, MintTime::default()).unwrap();
+            record
+        };
+        let expiries = |record: Record| -> Vec<Option<WallTime>> {
+            record.cells().map(|(_, cell)| cell.expires_at).collect()
+        };
+        let permanent = put(&Record::empty(conflict), Context::new(0), None, 1);
+        let touched = put(&permanent, permanent.context(0), Some(Expiry::At(at(900))), 2);
+        for (replica, sent, expected) in [
+            (&touched, Expiry::AtLeast(at(200)), 900),
+            (&touched, Expiry::AtLeast(at(950)), 950),
+            (&touched, Expiry::At(at(200)), 200),
+            // This replica has missed the value that was read.
+            (&permanent, Expiry::AtLeast(at(200)), 200),
+        ] {
+            let updated = put(replica, touched.context(0), Some(sent), 3);
+            assert_eq!(expiries(updated), [Some(at(expected))], "{conflict:?} {sent:?}");
+        }
+    }
 }

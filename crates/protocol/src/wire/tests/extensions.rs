@@ -8,6 +8,7 @@ use crate::ids::{Epoch, KeyspaceId};
 use crate::keyspace::{Conflict, ExpectedKeyspace};
 use crate::record::ValueType;
 use crate::scan::Order;
+use crate::time::ExpiryBound;
 use crate::token::Grouping;
 use crate::topology::KeyspaceSettings;
 use crate::trace::{TraceContext, TraceId};
@@ -48,6 +49,7 @@ const ALL: Extensions = Extensions {
     is_bulk: false,
     is_lookup: false,
     order: Order::Forward,
+    expiry_bound: ExpiryBound::Exact,
 };
 
 pub(super) fn call() -> Call {
@@ -181,6 +183,14 @@ fn the_admission_extensions_keep_their_bytes() {
     let meta = Request::Status.encode_meta(&extensions).unwrap();
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
     assert_eq!(meta[4..], [32, 0, 4, 0, 0, 0, 7, 0, 0, 0, 33, 0, 0, 0, 0, 0, 34, 0, 0, 0, 0, 0]);
+}
+
+#[test]
+fn the_expiry_bound_keeps_its_bytes() {
+    let extensions = Extensions { expiry_bound: ExpiryBound::AtLeast, ..Extensions::NONE };
+    let meta = Request::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
+    assert_eq!(meta[4..], [43, 0, 0, 0, 0, 0]);
 }
 
 #[test]

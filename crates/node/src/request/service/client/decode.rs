@@ -16,7 +16,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::Order;
 use atoll_protocol::serial::{Action, Precondition, write_level};
 use atoll_protocol::sharing::Step;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
@@ -48,6 +48,7 @@ pub(super) struct ClientRequest {
     /// The trace context, if the request is sampled.
     pub(super) trace: Option<TraceContext>,
     pub(super) expected: Option<ExpectedKeyspace>,
+    pub(super) expiry_bound: ExpiryBound,
     pub(super) priority: Priority,
     pub(super) is_step: bool,
     pub(super) traffic: Traffic,
@@ -158,6 +159,7 @@ pub(super) fn decode(
         requirements,
         trace,
         expected: request.extensions.expected_keyspace,
+        expiry_bound: request.extensions.expiry_bound,
     })
 }
 

@@ -88,6 +88,7 @@ impl ClientService {
             mut requirements,
             trace,
             expected,
+            expiry_bound,
             priority,
             is_step,
             traffic,
@@ -96,8 +97,11 @@ impl ClientService {
             Ok(request) => request,
             Err(failure) => return reply_to.fail(failure),
         };
-        let params =
-            RequestParams { expected, ..RequestParams::new(&self.parts.deps, &frame, trace) };
+        let params = RequestParams {
+            expected,
+            expiry_bound,
+            ..RequestParams::new(&self.parts.deps, &frame, trace)
+        };
         requirements.keys = operation
             .key_request(&view, frame.payload.len(), params.deadline, priority)
             .map(|keys| KeyRequest { is_step, ..keys });

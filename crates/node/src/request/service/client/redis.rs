@@ -13,7 +13,7 @@ use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Operation, ScanOptions, Step};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::topology::{Database, Pipelines, Right};
 use atoll_protocol::types::{Kind, Reply, encode_replies};
 use atoll_protocol::wire::{
@@ -291,7 +291,13 @@ impl RedisService {
         };
         let arrival = Arrival { at, trace: None };
         Ok((
-            RequestParams { local: deps.cluster.own_dc(), deadline, arrival, expected: None },
+            RequestParams {
+                local: deps.cluster.own_dc(),
+                deadline,
+                arrival,
+                expected: None,
+                expiry_bound: ExpiryBound::Exact,
+            },
             slot,
         ))
     }

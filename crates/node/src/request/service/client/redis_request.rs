@@ -9,7 +9,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Operation;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::topology::Right;
 use atoll_protocol::transaction::{Pass, Stamp};
 use atoll_protocol::types::Reply;
@@ -93,8 +93,13 @@ impl RedisService {
                 .1;
         }
         parts.deps.replica.pacer().note_request(arrival.at);
-        let params =
-            RequestParams { local: parts.deps.cluster.own_dc(), deadline, arrival, expected };
+        let params = RequestParams {
+            local: parts.deps.cluster.own_dc(),
+            deadline,
+            arrival,
+            expected,
+            expiry_bound: ExpiryBound::Exact,
+        };
         let call = self.0.check_redis(request, operations, params)?;
         let level = call.level;
         let found = answer_of(|answer| parts.coordinator.stamped_redis_read(call, answer))
@@ -137,7 +142,13 @@ impl RedisService {
         let start = move |request: RedisRequest, slot: Option<Slot>| {
             deps.replica.pacer().note_request(at);
             let (local, arrival) = (deps.cluster.own_dc(), Arrival { at, trace: None });
-            let params = RequestParams { local, deadline, arrival, expected };
+            let params = RequestParams {
+                local,
+                deadline,
+                arrival,
+                expected,
+                expiry_bound: ExpiryBound::Exact,
+            };
             self.start(request, operations, params).map(move |result| {
                 self.release(slot, client, result.as_ref().err());
                 if let (Some(mut memory), Ok(replies)) = (memory, &result) {

@@ -139,6 +139,7 @@ impl PeerService {
         }
         let mut params = RequestParams::new(&self.parts.deps, &frame, extensions.trace);
         params.expected = extensions.expected_keyspace;
+        params.expiry_bound = extensions.expiry_bound;
         to.traffic = Traffic::of_request(&request, params.deadline);
         if extensions.is_asynchronous {
             to.traffic.class = Class::Replication;

@@ -69,7 +69,7 @@ impl PutRouter {
         target: Target,
         put: PutRequest,
         value: Bytes,
-        RequestParams { local, deadline, arrival, expected }: RequestParams,
+        RequestParams { local, deadline, arrival, expected, expiry_bound }: RequestParams,
         mut refused: Option<Failure>,
         answer: Answer<Acknowledged>,
     ) {
@@ -85,6 +85,7 @@ impl PutRouter {
         let request = PeerRequest::Forward { request: put, local };
         let mut extensions = Extensions::traced(trace);
         extensions.expected_keyspace = expected;
+        extensions.expiry_bound = expiry_bound;
         let mut candidates = self.forward_candidates(&target, local);
         while let Some(node) = coordinator.next_candidate(&mut candidates, deadline).await {
             if self.parts.deps.peers.is_full(node) {

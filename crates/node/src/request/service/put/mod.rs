@@ -10,7 +10,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Fitness, Liveness, PutDecision};
 use atoll_protocol::record::CellBody;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{ExpiryBound, WallTime};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, PutBody, PutRequest, QuorumKind};
 use bytes::Bytes;
@@ -60,7 +60,7 @@ impl PutRouter {
         let RequestParams { local, deadline, arrival, .. } = params;
         let (level, quorum) = (put.level, put.quorum);
         let default_ttl = target.keyspace.ttl.filter(|_| !context.is_backfill());
-        let (body, expiry) = cell_of(&put, value.clone(), default_ttl);
+        let (body, expiry) = cell_of(&put, value.clone(), default_ttl, params.expiry_bound);
         let write = Put {
             target,
             level,
@@ -153,16 +153,21 @@ fn cell_of(
     put: &PutRequest,
     value: Bytes,
     default_ttl: Option<Duration>,
+    bound: ExpiryBound,
 ) -> (CellBody, Option<Expiry>) {
     let after = put.ttl.or(default_ttl).map(Expiry::After);
+    let expiry = |at: WallTime| match bound {
+        ExpiryBound::Exact => Expiry::At(at),
+        ExpiryBound::AtLeast => Expiry::AtLeast(at),
+    };
     match put.body {
         PutBody::Value => (CellBody::Value(value), after),
-        PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+        PutBody::ValueUntil(at) => (CellBody::Value(value), Some(expiry(at))),
         PutBody::Typed(value_type, Some(WallTime::MAX)) => {
             (CellBody::of_type(value_type, value), None)
         }
         PutBody::Typed(value_type, until) => {
-            (CellBody::of_type(value_type, value), until.map(Expiry::At).or(after))
+            (CellBody::of_type(value_type, value), until.map(expiry).or(after))
         }
         PutBody::Tombstone => (CellBody::Tombstone, None),
     }

@@ -5,7 +5,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::quota;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::serial::{Action, Change, Outcome, Precondition, condition_of, stale_context};
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{ExpiryBound, WallTime};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
@@ -46,6 +46,10 @@ impl PutRouter {
                 let detail = || "Redis operations need a Redis request".to_owned();
                 return forwarded.map(|_| target).ok_or_else(|| Invalid::Message { detail: detail() });
             }
+            if matches!(change.action, Action::PutAtLeast(..)) && forwarded.is_none() {
+                let detail = "a client sends a minimum expiry as an extension".to_owned();
+                return Err(Invalid::Message { detail });
+            }
             if !target.keyspace.id.is_serial() && target.kind != Kind::Merged {
                 let detail = format!(
                     "conditions, counters and leases need a serial keyspace, and `{name}` is of the kind {}; create one with \
@@ -57,7 +61,7 @@ impl PutRouter {
             if matches!(change.action, Action::Put(_) | Action::PutUntil(_)) {
                 check_size(&target.keyspace, &target.key, &value)?;
             }
-            if let Action::PutTyped(value_type, ..) = change.action {
+            if let Action::PutTyped(value_type, ..) | Action::PutAtLeast(value_type, _) = change.action {
                 check_typed(&target, value_type, &value)?;
             }
             Ok(target)
@@ -126,16 +130,22 @@ impl PutRouter {
         );
     }
 
-    /// Builds a client's change, with its deadline capped so that it ends before a purge can affect it.
+    /// Builds a client's change, with its deadline capped so that it ends before a purge can affect it, and with its expiry bound.
     fn bounded(
         &self,
         target: Target,
         level: Level,
-        change: Change,
+        mut change: Change,
         value: Bytes,
         params: RequestParams,
     ) -> KeyChange {
-        let RequestParams { deadline, arrival, .. } = params;
+        let RequestParams { deadline, arrival, expiry_bound, .. } = params;
+        // The change may be forwarded, and older nodes cannot decode the new action.
+        if expiry_bound == ExpiryBound::AtLeast
+            && target.view.topology.cluster_version() >= ClusterVersion::V8
+        {
+            change.action = change.action.keeping_later_expiry();
+        }
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         KeyChange { target, level, change, value, hops: 0, deadline, arrival }
     }
