@@ -2,6 +2,7 @@
 
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::token::Grouping;
 
 use super::follow::Followed;
 use super::losses::name;
@@ -121,4 +122,37 @@ async fn the_changes_of_a_rebuilt_cluster_need_a_choice_while_it_is_nearly_empty
     followed.record_all(&follower).await;
     let refused = followed.lab.repository.choose_newest(&[]).await.unwrap_err();
     assert!(refused.cause.contains("another cluster") && refused.fixes[1].contains("--at latest"));
+}
+
+#[tokio::test]
+async fn a_reused_name_needs_a_choice_unless_a_restore_has_reused_it() {
+    for created_as in ["two", "two.2", "two.restoring-0123abcd"] {
+        let followed = Followed::identified();
+        let follower = followed.start().await;
+        followed.add_keyspace("two");
+        followed.record_all(&follower).await;
+        let backup = followed.back_up(&follower).await.id;
+        followed.record_all(&follower).await;
+        let dropped = followed.feed.keyspaces.lock().pop().unwrap();
+        let first = Keyspace { name: name(created_as), ..dropped.clone() };
+        let id = first.derive_grouped_id(Grouping::WholeKey);
+        let created = followed.lab.source.now().as_micros();
+        followed.feed.keyspaces.lock().push(Keyspace { id, created, ..dropped.clone() });
+        followed.record_all(&follower).await;
+        let (repository, two) = (&followed.lab.repository, [name("two")]);
+        let id_in =
+            |point: RestorePoint| point.choice.manifest.keyspace(&two[0]).unwrap().definition.id;
+        for wanted in [&two[..], &[]] {
+            let chosen = repository.choose_newest(wanted).await;
+            if created_as.contains("restoring") {
+                assert_eq!(id_in(chosen.unwrap()), id);
+                continue;
+            }
+            let refused = chosen.unwrap_err();
+            assert!(refused.cause.contains("`two` was dropped"), "{refused}");
+            assert!(refused.fixes[0].ends_with(&format!("--backup {backup}")));
+            let time = refused.fixes[1].rsplit_once("--at ").unwrap().1.parse().unwrap();
+            assert_eq!(id_in(repository.choose_at(time, None, wanted).await.unwrap()), dropped.id);
+        }
+    }
 }

@@ -5,6 +5,7 @@
 
 mod choose;
 mod newest;
+mod successor;
 mod whole;
 mod latest;
 mod at;

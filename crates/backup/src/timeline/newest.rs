@@ -2,7 +2,8 @@
 //!
 //! 1. Choose the backups as if there were no changes. That also refuses a rebuilt cluster that is nearly empty.
 //! 2. Find the latest points whose marks are not older than the keyspace's newest backup.
-//! 3. Add the other keyspaces from their backups. The newer list of all keyspaces supplies the passwords, and shows what was dropped.
+//! 3. Refuse a name that has passed to another keyspace since its newest backup (`successor.rs`).
+//! 4. Add the other keyspaces from their backups. The newer list of all keyspaces supplies the passwords, and shows what was dropped.
 //!
 //! Invariant (I54): changes after the backup of a keyspace are applied, or named as left out.
 
@@ -27,7 +28,8 @@ impl Repository {
     /// Chooses the newest state of `keyspaces`, or of all, that backups and recorded changes can restore.
     ///
     /// # Errors
-    /// Those of [`choose`](Self::choose); or the newest changes and the newest backup are of different clusters.
+    /// Those of [`choose`](Self::choose); or the newest changes and the newest backup are of different clusters, or have
+    /// different keyspaces of one name.
     pub fn choose_newest<'a>(
         &'a self,
         keyspaces: &'a [Name],
@@ -48,6 +50,12 @@ impl Repository {
                     ErrorKind::Invalid => error.and_fix(WITH_CHANGES),
                     _ => error,
                 })?;
+            for keyspace in &point.keyspaces {
+                let (manifest, name) = (&point.choice.manifest, &keyspace.name);
+                if let Some(backup) = timeline.newest_backup(manifest, name, keyspaces) {
+                    timeline.check_successor(manifest, backup, name)?;
+                }
+            }
             timeline.use_newest_backups(&mut point, keyspaces);
             let restored = &point.choice.manifest;
             if let Some(name) = keyspaces.iter().find(|name| restored.keyspace(name).is_none()) {
