@@ -4,6 +4,7 @@
 //! 2. Create each keyspace under a temporary name, and close it (`target.rs`). `default` cannot be renamed, and is closed in place.
 //! 3. Put the values (`write.rs`), and count the keys that arrived.
 //! 4. Publish all keyspaces with their settings, grants and passwords (`access.rs`) in one decision.
+//! 5. Drop what interrupted restores of other data have left for the same names.
 //!
 //! Alternatively, only missing keys are added to keyspaces in use (`missing.rs`).
 //! A restore to a time first sorts the recorded changes (`replay.rs`), which then replace the saved keys.
@@ -251,8 +252,10 @@ fn marker_of(
     let borrowed =
         manifest.keyspaces.iter().filter_map(|keyspace| keyspace.borrowed_from.as_deref());
     let mut ids = String::from_iter(borrowed.chain([manifest.id.as_str()]));
-    let changed = replay.iter().flat_map(|replay| &replay.point.keyspaces);
-    ids.extend(changed.map(|keyspace| format!("+{}", keyspace.pages.end().as_micros())));
+    if let Some(replay) = replay {
+        let times = replay.point.keyspaces.iter().map(|keyspace| replay.last_change(keyspace.id));
+        ids.extend(times.map(|time| format!("+{}", time.as_micros())));
+    }
     let inputs =
         serde_json::json!([ids, renamed, options.prefix, options.factors, write::BATCHING]);
     RestoreMarker((xxh3_64(inputs.to_string().as_bytes()) >> 32) as u32)
@@ -318,7 +321,11 @@ impl Job<'_> {
                     error.and_fix(target::how_to_discard(&target.keyspace))
                 })
             },
-        )
+        )?;
+        for target in &targets {
+            report.warnings.extend(self.discard_superseded(target, catalog).await);
+        }
+        Ok(())
     }
 
     async fn fill_and_publish(

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -52,6 +53,8 @@ struct Sorted {
     /// Oldest first.
     runs: Vec<Run>,
     has_values: bool,
+    /// The time of the last page with a selected entry.
+    last_change: WallTime,
 }
 
 impl Scratch {
@@ -116,6 +119,11 @@ impl<'a> Replay<'a> {
         self.keyspaces.get(&keyspace).is_some_and(|sorted| sorted.has_values)
     }
 
+    /// When the last change of `keyspace` was recorded, or zero. Unlike the end of its pages, it stays while nothing is written.
+    pub(super) fn last_change(&self, keyspace: KeyspaceId) -> WallTime {
+        self.keyspaces.get(&keyspace).map(|sorted| sorted.last_change).unwrap_or_default()
+    }
+
     /// An upper bound for the size of the changes of `keyspace`.
     pub(super) fn bytes(&self, keyspace: KeyspaceId) -> u64 {
         self.keyspaces
@@ -145,6 +153,7 @@ impl<'a> Replay<'a> {
                     value.bytes = Bytes::copy_from_slice(&value.bytes);
                 }
                 bytes += entry.size;
+                sorted.last_change = sorted.last_change.max(page.time);
                 sorted.has_values |= entry.state == State::Live;
                 self.buffered_bytes += ENTRY_BYTES + entry.size;
                 let place = (Token::of(keyspace.id, &entry.key), entry.key.clone());

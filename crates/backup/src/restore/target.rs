@@ -111,10 +111,38 @@ impl Job<'_> {
         if target.is_resumed(self.marker) || !self.lacks_data_types(target).await? {
             return Ok(false);
         }
-        let drop =
-            Change::DropKeyspace { keyspace: target.keyspace.name.clone(), keep: Duration::ZERO };
-        self.cluster.send(Request::Change(drop), Bytes::new()).await?;
+        self.discard(&target.keyspace).await?;
         Ok(true)
+    }
+
+    /// Drops the temporary keyspaces of other restores to the name that `target` has taken. Returns a warning for each that stays.
+    pub(super) async fn discard_superseded(
+        &self,
+        target: &Target<'_>,
+        catalog: &Catalog,
+    ) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for KeyspaceReport { definition, grants, .. } in &catalog.keyspaces {
+            let is_temporary = RestoreMarker::in_grants(grants.as_ref())
+                .is_some_and(|marker| temporary_name(&target.name, marker) == definition.name);
+            if is_temporary
+                && definition.id != target.keyspace.id
+                && let Err(error) = self.discard(definition).await
+            {
+                warnings.push(format!(
+                    "keyspace `{}` of an interrupted restore was not dropped ({error}); {}",
+                    definition.name,
+                    how_to_discard(definition)
+                ));
+            }
+        }
+        warnings
+    }
+
+    async fn discard(&self, keyspace: &Keyspace) -> Result<(), Error> {
+        let drop = Change::DropKeyspace { keyspace: keyspace.name.clone(), keep: Duration::ZERO };
+        self.cluster.send(Request::Change(drop), Bytes::new()).await?;
+        Ok(())
     }
 
     /// Makes the versions of a serial `target` exceed the saved ones. Without a saved bound, the backup's date is the best estimate.

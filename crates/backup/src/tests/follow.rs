@@ -273,6 +273,22 @@ async fn a_restore_of_many_objects_resumes_only_with_the_same_time() {
 }
 
 #[tokio::test]
+async fn a_restore_resumes_after_passes_without_changes() {
+    let followed = Followed::new(100);
+    let follower = followed.start().await;
+    followed.record(&follower).await;
+    let target = Arc::new(Fake::default());
+    *target.stuck.lock() = followed.lab.source.keys().into_values().nth(40).unwrap();
+    let stuck = followed.restore(RestoreTime::Latest, &target, 1 << 20);
+    assert!(timeout(&*target, SECOND, Box::pin(stuck)).await.is_none());
+    assert!(target.marker.lock().is_some());
+    target.stuck.lock().clear();
+    followed.record_all(&follower).await;
+    followed.restore(RestoreTime::Latest, &target, 1 << 20).await.unwrap();
+    assert_eq!(*target.data.lock(), followed.lab.data());
+}
+
+#[tokio::test]
 async fn keys_that_only_the_changes_have_are_not_skipped_as_an_unused_default() {
     let followed = Followed::new(0);
     let follower = followed.start().await;
