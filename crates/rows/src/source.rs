@@ -42,6 +42,8 @@ pub struct Source {
     survey: Survey,
     /// Describes the rows that replace a different row of their key, if there are any.
     replaced: Option<String>,
+    /// Why the search for such rows failed, in a load that accepts them.
+    search_failure: Option<String>,
 }
 
 /// What all passes share.
@@ -104,9 +106,9 @@ impl Source {
         let mut repeats = Repeats::new(repeats::RUN_ENTRIES, now);
         let (layout, survey) =
             reader.choose_layout(&mut repeats).map_err(|stop| stop.about(&path))?;
-        let mut source = Self { reader, layout, survey, replaced: None };
+        let mut source = Self { reader, layout, survey, replaced: None, search_failure: None };
         source.check_ignored()?;
-        source.replaced = repeats.finish()?.map(|found| source.describe(found)).transpose()?;
+        source.note_repeats(repeats.finish())?;
         source.check_replaced()?;
         match &source.reader.options.rejects {
             Some(rejects) => source.write_rejects(rejects)?,
@@ -156,6 +158,9 @@ impl Source {
         remarks.extend(self.survey.suggestion.clone());
         remarks.extend(self.ignored().map(|names| format!("not loaded: {names}")));
         remarks.extend(self.replaced.as_ref().map(|rows| format!("warning: the input has {rows}")));
+        remarks.extend(self.search_failure.as_ref().map(|error| {
+            format!("warning: {error}; if a key has several rows, the last one is kept")
+        }));
         if let count @ 1.. = self.survey.with_siblings {
             remarks.push(format!(
                 "warning: siblings in {count} row(s) are dropped: the keyspace keeps one value per key"
@@ -188,6 +193,19 @@ impl Source {
             return Ok(());
         };
         Err(refused(self.input().path(), &format!("has more than key and value: {names}"), fix))
+    }
+
+    /// Keeps the result of the search for repeated keys. A lossy load does not depend on it.
+    pub(crate) fn note_repeats(
+        &mut self,
+        found: Result<Option<Replaced>, Error>,
+    ) -> Result<(), Error> {
+        match found {
+            Ok(found) => self.replaced = found.map(|found| self.describe(found)).transpose()?,
+            Err(error) if self.reader.options.losses == Losses::Refused => return Err(error),
+            Err(error) => self.search_failure = Some(error.to_string()),
+        }
+        Ok(())
     }
 
     /// Refuses rows that would be overwritten by later ones.

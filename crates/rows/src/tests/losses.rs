@@ -71,3 +71,14 @@ fn the_flags_of_consul_are_a_field_unless_they_are_zero() {
     check(export, &["--lossy"], "a=1", "not loaded: flags");
     check(export.replace("42", "0"), &[], "a=1", "Consul");
 }
+
+#[test]
+fn only_a_lossy_load_survives_a_failed_search_for_repeated_keys() {
+    let text = "key,value\na,1\n";
+    let failed = || Err(Error::io("search".to_owned())(std::io::Error::other("disk full")));
+    assert!(source(text, &[]).unwrap().note_repeats(failed()).is_err());
+    let mut lossy = source(text, &["--lossy"]).unwrap();
+    lossy.note_repeats(failed()).unwrap();
+    assert!(lossy.remarks().concat().contains("warning: cannot search: disk full"));
+    assert_eq!(listed(&lossy), ["a=1"]);
+}
