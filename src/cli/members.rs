@@ -7,7 +7,7 @@ use atoll_admin::text::listed;
 use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade};
+use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade, NetworkSettings};
 use serde::{Deserialize, Serialize};
 use toml::{Spanned, Table, Value};
 
@@ -20,6 +20,13 @@ pub(super) const DEFAULT_CAPACITY: u32 = 100;
 
 /// One for each of the usual three racks.
 const SEEDS_PER_DC: usize = 3;
+
+/// What a change has returned. The node that is asked next may not have it yet.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Changed<'a> {
+    pub(super) topology: Option<&'a Topology>,
+    pub(super) network: Option<&'a NetworkSettings>,
+}
 
 /// A node of a topology.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +73,16 @@ impl Located {
     }
 }
 
+impl<'a> Changed<'a> {
+    pub(super) fn to(topology: &'a Topology) -> Self {
+        Self { topology: Some(topology), network: None }
+    }
+
+    fn newest(self, fetched: &'a Topology) -> &'a Topology {
+        self.topology.filter(|known| known.epoch() > fetched.epoch()).unwrap_or(fetched)
+    }
+}
+
 impl Member {
     pub(super) fn all(topology: &Topology) -> Vec<Self> {
         topology.node_indices().filter_map(|index| Self::of(topology, index)).collect()
@@ -106,12 +123,22 @@ impl Members {
 
     /// Asks the cluster. `saved` contributes the history that the cluster does not keep; pass the default if there is none.
     pub(super) async fn fetch(client: &Client, saved: &Self) -> Result<Self, ClientError> {
+        Self::fetch_after(client, saved, Changed::default()).await
+    }
+
+    /// Like [`fetch`](Self::fetch), but the result is at least as new as `changed`.
+    pub(super) async fn fetch_after(
+        client: &Client,
+        saved: &Self,
+        changed: Changed<'_>,
+    ) -> Result<Self, ClientError> {
         let topology = client.topology().await?;
         let upgrade = client.call(&GetUpgrade::default()).await?;
-        let mut network = client.call(&GetNetwork::default()).await?;
-        let mut members = saved.updated(&topology, upgrade.cluster_id);
+        let network = client.call(&GetNetwork::default()).await?;
+        let network = changed.network.unwrap_or(&network);
+        let mut members = saved.updated(changed.newest(&topology), upgrade.cluster_id);
         for node in &mut members.nodes {
-            node.local_address = network.local_addresses.remove(&node.name);
+            node.local_address = network.local_addresses.get(&node.name).cloned();
         }
         Ok(members)
     }

@@ -21,7 +21,7 @@ use super::common::ConnectArgs;
 use super::exit::{Error, message};
 use super::files::{self, PUBLIC};
 use super::layout::{self, CERTS, CONFIG, MEMBERS, PROFILE, TOPOLOGY};
-use super::members::{Member, Members, topology_file};
+use super::members::{Changed, Member, Members, topology_file};
 use super::output::Console;
 use super::revocations;
 
@@ -111,17 +111,20 @@ pub(super) async fn refresh(
     client: &Client,
     console: &mut Console,
 ) -> Result<Members, Error> {
-    let saved = saved(dir)?;
-    let live = Box::pin(Members::fetch(client, &saved)).await.map_err(Error::read)?;
-    Box::pin(accept(dir, client, saved, live, console)).await
+    refresh_after(dir, client, Changed::default(), console).await
 }
 
 /// Refreshes the profile's cluster directory, if it has one. The topology has already changed, so a failure is only a warning.
-pub(super) async fn follow_change(args: &ConnectArgs, client: &Client, console: &mut Console) {
+pub(super) async fn follow_change(
+    args: &ConnectArgs,
+    client: &Client,
+    changed: Changed<'_>,
+    console: &mut Console,
+) {
     let profile = find_profile(args.profile.as_deref()).and_then(|path| ProfileFile::load(&path));
     let dir = profile.ok().and_then(|file| layout::cluster_dir(files::parent(&file.ca)));
     let Some(dir) = dir else { return };
-    let members = refresh(&dir, client, console).await;
+    let members = refresh_after(&dir, client, changed, console).await;
     if let Err(error) = members.and_then(|members| warn_of_missing_dcs(&dir, &members, console)) {
         console.talk(format!("warning: {} was not updated: {}", dir.display(), cause(&error)));
     }
@@ -264,6 +267,18 @@ async fn reach(profile: &ProfileFile, saved: &Members) -> Result<(Client, Member
     let client = connect(profile).await?;
     let members = Members::fetch(&client, saved).await.map_err(Error::read)?;
     Ok((client, members))
+}
+
+async fn refresh_after(
+    dir: &Path,
+    client: &Client,
+    changed: Changed<'_>,
+    console: &mut Console,
+) -> Result<Members, Error> {
+    let saved = saved(dir)?;
+    let live =
+        Box::pin(Members::fetch_after(client, &saved, changed)).await.map_err(Error::read)?;
+    Box::pin(accept(dir, client, saved, live, console)).await
 }
 
 /// Saves `live` and the cluster's revocations. A directory that cannot be written causes only a warning.

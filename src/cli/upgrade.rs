@@ -20,6 +20,7 @@ use super::common::ReachArgs;
 use super::confirm::confirmed;
 use super::context::connect;
 use super::exit::Error;
+use super::members::Changed;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, counted};
 use super::source;
 use super::summary::{AllArg, group_by};
@@ -115,7 +116,7 @@ pub(super) async fn upgrade(args: UpgradeArgs, console: &mut Console) -> Result<
             let survey = finalize(&client, confirm, console).await;
             if survey.is_ok() {
                 // An earlier release may have changed the topology without updating the profiles.
-                source::follow_change(&reach.connect, &client, console).await;
+                source::follow_change(&reach.connect, &client, Changed::default(), console).await;
             }
             survey
         }

@@ -15,6 +15,7 @@ use super::common::ReachArgs;
 use super::context::{connect, connect_for_reports};
 use super::exit::Error;
 use super::flags::flag;
+use super::members::Changed;
 use super::meter::Meter;
 use super::output::Console;
 use super::source;
@@ -312,7 +313,7 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
         meter.say(&format!("add its nodes with `atoll topology add {dc}/RACK/NODE HOST:PORT`"));
     }
     drop(meter);
-    source::follow_change(&reach.connect, &client, console).await;
+    source::follow_change(&reach.connect, &client, Changed::to(&topology), console).await;
     show::print(client, &topology, actions, reach.output.output, console).await
 }
 

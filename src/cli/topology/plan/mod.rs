@@ -12,6 +12,7 @@ use crate::cli::common::ReachArgs;
 use crate::cli::context::{connect, connect_for_reports};
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
+use crate::cli::members::Changed;
 use crate::cli::meter::Meter;
 use crate::cli::output::Console;
 use crate::cli::source;
@@ -99,14 +100,16 @@ pub(super) async fn plan(
     let proposal = Proposal::new(&client, &changes).await?;
     print(&proposal.plan, args.price, args.all, args.reach.output.output, console)?;
     if purpose == Purpose::Apply {
-        proposal.apply(&client).await?;
+        let mut topology = proposal.apply(&client).await?;
         let mut meter = Meter::new(console, args.reach.output.output);
         for node in &changes.remove {
-            operator::complete(&client, &operator::removal_of(node), &mut |news| meter.tell(news))
-                .await?;
+            (_, topology) = operator::complete(&client, &operator::removal_of(node), &mut |news| {
+                meter.tell(news)
+            })
+            .await?;
         }
         drop(meter);
-        source::follow_change(&args.reach.connect, &client, console).await;
+        source::follow_change(&args.reach.connect, &client, Changed::to(&topology), console).await;
     }
     client.close().await;
     Ok(())
