@@ -135,7 +135,7 @@ mod tests {
             since: Default::default(),
         }));
         without_names(&mut conditions);
-        assert_eq!(conditions.len(), 4);
+        assert_eq!(conditions.len(), 5);
         assert!(conditions.iter().all(|condition| !condition.detail.contains("payroll")));
     }
 }

@@ -122,14 +122,14 @@ fn the_last_replica_goes_only_with_consent_and_stays_on_record() {
 
 #[test]
 fn giving_up_a_majority_of_a_serial_keyspace_warns_and_stays_on_record() {
-    let lost = |node| remove(node, Removal::Lost);
-    let whole_dc = Change::RemoveDc { dc: name("eu"), removal: Removal::Lost };
+    let (lost, given_up) = (remove("eu-1", Removal::Lost), remove("us-1", Removal::LostWithData));
+    let whole_dc = |removal| Change::RemoveDc { dc: name("eu"), removal };
     for (in_us, changes, losses) in [
-        (1, vec![whole_dc.clone()], 1),
-        (1, vec![lost("eu-1"), lost("us-1")], 1),
-        (1, vec![lost("eu-1")], 0),
+        (1, vec![whole_dc(Removal::LostWithData)], 1),
+        (1, vec![lost.clone(), given_up], 1),
+        (1, vec![lost], 0),
         // Losing two of four replicas is not a data loss, because every majority of four includes a survivor.
-        (2, vec![whole_dc], 0),
+        (2, vec![whole_dc(Removal::Lost)], 0),
     ] {
         let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", in_us, in_us)]);
         let serial = Keyspace {

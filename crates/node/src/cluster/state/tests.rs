@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
+use atoll_protocol::ids::{DcIndex, DirectoryId, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{
-    Addresses, ClusterVersion, Doubts, SectionEdit, Topology, TopologyFile,
+    Addresses, ClusterVersion, DirectoryVersion, Doubts, Edit, SectionEdit, Topology, TopologyFile,
 };
 use rustix::io::Errno;
 
@@ -80,7 +80,11 @@ fn what_is_published_is_what_is_stored() {
 fn a_replica_rejects_requests_whose_coordinator_may_not_know_a_doubt() {
     let file = TopologyFile::parse(include_str!("../../../../../topology/three-dcs.toml")).unwrap();
     let finalize = SectionEdit::Finalize { version: ClusterVersion::V8 }.to_edit();
-    let before = file.check(Addresses::Optional).unwrap().after(&[finalize]).unwrap();
+    let first = file.check(Addresses::Optional).unwrap();
+    let directory = DirectoryVersion { id: DirectoryId(7), generation: 0 };
+    let directories =
+        Edit::Directories(first.node_indices().map(|node| (node, directory)).collect());
+    let before = first.after(&[directories, finalize]).unwrap();
     let (serial, mut doubts) = (KeyspaceId(7).to_serial(), Doubts::default());
     doubts.add(&"eu-1".parse().unwrap(), &[serial], &[Partition(1)]);
     let after = before.after(&[SectionEdit::Doubts(doubts.clone()).to_edit()]).unwrap();

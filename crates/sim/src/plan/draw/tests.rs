@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::features::MAJORITY_LOSS;
 use super::{faults, pairs};
 use crate::plan::{FaultKind, MIXED, Plan, SERIAL, STALLS, Tier};
 
@@ -28,7 +29,8 @@ fn disks_at_fault(plan: &Plan) -> usize {
 fn is_comparable(plan: &Plan, feature: &str) -> bool {
     let features = plan.features();
     let mut excluded = super::exclusions::among(|name| name == feature || features.contains(&name));
-    !pairs::COMPLETING.contains(&plan.seed)
+    let has_doubts = features.contains(&SERIAL) && features.contains(&MAJORITY_LOSS);
+    !(pairs::COMPLETING.contains(&plan.seed) || has_doubts && feature == MIXED)
         && excluded.all(|(one, other, _)| one != feature && other != feature)
 }
 
