@@ -20,6 +20,8 @@ use crate::cli::source;
 
 /// A node learns of a change within a few round trips. The command waits for that at most 50 × 100 ms = 5 s.
 const POLLS_MAX: usize = 50;
+
+/// The pause between two of these polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]

@@ -199,7 +199,7 @@ fn latest_expiry(
     now: WallTime,
 ) -> Option<WallTime> {
     let later = |latest: WallTime, cell: &Cell| cell.expires_at.map(|own| own.max(latest));
-    let is_current: bool = record.has_seen(context);
+    let is_current = record.has_seen(context);
     if record.is_mergeable() {
         let merged = portable(record, now);
         return merged.iter().filter(|_| is_current).map(|(_, cell)| cell).try_fold(at, later);

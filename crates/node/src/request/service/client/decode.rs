@@ -140,7 +140,6 @@ pub(super) fn decode(
         // Cancelling a feed frees resources, so it gets the `Discovery` class, which is exempt from client limits.
         requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
     }
-    let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
     let is_renewal = request.extensions.is_renewal
         && matches!(operation, Operation::Serial(..) | Operation::Get { .. });
     let traffic: Traffic = match operation {
@@ -157,7 +156,7 @@ pub(super) fn decode(
         shed: request.extensions.shed,
         operation,
         requirements,
-        trace,
+        trace: request.extensions.trace.filter(|trace| trace.is_sampled()),
         expected: request.extensions.expected_keyspace,
         expiry_bound: request.extensions.expiry_bound,
     })
