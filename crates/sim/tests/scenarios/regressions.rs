@@ -219,7 +219,7 @@ fn overtaken_gossip_brings_back_no_suspicion() {
 #[ignore = "slow"]
 fn messages_reach_a_node_that_only_their_publisher_hears() {
     SavedPlan::load(include_str!("../../plans/mutants/pubsub-skips-heard-node.json"))
-        .reseeded(1)
+        .reseeded(5)
         .reproduces(["message published for a connected node that is marked down"]);
 }
 
@@ -257,7 +257,6 @@ fn a_damaged_table_is_repaired_under_load() {
 #[ignore = "slow"]
 fn a_clone_is_refused_behind_a_saturated_link() {
     SavedPlan::load(include_str!("clone_acknowledges_writes.json"))
-        .reseeded(1)
         .reproduces(["original answered late beside its clone"]);
 }
 
@@ -349,6 +348,7 @@ fn a_resumed_node_follows_the_topology() {
 #[ignore = "slow"]
 fn a_table_is_repaired_over_a_slow_link() {
     SavedPlan::load(include_str!("salvage_over_slow_link.json"))
+        .reseeded(1)
         .reproduces(["salvage over a loaded link"]);
 }
 
