@@ -96,6 +96,7 @@ async fn a_context_is_a_condition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "an application starts these tasks")]
 async fn a_transaction_fails_if_its_function_leaves_work_unfinished() {
     let cluster = Cluster::single().await;
     serial(&cluster).await;
