@@ -147,6 +147,8 @@ async fn a_serial_counter_waits_for_consent_after_two_disks_of_voters_are_replac
         cluster.kill(index);
         fs::remove_dir_all(cluster.path(&format!("eu-{index}"))).unwrap();
     }
+    // An emptied founder serves only once it has met a member.
+    cluster.restart(2).await;
     cluster.restart_all().await;
     until("the doubts of both nodes are recorded", async || {
         let refused = cli.run(&add).await;

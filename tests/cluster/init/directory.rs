@@ -11,9 +11,10 @@ async fn the_directory_follows_removals_returns_and_a_rebuilt_cluster() {
     let mut site = Site::found().await;
     site.grow(&["eu/b/eu-2"]).await;
 
-    // The same files and profile start a new cluster.
+    // Without its record of the cluster, the same files and profile start a new one.
     site.erase("eu-1");
     site.erase("eu-2");
+    site.bash("rm machines/eu-1/state/eu-1.cluster-exists").await;
     site.boot("eu-1");
     site.settled().await;
     site.prepare("eu/b/eu-2").await.expect_words(&["rebuilt cluster"]);
