@@ -355,7 +355,7 @@ async fn a_datacenter_comes_and_another_one_goes_under_load() {
     let removed = cli.ok(&["topology", "remove-dc", "us", "-o", "json"]).await.json();
     let nodes = removed["nodes"].as_array().unwrap();
     assert_eq!(nodes.iter().filter(|node| node["dc"] == "us").count(), 0, "{removed}");
-    for arguments in [&["later"][..], &["local", "--rf", "eu=3,us=0"]] {
+    for arguments in [&["later"][..], &["local", "--rf", "eu=3,ap=2,us=0"]] {
         let created =
             cli.ok(&[&["keyspace", "create", "-o", "json"], arguments].concat()).await.json();
         assert_eq!(created["replication_factor"].get("us"), None, "{created}");

@@ -17,6 +17,7 @@ async fn a_quarantine_and_a_lost_majority_of_4ed2fce9_are_still_reported() {
         98,
     ];
     let mut cluster = Cluster::unpack("tests/fixtures/data-4ed2fce9/failures.tar.gz").await;
+    cluster.omit_default_access();
     gateways::configure(&cluster);
     for _ in 0..2 {
         cluster.restart_all().await;
@@ -56,6 +57,7 @@ async fn a_quarantine_and_a_lost_majority_of_4ed2fce9_are_still_reported() {
 #[ignore = "slow"]
 async fn a_cluster_at_version_1_removes_a_dead_member_and_is_finalized() {
     let mut cluster = Cluster::unpack(OLDEST).await;
+    cluster.omit_default_access();
     let cli = cluster.cli();
     cluster.restart(0).await;
     cluster.restart(1).await;
@@ -77,6 +79,7 @@ async fn a_cluster_at_version_1_removes_a_dead_member_and_is_finalized() {
 #[ignore = "slow"]
 async fn an_accepted_vote_at_version_1_gives_the_topology_that_the_release_has_installed() {
     let mut cluster = Cluster::unpack("tests/fixtures/data-f64c48b9/vote.tar.gz").await;
+    cluster.omit_default_access();
     let meta = |node| Meta::open(&cluster.path(node).join("meta.redb")).unwrap();
     let installed = meta("eu-2").topology().unwrap().unwrap();
     let accepted = meta("eu-1").vote().unwrap().unwrap().accepted.unwrap();
