@@ -218,7 +218,7 @@ fn overtaken_gossip_brings_back_no_suspicion() {
 #[test]
 #[ignore = "slow"]
 fn messages_reach_a_node_that_only_their_publisher_hears() {
-    SavedPlan::load(include_str!("../../plans/mutants/pubsub-skips-heard-node.json"))
+    SavedPlan::load(include_str!("heard_node_marked_down.json"))
         .reseeded(5)
         .reproduces(["message published for a connected node that is marked down"]);
 }
