@@ -19,12 +19,12 @@ atoll_seeded_bug::mutants! {
     ForwardedWriteAwaitsTopology = "forwarded-write-awaits-topology", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_node_with_an_old_topology"),
         "writes time out although other replicas could coordinate them";
 
-    /// A proposal that cannot meet its level keeps the key until its deadline (`request/coordinator/serial`).
+    /// A proposal that cannot meet its level keeps the key until its deadline (`request/changes/serial`).
     /// Circumstance: a serial key is used at `ALL` and at `QUORUM` beside a full disk.
     StrongLevelBlocksKey = "strong-level-blocks-key", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_request_at_all"),
         "a read at ALL makes writes at QUORUM time out";
 
-    /// A proposer that has handed its key over does not ask the new replicas for the outcome (`request/coordinator/serial`).
+    /// A proposer that has handed its key over does not ask the new replicas for the outcome (`request/changes/serial`).
     /// Circumstance: a contended serial key moves.
     FormerReplicaGivesUp = "former-replica-gives-up", "Atoll 2027-01", "P11", Tests("scenarios", "scaling::busy_serial_keys"),
         "a write in flight at the end of a move has an unknown outcome";
@@ -344,7 +344,7 @@ atoll_seeded_bug::mutants! {
         "a replica forgets its vote";
 
     /// A forwarded change of a serial key is sent again to the next replica when the connection breaks
-    /// (`request/coordinator/edits`).
+    /// (`request/changes`).
     /// Circumstance: the first replica dies after its Paxos accept round.
     AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Tests("scenarios", "requests::a_forwarded_serial_write"),
         "an increment is applied twice";
@@ -690,18 +690,18 @@ atoll_seeded_bug::mutants! {
     SettledWithoutLateWrites = "settled-without-late-writes", "Atoll design", "P1", Tests("scenarios", "data_types::an_era"),
         "a tally is folded before its last change has arrived";
 
-    /// `RENAME` reads the old key again before it removes it (`request/coordinator/edits/rename`).
+    /// `RENAME` reads the old key again before it removes it (`request/changes/rename`).
     /// Circumstance: a write to the old key while its value is copied.
     RenameRemovesUncopied = "rename-removes-uncopied", "Atoll 2027-01", "P2", Tests("atoll_node", "a_rename_removes_only"),
         "an acknowledged addition is under neither key";
 
-    /// An edit runs without the writes that its session has seen (`request/coordinator/edits/route`).
+    /// An edit runs without the writes that its session has seen (`request/changes/route`).
     /// Circumstance: a session moves to a datacenter that lacks its writes.
     EditIgnoresSession = "edit-ignores-session", "Atoll 2027-01", "P4", Tests("atoll_node", "an_edit_includes_the_writes"),
         "a sum omits the session's own additions";
 
     /// A write looks up how far a counter may be compacted only after reading the record, which may be outdated by then
-    /// (`request/coordinator/edits/non_serial`).
+    /// (`request/changes/non_serial`).
     /// Circumstance: a late write is fetched while the get of another write waits for a replica.
     SettledReadAfterGet = "settled-read-after-get", "Atoll design", "P1", Tests("atoll_node", "a_settled_time_never_applies"),
         "a tally is folded from an outdated record";
@@ -962,7 +962,7 @@ atoll_seeded_bug::mutants! {
     UnreadableOnlyCopyDropped = "unreadable-only-copy-dropped", "Atoll 2027-01", "P1", Tests("scenarios", "steady::a_sector_that"),
         "keys with one replica are lost to a passing I/O error";
 
-    /// The timer of a lock ends with its last waiter (`coordinator/edits/locks`).
+    /// The timer of a lock ends with its last waiter (`request/changes/locks`).
     /// Circumstance: a dead driver, and clients with short timeouts.
     PatienceEndsWithWaiter = "patience-ends-with-waiter", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
         "a key stays locked for minutes";

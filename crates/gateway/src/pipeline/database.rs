@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use atoll_client::window::{Slot, Window};
-use atoll_node::request::coordinator::RedisScan;
+use atoll_node::request::changes::RedisScan;
 use atoll_node::request::service::{OpenDatabase, ReadQueue};
 use atoll_node::telemetry::audit::{self, Action, Outcome};
 use atoll_protocol::backoff::Backoff;

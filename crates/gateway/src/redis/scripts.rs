@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use atoll_lua::{SOURCE_BYTES_MAX, sha1};
-use atoll_node::request::coordinator::ScriptId;
+use atoll_node::request::changes::ScriptId;
 use atoll_node::telemetry::audit::{Action, Outcome};
 use atoll_protocol::redis::{Call, NoScripts, Script, Step};
 use atoll_protocol::topology::Right;

@@ -1,6 +1,7 @@
 //! Serves the requests of clients and peers.
 //!
-//! `service` decodes and authorizes a request; `coordinator` runs gets, puts and scans against the replicas.
+//! `service` decodes and authorizes a request; `changes` runs the writes that depend on a key's value, and transactions;
+//! `coordinator` runs gets and puts against the replicas.
 
 pub mod service;
 mod reports;
@@ -13,6 +14,7 @@ mod check;
 mod grants;
 mod parts;
 mod feed;
+pub mod changes;
 pub mod coordinator;
 mod place;
 mod delta;

@@ -26,6 +26,7 @@ use crate::healing::purge::Purge;
 use crate::healing::repair::Repair;
 use crate::healing::scrub::Scrub;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Coordinator;
 use crate::request::feed::Feeds;
 use crate::runtime::disk::SyncMeter;
@@ -60,6 +61,8 @@ pub struct ServiceParts {
     pub deps: Deps,
     /// Runs operations.
     pub coordinator: Coordinator,
+    /// Runs the writes that depend on a key's value, and transactions.
+    pub key_changes: KeyChanges,
     /// Compares replicas and repairs them.
     pub repair: Repair,
     /// Stores and delivers hints for unreachable nodes.

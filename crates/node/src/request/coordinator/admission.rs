@@ -23,7 +23,7 @@ impl Coordinator {
     }
 
     /// Like [`enter`](Self::enter), for an operation that ends a transaction or must not be shed.
-    pub(super) fn enter_reserved(&self) -> Result<OperationSlot, Failure> {
+    pub(in crate::request) fn enter_reserved(&self) -> Result<OperationSlot, Failure> {
         self.inner.operations.slots.take_reserved().map_err(overloaded)
     }
 

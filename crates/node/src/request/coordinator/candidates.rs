@@ -30,7 +30,7 @@ impl Coordinator {
     }
 
     /// Takes the first reachable candidate off the list, if it needs no probe.
-    pub(super) fn candidate_without_probe(
+    pub(in crate::request) fn candidate_without_probe(
         &self,
         candidates: &mut Vec<NodeIndex>,
     ) -> Option<NodeIndex> {

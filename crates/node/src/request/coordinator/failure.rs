@@ -56,7 +56,7 @@ pub(super) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Fa
 }
 
 /// Converts an `Unknown` outcome to a plain `Deadline` failure, for a change that is known to have had no effect.
-pub(super) fn not_applied(failure: Failure) -> Failure {
+pub(crate) fn not_applied(failure: Failure) -> Failure {
     match failure {
         Failure::Unknown { level, dc, needed, acked } => {
             Failure::Deadline { level, dc, needed, answered: acked }
@@ -87,7 +87,7 @@ impl Coordinator {
     }
 
     /// The failure of an operation that ends because this node stops.
-    pub(super) fn stopping(&self) -> Failure {
+    pub(in crate::request) fn stopping(&self) -> Failure {
         self.not_serving("it is stopping")
     }
 

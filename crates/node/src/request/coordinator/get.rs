@@ -44,7 +44,10 @@ impl Coordinator {
             return self.get_serial(get, answer);
         }
         if let Some(ttl) = get.ttl.filter(|_| get.target.kind == Kind::Merged) {
-            return self.edits().touch_by_edit(get, ttl, answer);
+            return match self.changing_gets() {
+                Some(changes) => changes.touch(get, ttl, answer),
+                None => answer(Err(self.stopping())),
+            };
         }
         let slot = match self.enter() {
             Ok(slot) => slot,
@@ -69,7 +72,7 @@ impl Coordinator {
     }
 
     /// Counts a get in the metrics and credits the speculative read budget. Called once per get, even if it is replanned.
-    pub(super) fn count_get(&self) {
+    pub(in crate::request) fn count_get(&self) {
         self.inner.counters.increment(Counter::Gets);
         self.inner.hedges.earn();
     }
@@ -103,7 +106,7 @@ impl Coordinator {
 
     /// The fast path: returns the local record if it is in memory and satisfies the level alone. The state machine would give the
     /// same result at three times the cost.
-    pub(super) fn read_alone(&self, get: &Get) -> Option<Record> {
+    pub(in crate::request) fn read_alone(&self, get: &Get) -> Option<Record> {
         let own = (self.inner.cluster.own(), self.inner.cluster.own_dc());
         let replicas = &get.target.replicas;
         let is_enough = match get.level {

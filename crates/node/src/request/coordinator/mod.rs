@@ -21,12 +21,11 @@
 //!   is full, the operation is rejected, but the replica is not considered down (`admission.rs`).
 
 mod lag;
-mod edits;
-mod serial;
-mod scripts;
+mod offer;
 mod candidates;
 mod get;
 mod batch;
+mod linearizable;
 mod put;
 mod session;
 mod operations;
@@ -56,7 +55,7 @@ mod timers;
 #[cfg(test)]
 pub(super) mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use atoll_protocol::collections::sort;
@@ -82,7 +81,6 @@ use crate::runtime::sharded::Sharded;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
-use crate::telemetry::conditions::Conditions;
 use crate::telemetry::counters::Counters;
 
 use budget::HedgeBudget;
@@ -93,17 +91,17 @@ use timers::TimerQueue;
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
-pub use edits::{Decided, KeyChange, RedisCall, RedisScan};
-pub(crate) use edits::{EditCall, Preparation};
-pub(crate) use failure::overloaded;
+pub(crate) use failure::{not_applied, overloaded};
+pub(super) use linearizable::ChangingGets;
 pub use operations::Operations;
+pub(super) use request::PutParams;
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
-pub use scripts::{ScriptId, Scripts};
-pub(crate) use serial::{DriveTransaction, TransactionRequest};
+pub(super) use session::with_session;
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 pub(crate) use target::needs_other_dcs;
+pub(super) use timers::{Deadlines, OnTimer};
 
 /// The fixed part of the timeout after which another replica or relay is tried. The other part is 5/4 of the round-trip time. It
 /// covers ten syncs on a busy disk and a scheduling delay.
@@ -112,7 +110,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 /// Gives an operation's result to its client; called exactly once.
 pub type Answer<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
 
-type Answered<T> = oneshot::Receiver<Result<T, Failure>>;
+pub(super) type Answered<T> = oneshot::Receiver<Result<T, Failure>>;
 
 /// The coordinator of one node. Cheap to clone.
 #[derive(Clone)]
@@ -128,11 +126,8 @@ struct Inner {
     handoff: Handoff,
     operations: Arc<Operations>,
     counters: Counters,
-    conditions: Conditions,
-    edit_queues: edits::EditQueues,
-    transactions: serial::Transactions,
-    resolutions: serial::Resolutions,
-    scripts: Scripts,
+    changing_gets: OnceLock<Weak<dyn ChangingGets>>,
+    unstored: offer::UnstoredPromises,
     read_memory: ReadMemory,
     waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
@@ -167,7 +162,6 @@ impl Coordinator {
         let operations = Arc::new(Operations::new(first_id, sizing));
         let inner = Inner {
             lag: Arc::new(LagTracker::new(deps, handoff.clone(), operations.clone())),
-            scripts: Scripts::new(env.clone()),
             read_memory: ReadMemory::new(env.memory().limit),
             env,
             cluster,
@@ -176,10 +170,8 @@ impl Coordinator {
             handoff,
             operations,
             counters,
-            conditions: deps.conditions.clone(),
-            edit_queues: edits::EditQueues::new(sizing),
-            transactions: serial::Transactions::default(),
-            resolutions: serial::Resolutions::default(),
+            changing_gets: OnceLock::new(),
+            unstored: offer::UnstoredPromises::default(),
             waiting_gets: batch::WaitingGets::new(sizing),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
@@ -200,11 +192,6 @@ impl Coordinator {
         Self { inner }
     }
 
-    /// The Lua engine and the cached scripts.
-    pub fn scripts(&self) -> &Scripts {
-        &self.inner.scripts
-    }
-
     pub(crate) fn read_memory(&self) -> &ReadMemory {
         &self.inner.read_memory
     }
@@ -215,7 +202,7 @@ impl Coordinator {
     }
 
     /// The timer queue for the operations of `partition`.
-    fn timer_queue(&self, partition: Partition) -> &TimerQueue {
+    pub(super) fn timer_queue(&self, partition: Partition) -> &TimerQueue {
         let queues = &self.inner.timers;
         queues.get(partition.0 as usize % queues.len()).expect("there is a queue")
     }
@@ -357,7 +344,11 @@ pub(crate) fn answer_of<T: Send + 'static>(begin: impl FnOnce(Answer<T>)) -> Ans
 }
 
 /// The quorum that `level` requires for `target`, for a request from datacenter `local`.
-fn quorum_spec(target: &Target, level: Level, local: DcIndex) -> Result<QuorumSpec, Failure> {
+pub(super) fn quorum_spec(
+    target: &Target,
+    level: Level,
+    local: DcIndex,
+) -> Result<QuorumSpec, Failure> {
     quorum_of(&target.replicas, level, local)
 }
 

@@ -21,7 +21,7 @@ use crate::telemetry::{Arrival, KeyNames, OpenSpan, Span, SpanKind};
 
 /// Identifies an operation in logs and traces.
 #[derive(Clone, Copy)]
-pub(super) struct Subject<'a> {
+pub(in crate::request) struct Subject<'a> {
     pub(super) operation: &'static str,
     pub(super) target: &'a Target,
     pub(super) level: Level,
@@ -56,7 +56,7 @@ impl Coordinator {
     }
 
     /// Reports an operation that failed before it began, or a serial request whose rounds have all failed.
-    pub(super) fn report_refused(&self, subject: Subject<'_>, failure: &Failure) {
+    pub(in crate::request) fn report_refused(&self, subject: Subject<'_>, failure: &Failure) {
         let mut timeline = Timeline::new(&self.inner.tracer, subject.arrival);
         timeline.finish(Some(failure));
         self.report(subject, &timeline);

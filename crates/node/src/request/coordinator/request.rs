@@ -60,12 +60,12 @@ pub struct Get {
 
 /// The parameters needed to plan a [`Put`], apart from its key.
 #[derive(Clone, Copy)]
-pub(super) struct PutParams {
-    pub(super) level: Level,
-    pub(super) local: DcIndex,
-    pub(super) quorum: QuorumKind,
-    pub(super) deadline: MonoTime,
-    pub(super) arrival: Arrival,
+pub(in crate::request) struct PutParams {
+    pub(in crate::request) level: Level,
+    pub(in crate::request) local: DcIndex,
+    pub(in crate::request) quorum: QuorumKind,
+    pub(in crate::request) deadline: MonoTime,
+    pub(in crate::request) arrival: Arrival,
 }
 
 impl Put {
@@ -76,7 +76,7 @@ impl Put {
 }
 
 impl PutParams {
-    pub(super) fn subject<'a>(&self, target: &'a Target) -> Subject<'a> {
+    pub(in crate::request) fn subject<'a>(&self, target: &'a Target) -> Subject<'a> {
         Subject { operation: "put", target, level: self.level, arrival: self.arrival }
     }
 }
@@ -98,7 +98,7 @@ impl Get {
         Self { target, level, local, at_least: None, ttl: None, deadline, arrival }
     }
 
-    pub(super) fn subject(&self) -> Subject<'_> {
+    pub(in crate::request) fn subject(&self) -> Subject<'_> {
         let Self { target, level, arrival, .. } = self;
         Subject { operation: "get", target, level: *level, arrival: *arrival }
     }

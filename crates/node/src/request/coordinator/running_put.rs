@@ -484,7 +484,7 @@ impl Minter for RunningPut {
             && let Some(term) =
                 self.operation.minted.get().and_then(|minted| minted.record.promise())
         {
-            self.coordinator.inner.transactions.note_unstored(&self.operation.target.key, term);
+            self.coordinator.inner.unstored.note(&self.operation.target.key, term);
         }
         let is_admitted = self.coordinator.admits_own(&self.operation.target);
         let input = match outcome {

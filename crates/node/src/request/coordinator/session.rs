@@ -89,7 +89,10 @@ impl Coordinator {
     }
 
     /// Reads the local record, even if the replica is being refilled, because it still accepts puts.
-    pub(super) async fn own_record(&self, target: &Target) -> Result<Option<Record>, Failure> {
+    pub(in crate::request) async fn own_record(
+        &self,
+        target: &Target,
+    ) -> Result<Option<Record>, Failure> {
         self.inner.replica.read_own(&target.stored).await.map_err(|error| match error {
             ReplicaError::Overloaded(limit) => overloaded(limit),
             error => storage(&error),
@@ -122,7 +125,11 @@ impl Coordinator {
     }
 
     /// Fetches a record that covers `session`, with the key and deadline of `get`.
-    pub(super) async fn fetch(&self, get: Get, session: &Context) -> Result<Record, Failure> {
+    pub(in crate::request) async fn fetch(
+        &self,
+        get: Get,
+        session: &Context,
+    ) -> Result<Record, Failure> {
         let get = Get { level: Level::One, at_least: Some(session.clone()), ..get };
         match self.await_get(get).await {
             Ok(found) => Ok(found.record),
@@ -142,7 +149,7 @@ impl Coordinator {
 }
 
 /// The versions in either `context` or `session`.
-pub(super) fn with_session(context: &Context, session: Option<&Context>) -> Context {
+pub(in crate::request) fn with_session(context: &Context, session: Option<&Context>) -> Context {
     let mut both = Context::new(context.token());
     for part in session.into_iter().chain([context]) {
         part.entries().for_each(|(incarnation, counter)| both.observe(incarnation, counter));

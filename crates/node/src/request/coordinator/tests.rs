@@ -42,8 +42,12 @@ pub(crate) fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
     Coordinator::new(deps, Handoff::start(deps, repair, hints, limits))
 }
 
+pub(crate) fn handoff_of(coordinator: &Coordinator) -> Handoff {
+    coordinator.inner.handoff.clone()
+}
+
 /// A get and a put of `k` at ALL.
-pub(super) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
+pub(crate) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
     let at = deps.env.mono();
     let (arrival, deadline) = (Arrival { at, trace }, at.after(HOUR));
     let (name, key) = (Name::new("default").unwrap(), Bytes::from_static(b"k"));

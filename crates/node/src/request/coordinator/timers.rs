@@ -19,13 +19,13 @@ use tokio::sync::Notify;
 use crate::runtime::env::Env;
 
 /// A timer callback. It must not block.
-pub(super) trait OnTimer: Send + Sync {
+pub(in crate::request) trait OnTimer: Send + Sync {
     fn on_timer(self: Arc<Self>);
 }
 
 /// The timers of one coordinator.
 #[derive(Default)]
-pub(super) struct TimerQueue {
+pub(in crate::request) struct TimerQueue {
     waiting: Mutex<Waiting>,
     /// Notified when a new deadline is earlier than the one that the task is sleeping until.
     earlier: Notify,
@@ -46,7 +46,7 @@ struct Waiting {
 
 /// The deadlines of one operation that have not passed. Only the earliest has a timer in [`TimerQueue`].
 #[derive(Default)]
-pub(super) struct Deadlines {
+pub(in crate::request) struct Deadlines {
     times: SmallVec<[MonoTime; 3]>,
     timer: Option<TimerId>,
 }
@@ -107,7 +107,7 @@ impl TimerQueue {
 
 impl Deadlines {
     /// Adds a deadline without setting a timer.
-    pub(super) fn add(&mut self, at: MonoTime) {
+    pub(in crate::request) fn add(&mut self, at: MonoTime) {
         self.times.push(at);
     }
 
@@ -122,7 +122,7 @@ impl Deadlines {
     }
 
     /// Sets a timer for the earliest deadline, unless one is already set for that time or earlier.
-    pub(super) fn set_timer<O: OnTimer + 'static>(
+    pub(in crate::request) fn set_timer<O: OnTimer + 'static>(
         &mut self,
         timers: &TimerQueue,
         operation: &Arc<O>,
@@ -137,7 +137,7 @@ impl Deadlines {
     }
 
     /// Removes all deadlines and cancels the timer.
-    pub(super) fn clear(&mut self, timers: &TimerQueue) {
+    pub(in crate::request) fn clear(&mut self, timers: &TimerQueue) {
         self.times.clear();
         self.remove_timer(timers);
     }

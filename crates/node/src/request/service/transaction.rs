@@ -12,8 +12,9 @@ use bytes::Bytes;
 
 use super::params::RequestParams;
 use crate::request::accounts::Slot;
+use crate::request::changes::{DriveTransaction, TransactionRequest};
 use crate::request::check::check_typed;
-use crate::request::coordinator::{DriveTransaction, Source, Target, TransactionRequest};
+use crate::request::coordinator::{Source, Target};
 use crate::request::reports::Reports;
 use crate::telemetry::Arrival;
 
@@ -52,7 +53,7 @@ pub(super) async fn run(
             })
             .into(),
     };
-    Ok((target.keyspace.id, parts.coordinator.transact(request).await?))
+    Ok((target.keyspace.id, parts.key_changes.transact(request).await?))
 }
 
 /// Drives a transaction that a peer has forwarded.

@@ -40,7 +40,7 @@ pub struct GatewayHost {
 impl Node {
     /// Installs the Lua engine. Every node needs one, because scripts run at the replicas of their keys.
     pub fn install_script_engine(&self, engine: Arc<dyn ScriptEngine>) {
-        self.coordinator.scripts().install(engine);
+        self.key_changes.scripts().install(engine);
     }
 
     /// The handle for this node's gateways.

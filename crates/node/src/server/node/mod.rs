@@ -63,6 +63,7 @@ use crate::healing::purge::Purge;
 use crate::healing::repair::Repair;
 use crate::healing::scrub::Scrub;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Coordinator;
 use crate::request::service::{Service, ServiceParts};
 use crate::runtime::tasks::Tasks;
@@ -118,6 +119,7 @@ pub struct Node {
     links: LinkServer,
     service: Service,
     coordinator: Coordinator,
+    key_changes: KeyChanges,
     repair: Repair,
     handoff: Handoff,
     scaling: Scaling,
@@ -232,7 +234,7 @@ impl Node {
         let (refills, hinted) = (Some(directory.clone()), Some(hints.clone()));
         let scrub =
             Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub, refills, hinted);
-        let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
+        let (coordinator, key_changes) = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
         start_store_workers(&deps);
         let certificates =
@@ -242,6 +244,7 @@ impl Node {
         let service = ServiceParts {
             deps: deps.clone(),
             coordinator: coordinator.clone(),
+            key_changes: key_changes.clone(),
             repair: repair.clone(),
             handoff: handoff.clone(),
             purge: purge.clone(),
@@ -280,6 +283,7 @@ impl Node {
             links,
             service,
             coordinator,
+            key_changes,
             repair,
             handoff,
             scaling,
@@ -423,12 +427,12 @@ fn start_store_workers(deps: &Deps) {
     workers.start(tasks, "key-index", KeyIndexer::new(replica.clone()));
 }
 
-fn start_coordinator(deps: &Deps, handoff: Handoff, purge: &Purge) -> Coordinator {
+fn start_coordinator(deps: &Deps, handoff: Handoff, purge: &Purge) -> (Coordinator, KeyChanges) {
     let coordinator = Coordinator::new(deps, handoff);
-    coordinator.limit_steps(purge.get_max());
-    purge.set_key_sweeper(Box::new(coordinator.clone()));
+    let key_changes = KeyChanges::new(deps, &coordinator, purge.get_max());
+    purge.set_key_sweeper(Box::new(key_changes.clone()));
     coordinator.probe_datacenters();
-    coordinator
+    (coordinator, key_changes)
 }
 
 /// Starts the service, and the worker that removes data that a residency rule forbids from `engines`.

@@ -112,7 +112,7 @@ impl Coordinator {
     }
 
     /// Locates the key of `old` again. Returns `None` if the keyspace was dropped, since its name may have been reused.
-    pub(super) fn relocate(&self, old: &Target) -> Option<Target> {
+    pub(in crate::request) fn relocate(&self, old: &Target) -> Option<Target> {
         relocate_in(self.inner.cluster.view(), old)
     }
 }

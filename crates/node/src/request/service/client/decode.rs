@@ -32,7 +32,7 @@ use bytes::Bytes;
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
 use crate::cluster::state::View;
-use crate::request::coordinator::Preparation;
+use crate::request::changes::Preparation;
 use crate::request::reports::Report;
 use crate::request::service::admin::{AdminRequest, Form, call_params, decode_call};
 use crate::request::service::reply::ReplyTo;

@@ -6,8 +6,9 @@ use atoll_protocol::types::{KeyEdit, Reply};
 use bytes::Bytes;
 
 use super::ClientService;
+use crate::request::changes::Preparation;
 use crate::request::check::check_key;
-use crate::request::coordinator::{Answer, Preparation, Target};
+use crate::request::coordinator::{Answer, Target};
 use crate::request::service::params::RequestParams;
 use crate::telemetry::request_latency::RequestKind;
 

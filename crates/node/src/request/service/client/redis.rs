@@ -27,10 +27,9 @@ use super::edit::EditRequest;
 use super::load::{KeyRequest, bytes_of};
 use crate::cluster::state::View;
 use crate::request::accounts::Slot;
+use crate::request::changes::{Preparation, RedisCall, RedisScan, ScriptId, Scripts};
 use crate::request::check::check_key;
-use crate::request::coordinator::{
-    Answer, Get, Preparation, RedisCall, RedisScan, ScriptId, Scripts, Target, answer_of,
-};
+use crate::request::coordinator::{Answer, Get, Target, answer_of};
 use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
@@ -194,7 +193,7 @@ impl RedisService {
         });
         let rules = target.rules(database.modes.if_absent);
         let get = Get::plain(target, level, cluster.own_dc(), at, Arrival { at, trace: None });
-        let reply = parts.coordinator.redis_read_alone(&get, rules, operation)?;
+        let reply = parts.key_changes.redis_read_alone(&get, rules, operation)?;
         // Admission is last, so that a read that falls back to `execute` counts once against the rate limit.
         let kind = RequestKind::Get(level);
         let mut requirements = Requirements::data(&open.keyspace.name, Right::Read, Some(kind));
@@ -245,7 +244,7 @@ impl RedisService {
         let mut memory = reader.reserve(&deps.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
-        let (found, held) = self.0.parts.coordinator.redis_scan(scan, options).await?;
+        let (found, held) = self.0.parts.key_changes.redis_scan(scan, options).await?;
         // This only updates the estimate. From here on, the gateway's own budget applies.
         memory.settle(held);
         Ok(found)
@@ -253,7 +252,7 @@ impl RedisService {
 
     /// The node's Lua engine and script cache.
     pub fn scripts(&self) -> &Scripts {
-        self.0.parts.coordinator.scripts()
+        self.0.parts.key_changes.scripts()
     }
 
     /// [Updates the script cache](Scripts::update_cache) of every live node, because a client's next connection may lead to any.
@@ -377,9 +376,9 @@ impl ClientService {
             answer(result);
         };
         match right {
-            Right::Read => self.parts.coordinator.redis_read(call, answer),
+            Right::Read => self.parts.key_changes.redis_read(call, answer),
             Right::Write | Right::Administer => match self.puts.sizes.check_quota(&call.target) {
-                Ok(()) => self.parts.coordinator.redis_write(call, Box::new(answer)),
+                Ok(()) => self.parts.key_changes.redis_write(call, Box::new(answer)),
                 Err(failure) => self.redis_at_quota(call, &failure, Box::new(answer)),
             },
         }
@@ -397,7 +396,7 @@ impl ClientService {
             return Ok(vec![Reply::Error(format!("OOM {failure}"))]);
         }
         let (level, at) = (call.level, params.arrival.at);
-        let decided = answer_of(|answer| self.parts.coordinator.edits().rename(call, to, answer));
+        let decided = answer_of(|answer| self.parts.key_changes.rename(call, to, answer));
         let result = decided.await.unwrap_or_else(|_| Err(Failure::nothing_acked(level)));
         self.parts.record_latency(RequestKind::Put(level), at, result.as_ref().err());
         result.map(|decided| decided.replies)
@@ -425,7 +424,7 @@ impl ClientService {
             return answer(Ok(with_refusals(Vec::new())));
         }
         self.parts
-            .coordinator
+            .key_changes
             .redis_write(call, Box::new(|replies| answer(replies.map(with_refusals))));
     }
 

@@ -102,7 +102,7 @@ impl RedisService {
         };
         let call = self.0.check_redis(request, operations, params)?;
         let level = call.level;
-        let found = answer_of(|answer| parts.coordinator.stamped_redis_read(call, answer))
+        let found = answer_of(|answer| parts.key_changes.stamped_redis_read(call, answer))
             .await
             .unwrap_or_else(|_| Err(self.0.is_stopping()));
         if is_counted {

@@ -132,7 +132,7 @@ impl Service {
             CLIENTS.is(f64::from(self.reports.clients())),
             READ_MEMORY.is(self.parts.coordinator.read_memory().used() as f64),
             READS_WAITING.is(self.parts.coordinator.read_memory().waiting() as f64),
-            STUCK_LOCKS.is(self.parts.coordinator.stuck_locks().len() as f64),
+            STUCK_LOCKS.is(self.parts.key_changes.stuck_locks().len() as f64),
             OPERATIONS.is(self.parts.coordinator.operations().running() as f64),
         ];
         if let Some(own) = &self.parts.certificates {

@@ -40,7 +40,8 @@ use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Preparation, ScriptId, answer_of, overloaded};
+use crate::request::changes::{Preparation, ScriptId};
+use crate::request::coordinator::{answer_of, overloaded};
 
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
@@ -406,7 +407,7 @@ impl PeerService {
     }
 
     fn cache_script(&self, id: Option<ScriptId>, source: &[u8]) -> PeerReply {
-        self.parts.coordinator.scripts().update_cache(id, source);
+        self.parts.key_changes.scripts().update_cache(id, source);
         PeerReply::Noted
     }
 

@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use super::asker::Asker;
 use super::{Asked, PeerService};
-use crate::request::coordinator::{Decided, Preparation, answer_of};
+use crate::request::changes::{Decided, Preparation};
+use crate::request::coordinator::answer_of;
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Forwarded;
 

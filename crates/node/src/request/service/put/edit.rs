@@ -8,7 +8,8 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, ErrorCode, Failure, Invalid, SerialReply};
 
 use super::PutRouter;
-use crate::request::coordinator::{Answer, Decided, EditCall, Preparation, Target};
+use crate::request::changes::{Decided, EditCall, Preparation};
+use crate::request::coordinator::{Answer, Target};
 use crate::request::service::params::RequestParams;
 
 impl PutRouter {
@@ -28,7 +29,7 @@ impl PutRouter {
         let RequestParams { deadline, arrival, .. } = params;
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let call = EditCall { target, edit, level, deadline, arrival };
-        self.parts.coordinator.edits().edit(call, session, answer);
+        self.parts.key_changes.edit(call, session, answer);
     }
 
     /// Runs a serial request in a merged keyspace, where only a plain addition is possible.

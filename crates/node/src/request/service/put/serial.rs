@@ -13,8 +13,9 @@ use atoll_protocol::wire::{Acknowledged, Invalid, PutBody, PutRequest, QuorumKin
 use bytes::Bytes;
 
 use super::PutRouter;
+use crate::request::changes::{Decided, KeyChange, Preparation};
 use crate::request::check::{check_key, check_size, check_typed};
-use crate::request::coordinator::{Answer, Decided, KeyChange, Preparation, Target};
+use crate::request::coordinator::{Answer, Target};
 use crate::request::service::params::RequestParams;
 
 /// The parameters that accompany a change forwarded by a peer.
@@ -80,7 +81,7 @@ impl PutRouter {
                     return answer(Err(failure));
                 }
                 let hops = forwarded.map_or(0, |by| by.hops);
-                self.parts.coordinator.edits().route(
+                self.parts.key_changes.route(
                     KeyChange { hops, ..self.bounded(target, level, change, value, params) },
                     preparation,
                     answer,
@@ -124,7 +125,7 @@ impl PutRouter {
             Outcome::ConditionFailed(_) => Err(stale_context()),
             _ => Ok(reply.acknowledged),
         };
-        self.parts.coordinator.change(
+        self.parts.key_changes.change(
             self.bounded(target, put.level, change, value, params),
             Box::new(move |decided| answer(decided.and_then(acknowledge))),
         );

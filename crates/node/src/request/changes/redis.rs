@@ -13,8 +13,8 @@ use atoll_protocol::types::{Key, Merged, Reply, Rules};
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
-use super::{Edits, KeyChange};
-use crate::request::coordinator::{Answer, Coordinator, Found, Get, Scan, Target};
+use super::{KeyChange, KeyChanges};
+use crate::request::coordinator::{Answer, Found, Get, Scan, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
@@ -54,7 +54,7 @@ impl RedisCall {
     }
 }
 
-impl Coordinator {
+impl KeyChanges {
     /// Runs operations on the result of a get. Nothing that they write is stored.
     pub fn redis_read(
         &self,
@@ -71,11 +71,11 @@ impl Coordinator {
         answer: impl FnOnce(Result<(Vec<Reply>, Option<Stamp>), Failure>) + Send + 'static,
     ) {
         let RedisCall { target, rules, operations, level, deadline, arrival } = call;
-        let get = Get::plain(target, level, self.inner.cluster.own_dc(), deadline, arrival);
+        let get = Get::plain(target, level, self.cluster.own_dc(), deadline, arrival);
         let (this, is_decided) = (self.clone(), get.is_linearizable());
-        self.get(get, move |found| {
+        self.coordinator.get(get, move |found| {
             answer(found.map(|found| {
-                let now = this.inner.env.wall();
+                let now = this.env.wall();
                 let mut key = this.key_of(&found.record, rules, now, (!is_decided).then_some(now));
                 (
                     key.run(&operations, rules, &NoScripts),
@@ -93,11 +93,11 @@ impl Coordinator {
         operation: &Operation,
     ) -> Option<Reply> {
         let (record, now, is_decided) =
-            (self.read_alone(get)?, self.inner.env.wall(), get.is_linearizable());
+            (self.coordinator.read_alone(get)?, self.env.wall(), get.is_linearizable());
         if is_decided && !is_settled(&record, now) {
             return None;
         }
-        self.count_get();
+        self.coordinator.count_get();
         let mut key = self.key_of(&record, rules, now, (!is_decided).then_some(now));
         key.run(std::slice::from_ref(operation), rules, &NoScripts).pop()
     }
@@ -113,7 +113,7 @@ impl Coordinator {
     ) -> Key {
         let merged = Merged::new(record, expired_by.unwrap_or_default());
         if merged.hides_a_value(now) {
-            self.inner.counters.increment(Counter::HiddenSiblings);
+            self.counters.increment(Counter::HiddenSiblings);
         }
         Key::new(&merged.cell, rules, now)
     }
@@ -121,13 +121,13 @@ impl Coordinator {
     /// Runs operations at the first live replica of their key.
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
-            self.edits().run_without_key(call, answer);
+            self.run_without_key(call, answer);
         } else if call.target.keyspace.id.is_serial()
             && call.operations.iter().all(Operation::is_deletion)
         {
-            self.edits().delete_if_stored(call, answer);
+            self.delete_if_stored(call, answer);
         } else {
-            self.edits().propose_operations(call, answer);
+            self.propose_operations(call, answer);
         }
     }
 
@@ -145,11 +145,11 @@ impl Coordinator {
             return Ok((RedisScan::default(), 0));
         };
         scan.range = StoredKey::range((Token(first), Token(u64::MAX)));
-        let (began, mut items) = (self.inner.env.mono(), Vec::new());
+        let (began, mut items) = (self.env.mono(), Vec::new());
         let pause_at = began.after(scan.deadline.since(began) / 16);
         let end = loop {
             let (page, now) =
-                (self.scan(Order::Forward, scan.clone()).await?, self.inner.env.wall());
+                (self.coordinator.scan(Order::Forward, scan.clone()).await?, self.env.wall());
             let is_wanted = |record: &Record| {
                 let (cell, wanted) = (Merged::new(record, now).cell, options.type_name.as_ref());
                 let Some((shown, _)) = cell.body.typed_value() else { return false };
@@ -164,7 +164,7 @@ impl Coordinator {
             let Some(next) = page.next else { break None };
             let cursor = StoredKey::head(&next).map_or(0, |token| token.0 >> CURSOR_SHIFT);
             if cursor > options.cursor
-                && (items.len() >= scan.items_max || self.inner.env.mono() >= pause_at)
+                && (items.len() >= scan.items_max || self.env.mono() >= pause_at)
             {
                 break Some(cursor);
             }
@@ -179,7 +179,7 @@ impl Coordinator {
     }
 }
 
-impl Edits<'_> {
+impl KeyChanges {
     /// Deletes a serial key, but skips consensus if a read shows that a majority has no record of it. In that case no write has
     /// been prepared, so none can take effect later without a new round. One nearby replica is read first, so that the check
     /// costs no round trip between regions if the key exists.
@@ -195,18 +195,17 @@ impl Edits<'_> {
         }
         let nearby = Get::plain(target.clone(), Level::One, local, deadline, arrival);
         let majority = Get { level: write_level(call.level), ..nearby.clone() };
-        let node = self.node.clone();
-        self.node.get(nearby, move |found| {
+        let node = self.clone();
+        self.coordinator.get(nearby, move |found| {
             if !found.is_ok_and(|found| found.record.is_empty()) {
-                return node.edits().propose_operations(call, answer);
+                return node.propose_operations(call, answer);
             }
-            node.clone().get(majority, move |found| match found {
+            node.clone().coordinator.get(majority, move |found| match found {
                 Ok(found) if found.record.is_empty() => {
-                    let mut key =
-                        node.key_of(&found.record, call.rules, node.inner.env.wall(), None);
+                    let mut key = node.key_of(&found.record, call.rules, node.env.wall(), None);
                     answer(Ok(key.run(&call.operations, call.rules, &NoScripts)));
                 }
-                Ok(_) => node.edits().propose_operations(call, answer),
+                Ok(_) => node.propose_operations(call, answer),
                 Err(failure) => answer(Err(failure)),
             });
         });
@@ -225,15 +224,15 @@ impl Edits<'_> {
     }
 
     fn run_without_key(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let (node, slot) = match self.node.enter() {
-            Ok(slot) => (self.node.clone(), slot),
+        let (node, slot) = match self.coordinator.enter() {
+            Ok(slot) => (self.clone(), slot),
             Err(failure) => return answer(Err(failure)),
         };
         let RedisCall { target, rules, operations, deadline, .. } = call;
         let now = self.env.wall();
         let mut key =
             Key::new(&Merged::new(&Record::empty(target.keyspace.conflict), now).cell, rules, now);
-        self.node.inner.tasks.spawn_until_stopped("script", async move {
+        self.tasks.spawn_until_stopped("script", async move {
             let run = move |engine: &dyn ScriptEngine| key.run(&operations, rules, engine);
             answer(Ok(node.scripts().with_engine(deadline, run).await));
             drop(slot);

@@ -17,7 +17,7 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use super::forward::is_of_one_node;
-use super::{Blocked, Decided, Edits, KeyChange, Pending, Preparation};
+use super::{Blocked, Decided, KeyChange, KeyChanges, Pending, Preparation, Shared};
 use crate::cluster::state::PerReplica;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Source, Target};
@@ -25,7 +25,7 @@ use crate::request::coordinator::{Answer, Source, Target};
 /// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
 pub(super) const HOPS_MAX: u8 = 2;
 
-impl Edits<'_> {
+impl KeyChanges {
     /// Begins a change, here or at another replica. Returns at once.
     pub(crate) fn route(
         &self,
@@ -38,7 +38,7 @@ impl Edits<'_> {
             Err(invalid) => return answer(Err(invalid.into())),
         };
         if let Err(failure) =
-            self.node.check_doubts(&request.target.keyspace, Some(request.target.partition))
+            self.coordinator.check_doubts(&request.target.keyspace, Some(request.target.partition))
         {
             return answer(Err(failure));
         }
@@ -48,7 +48,11 @@ impl Edits<'_> {
         }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
         let is_ending = step.as_ref().is_some_and(|step| step.taken_lock().is_none());
-        let pending = match if is_ending { self.node.enter_reserved() } else { self.node.enter() } {
+        let pending = match if is_ending {
+            self.coordinator.enter_reserved()
+        } else {
+            self.coordinator.enter()
+        } {
             Ok(slot) => Pending { request, answer, preparation, fetched: None, step, _slot: slot },
             Err(failure) => return answer(Err(failure)),
         };
@@ -64,7 +68,7 @@ impl Edits<'_> {
 
     /// Forwards a client's change that this node could not propose, if another replica may do better. The change has had no
     /// effect.
-    pub(in crate::request::coordinator) fn pass_on(&self, pending: Pending, failure: Failure) {
+    pub(super) fn pass_on(&self, pending: Pending, failure: Failure) {
         if pending.request.hops > 0 || !is_of_one_node(&failure) {
             return (pending.answer)(Err(failure));
         }
@@ -82,9 +86,9 @@ impl Edits<'_> {
         else {
             return self.enqueue(pending);
         };
-        let node = self.node.clone();
-        self.node.inner.tasks.spawn_until_stopped("prepare-change", async move {
-            Box::pin(node.edits().prepare(pending, preparation)).await;
+        let node = self.clone();
+        self.tasks.spawn_until_stopped("prepare-change", async move {
+            Box::pin(node.prepare(pending, preparation)).await;
         });
     }
 
@@ -113,17 +117,17 @@ impl Edits<'_> {
     async fn fetch_session(&self, request: &KeyChange, context: &[u8]) -> Result<Record, Failure> {
         let session = Context::decode(context, request.target.stored.binding())
             .map_err(|error| Invalid::Context { detail: error.to_string() })?;
-        self.node.fetch(self.get_for(request)?, &session).await
+        self.coordinator.fetch(self.get_for(request)?, &session).await
     }
 
     fn enqueue(&self, pending: Pending) {
         let Some(mut turn) = self.queues.push(pending, self.cluster.own_dc()) else { return };
-        let node = self.node.clone();
-        self.node.inner.tasks.spawn_until_stopped("propose", async move {
+        let node = self.clone();
+        self.tasks.spawn_until_stopped("propose", async move {
             let mut seen = None;
-            while let Some(batch) = turn.next_batch(&node.inner.replica) {
-                if let Some(blocked) = node.edits().run_batch(batch).await {
-                    Box::pin(node.edits().wait_for_unlock(&mut turn, blocked, &mut seen)).await;
+            while let Some(batch) = turn.next_batch(&node.replica) {
+                if let Some(blocked) = node.run_batch(batch).await {
+                    Box::pin(node.wait_for_unlock(&mut turn, blocked, &mut seen)).await;
                 }
             }
         });
@@ -132,10 +136,10 @@ impl Edits<'_> {
     fn check_proposer(&self, pending: &Pending) -> Result<(), Failure> {
         let request = &pending.request;
         if !pending.is_read() && !pending.ends_transaction() {
-            self.node.check_clock(&request.target)?;
+            self.coordinator.check_clock(&request.target)?;
         }
         let source = if request.hops == 0 { Source::Client } else { Source::Peer };
-        self.node.check_health(&request.target, request.level, source)
+        self.coordinator.check_health(&request.target, request.level, source)
     }
 
     /// Returns the changes that have met a lock.
@@ -149,25 +153,7 @@ impl Edits<'_> {
             Box::pin(self.merge_and_write(batch)).await;
             return None;
         }
-        self.node.decide(batch, now).await
-    }
-
-    /// Locates the key of `first` in the latest topology, if this node still replicates it.
-    pub(crate) fn retarget(&self, first: &Target) -> Result<Target, Failure> {
-        let view = self.cluster.view();
-        if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {
-            return Err(Invalid::UnknownKeyspace { name: first.keyspace.name.clone() }.into());
-        }
-        let target = if Arc::ptr_eq(&view, &first.view) {
-            first.clone()
-        } else {
-            Target::at((view, first.keyspace.clone()), first.key.clone(), first.stored.clone())
-        };
-        if !target.replicas.is_complete(self.cluster.own()) {
-            return Err(self.node.not_serving("the key has moved to other nodes"));
-        }
-        self.node.check_doubts(&target.keyspace, Some(target.partition))?;
-        Ok(target)
+        self.decide(batch, now).await
     }
 
     /// Whether a peer has chosen this replica as the proposer. The peer has already skipped the more preferred replicas, so its
@@ -184,13 +170,13 @@ impl Edits<'_> {
     }
 
     /// The live replicas, the best proposer first.
-    pub(in crate::request::coordinator) fn proposers(
+    pub(super) fn proposers(
         &self,
         target: &Target,
         level: Level,
         now: MonoTime,
     ) -> PerReplica<NodeIndex> {
-        let Self { cluster, peers, replica, queues, .. } = self;
+        let Shared { cluster, peers, replica, queues, .. } = &**self;
         let (own, own_dc) = (cluster.own(), cluster.own_dc());
         let is_contended = queues.is_contended(target.stored.token(), now);
         let is_impaired = |node| {

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::attempt::{Attempt, StepTimeout};
-use crate::request::coordinator::Coordinator;
+use crate::request::changes::KeyChanges;
 use crate::telemetry::counters::Counter;
 
 /// The most resolutions at once. Further locks are resolved when they are met again.
@@ -32,7 +32,7 @@ type Subject = (KeyspaceId, Lock);
 
 /// The resolutions in progress.
 #[derive(Default)]
-pub(in crate::request::coordinator) struct Resolutions(Mutex<BTreeMap<Subject, Resolution>>);
+pub(in crate::request::changes) struct Resolutions(Mutex<BTreeMap<Subject, Resolution>>);
 
 struct Resolution {
     began: MonoTime,
@@ -40,9 +40,9 @@ struct Resolution {
     keys: BTreeSet<Bytes>,
 }
 
-impl Coordinator {
+impl KeyChanges {
     /// Begins to resolve the attempt of `lock`, and to remove that lock from `key`.
-    pub(in crate::request::coordinator) fn resolve(
+    pub(in crate::request::changes) fn resolve(
         &self,
         keyspace: KeyspaceId,
         lock: Lock,
@@ -50,7 +50,7 @@ impl Coordinator {
     ) {
         let subject = (keyspace, lock);
         {
-            let mut running = self.inner.resolutions.0.lock();
+            let mut running = self.resolutions.0.lock();
             if let Some(resolution) = running.get_mut(&subject) {
                 return resolution.keys.extend(key);
             }
@@ -59,12 +59,12 @@ impl Coordinator {
             }
             running.insert(
                 subject,
-                Resolution { began: self.inner.env.mono(), keys: key.into_iter().collect() },
+                Resolution { began: self.env.mono(), keys: key.into_iter().collect() },
             );
         }
-        self.inner.counters.increment(Counter::TransactionsResolved);
+        self.counters.increment(Counter::TransactionsResolved);
         let node = self.clone();
-        self.inner.tasks.spawn_until_stopped("resolve-transaction", async move {
+        self.tasks.spawn_until_stopped("resolve-transaction", async move {
             Box::pin(node.keep_resolving(subject)).await;
             node.report_stuck_locks();
         });
@@ -72,7 +72,7 @@ impl Coordinator {
 
     /// The keyspace of each lock that this node has been unable to remove for a while.
     pub(crate) fn stuck_locks(&self) -> Vec<KeyspaceId> {
-        let (running, now) = (self.inner.resolutions.0.lock(), self.inner.env.mono());
+        let (running, now) = (self.resolutions.0.lock(), self.env.mono());
         let stuck =
             running.iter().filter(|(_, resolution)| now.since(resolution.began) >= STUCK_AFTER);
         stuck
@@ -83,8 +83,8 @@ impl Coordinator {
     }
 
     fn report_stuck_locks(&self) {
-        let (stuck, conditions) = (self.stuck_locks(), &self.inner.conditions);
-        let view = self.inner.cluster.view();
+        let (stuck, conditions) = (self.stuck_locks(), &self.conditions);
+        let view = self.cluster.view();
         let Some(keyspace) = stuck.first().and_then(|id| view.in_use.by_id(*id)) else {
             return conditions.clear(ConditionKind::LocksStuck, "");
         };
@@ -97,10 +97,10 @@ impl Coordinator {
     }
 
     async fn keep_resolving(&self, subject: Subject) {
-        let (env, running, (id, lock)) = (&self.inner.env, &self.inner.resolutions.0, subject);
+        let (env, running, (id, lock)) = (&self.env, &self.resolutions.0, subject);
         let (mut pause, mut timeout) = (Duration::ZERO, StepTimeout::new());
         loop {
-            let Some(keyspace) = self.inner.cluster.view().in_use.by_id(id).cloned() else {
+            let Some(keyspace) = self.cluster.view().in_use.by_id(id).cloned() else {
                 return drop(running.lock().remove(&subject));
             };
             let mut taken = BTreeSet::new();

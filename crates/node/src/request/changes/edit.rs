@@ -14,11 +14,11 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid};
 use bytes::Bytes;
 
-use super::{Decided, Edits, KeyChange, Preparation};
+use super::{Decided, KeyChange, KeyChanges, Preparation};
 use crate::healing::purge::KeySweeper;
-use crate::request::coordinator::failure::not_applied;
-use crate::request::coordinator::session::with_session;
-use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer, Target, answer_of};
+use crate::request::coordinator::not_applied;
+use crate::request::coordinator::with_session;
+use crate::request::coordinator::{Answer, Get, GetAnswer, Target, answer_of};
 use crate::runtime::env::BoxFuture;
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -42,7 +42,7 @@ impl EditCall {
     }
 }
 
-impl Edits<'_> {
+impl KeyChanges {
     /// Runs an edit at the first live replica of its key.
     pub(crate) fn edit(
         &self,
@@ -63,21 +63,11 @@ impl Edits<'_> {
     }
 
     /// Raises the TTL of a merged key to at least `ttl`, and then reads the key.
-    pub(in crate::request::coordinator) fn touch_by_edit(
-        &self,
-        get: Get,
-        ttl: Duration,
-        answer: Answer<GetAnswer>,
-    ) {
-        let node = self.node.clone();
-        self.node.inner.tasks.spawn("touch", async move {
+    pub(super) fn touch_by_edit(&self, get: Get, ttl: Duration, answer: Answer<GetAnswer>) {
+        let node = self.clone();
+        self.tasks.spawn("touch", async move {
             // A touch can be repeated, so an unknown outcome is reported like the timeout of a get.
-            answer(
-                node.edits()
-                    .touch_and_get(Get { ttl: None, ..get }, ttl)
-                    .await
-                    .map_err(not_applied),
-            );
+            answer(node.touch_and_get(Get { ttl: None, ..get }, ttl).await.map_err(not_applied));
         });
     }
 
@@ -92,11 +82,11 @@ impl Edits<'_> {
         let touched = Context::decode(&acknowledged.context, get.target.stored.binding())
             .map_err(|error| Failure::Internal { detail: error.to_string() })?;
         let at_least = Some(with_session(&touched, get.at_least.as_ref()));
-        self.node.await_get(Get { at_least, ..get }).await
+        self.coordinator.await_get(Get { at_least, ..get }).await
     }
 }
 
-impl KeySweeper for Coordinator {
+impl KeySweeper for KeyChanges {
     fn resolve(&self, keyspace: KeyspaceId, lock: Lock, key: Option<Bytes>) {
         Self::resolve(self, keyspace, lock, key);
     }
@@ -105,19 +95,19 @@ impl KeySweeper for Coordinator {
     /// owners.
     fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let view = self.inner.cluster.view();
+            let view = self.cluster.view();
             let id = StoredKey::keyspace_in(key.as_bytes());
             // A dropped keyspace takes no writes.
             let Some(keyspace) = id.and_then(|id| view.in_use.by_id(id).cloned()) else {
                 return Ok(());
             };
             let target = Target::at((view, keyspace), key.user_key(), key);
-            self.check_clock(&target)?;
+            self.coordinator.check_clock(&target)?;
             let edit = KeyEdit::new(EditAction::Sweep);
-            let arrival = Arrival { at: self.inner.env.mono(), trace: None };
+            let arrival = Arrival { at: self.env.mono(), trace: None };
             let change =
                 EditCall { target, edit, level: Level::One, deadline, arrival }.into_change()?;
-            self.edits().run_round(&[&change], &[]).await.map(drop)
+            self.run_round(&[&change], &[]).await.map(drop)
         })
     }
 }

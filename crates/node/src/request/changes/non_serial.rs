@@ -17,7 +17,7 @@ use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use bytes::Bytes;
 
-use super::{Decided, Edits, KeyChange, Pending};
+use super::{Decided, KeyChange, KeyChanges, Pending};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Put, Target, answer_of};
 use crate::store::replica::Expiry;
@@ -45,7 +45,7 @@ pub(super) enum Deletion {
     OfVisible,
 }
 
-impl Edits<'_> {
+impl KeyChanges {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
         let requests: Vec<_> = batch.iter().map(|pending| &pending.request).collect();
         let fetched: Vec<_> =
@@ -81,7 +81,13 @@ impl Edits<'_> {
     /// A get with the key, level and deadline of `request`.
     pub(super) fn get_for(&self, request: &KeyChange) -> Result<Get, Failure> {
         let KeyChange { ref target, level, deadline, arrival, .. } = *request;
-        Ok(Get::plain(self.retarget(target)?, level, self.cluster.own_dc(), deadline, arrival))
+        Ok(Get::plain(
+            self.coordinator.retarget(target)?,
+            level,
+            self.cluster.own_dc(),
+            deadline,
+            arrival,
+        ))
     }
 
     /// Stores the result of `draft`, within the deadline of the `get` that it began with.
@@ -107,7 +113,7 @@ impl Edits<'_> {
         let is_merged = get.target.kind == Kind::Merged;
         // Read the settled time (up to which counters may be compacted) first: it applies only to records that are read later.
         let settled = if is_merged { self.settled_time(target) } else { None };
-        let found = answer_of(|answer| self.node.get(get.clone(), answer)).await;
+        let found = answer_of(|answer| self.coordinator.get(get.clone(), answer)).await;
         let mut record = found.map_err(|_| Failure::nothing_acked(level))??.record;
         fetched.iter().for_each(|other| record.join(other));
         // Check the record and the requests too: their writers may have learned before this node that the keyspace has data
@@ -164,7 +170,7 @@ impl Edits<'_> {
             (round, replies)
         };
         let (round, replies) = if has_script {
-            Box::pin(self.node.scripts().with_engine(get.deadline, run)).await
+            Box::pin(self.scripts().with_engine(get.deadline, run)).await
         } else {
             run(&NoScripts)
         };
@@ -200,7 +206,7 @@ impl Edits<'_> {
             return self.settled_time(target);
         }
         let settled = settled?;
-        let own = self.node.own_record(target).await.ok()??;
+        let own = self.coordinator.own_record(target).await.ok()??;
         let is_valid = own.conflict() == record.conflict()
             && self.replica.standing() == ServingState::Serving
             && self.settled_time(target) >= Some(settled);
@@ -224,18 +230,21 @@ impl Edits<'_> {
                 let left = until.as_micros().saturating_sub(self.env.wall().as_micros());
                 let left = Duration::from_micros(left);
                 let ttl = Some(if until == WallTime::MAX { Duration::MAX } else { left });
-                let touched = self.node.await_get(Get { ttl, ..get.clone() }).await;
+                let touched = self.coordinator.await_get(Get { ttl, ..get.clone() }).await;
                 let found = touched.map_err(|_| Failure::nothing_acked(level))?;
                 // Without a value, the key expired or was deleted after the read, so the computed replies are invalid.
                 if found.record.values(found.touched_at.unwrap_or_default()).next().is_none() {
-                    return Err(self.node.not_serving("the key has changed meanwhile"));
+                    return Err(self.coordinator.not_serving("the key has changed meanwhile"));
                 }
                 Ok(None)
             }
             Update::Put(body, expires_at) => {
-                let (target, quorum, expiry) =
-                    (self.retarget(&get.target)?, QuorumKind::Strict, expires_at.map(Expiry::At));
-                self.node.has_room_until(&target, level, local, deadline)?;
+                let (target, quorum, expiry) = (
+                    self.coordinator.retarget(&get.target)?,
+                    QuorumKind::Strict,
+                    expires_at.map(Expiry::At),
+                );
+                self.coordinator.has_room_until(&target, level, local, deadline)?;
                 let put = Put {
                     target,
                     level,
@@ -248,7 +257,7 @@ impl Edits<'_> {
                     deadline,
                     arrival,
                 };
-                let written = answer_of(|answer| self.node.put(put, answer)).await;
+                let written = answer_of(|answer| self.coordinator.put(put, answer)).await;
                 written.map_err(|_| Failure::nothing_acked(level))?.map(Some)
             }
         }

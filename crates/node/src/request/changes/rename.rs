@@ -15,12 +15,12 @@ use atoll_protocol::wire::{Failure, SerialReply};
 use bytes::Bytes;
 
 use super::non_serial::{Deletion, Draft, commands_of, unwritten};
-use super::{Decided, Edits, KeyChange, Preparation, RedisCall};
+use super::{Decided, KeyChange, KeyChanges, Preparation, RedisCall};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Get, Target, answer_of};
 use crate::store::replica::StoredKey;
 
-impl Edits<'_> {
+impl KeyChanges {
     /// Moves the value that `dump` reads to the key `to`, and replies `OK`. If the key is missing, or its proposer has an older
     /// release, nothing changes, and the reply is that of `dump`.
     pub(crate) fn rename(&self, dump: RedisCall, to: &[u8], answer: Answer<Decided>) {
@@ -46,7 +46,7 @@ impl Edits<'_> {
         if replies == [Reply::OK] {
             // The new key is written, so no failure may claim that the command had no effect.
             let removed = self.commit_removal(removal, &get, rules).await;
-            removed.map_err(|_| self.node.unknown_outcome(&get.target, get.level))?;
+            removed.map_err(|_| self.coordinator.unknown_outcome(&get.target, get.level))?;
         }
         let acknowledged = unwritten(Bytes::new(), 0);
         let reply = SerialReply { outcome: Outcome::Applied(Version(0)), acknowledged };
@@ -86,7 +86,7 @@ impl Edits<'_> {
         let operations =
             vec![Operation::Single(Step::Restore(item.value.clone(), item.expires_at))];
         let call = RedisCall { target, rules, operations, level, deadline, arrival };
-        let written = answer_of(|answer| self.node.redis_write(call, answer)).await;
+        let written = answer_of(|answer| self.redis_write(call, answer)).await;
         written.map_err(|_| Failure::nothing_acked(level))?
     }
 }

@@ -5,7 +5,7 @@
 //! - A second sending of a running transaction waits for the first, which it would otherwise outvote.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
@@ -19,7 +19,6 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::transaction::{
     self, Driver, Limits, Results, RunTransaction, Transaction, decision_key, is_snapshot,
-    transaction_of,
 };
 use atoll_protocol::types::{Reply, RequestHorizon, RequestId};
 use atoll_protocol::version::Timestamp;
@@ -31,18 +30,16 @@ use tokio::sync::watch;
 
 use super::attempt::{Attempt, OwnAttempt, StepTimeout};
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::request::changes::KeyChanges;
 
-use crate::request::coordinator::edits::is_of_one_node;
-use crate::request::coordinator::failure::not_applied;
-use crate::request::coordinator::{Answer, Coordinator, Get, Source, Target, answer_of};
+use crate::request::changes::is_of_one_node;
+use crate::request::coordinator::not_applied;
+use crate::request::coordinator::{Answer, Get, Source, Target, answer_of};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
 /// The pauses between attempts. The first follows at once, because a lost attempt has already waited for its finishes.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
-
-/// The refused promises that are remembered. A node with a full disk drives no further transactions, so few writes fail this way.
-const UNSTORED_MAX: usize = 1 << 16;
 
 /// A checked transaction of a serial keyspace.
 pub(crate) struct TransactionRequest {
@@ -69,13 +66,9 @@ pub(crate) struct DriveTransaction {
 
 /// The transactions that this node drives.
 #[derive(Default)]
-pub(in crate::request::coordinator) struct Transactions {
+pub(in crate::request::changes) struct Transactions {
     /// A sender is dropped when its transaction has ended.
     running: Mutex<BTreeMap<(KeyspaceId, RequestId), watch::Sender<()>>>,
-    /// The last term of each transaction whose promise a full disk has refused after its locks were sent.
-    unstored: Mutex<BTreeMap<RequestId, Timestamp>>,
-    /// `purge_after`: a purge forgets which rounds took effect, so no change may run longer.
-    change_time_max: OnceLock<Duration>,
 }
 
 /// The right to drive one transaction; returned on drop.
@@ -100,20 +93,6 @@ impl PeerMethod for DriveTransaction {
 }
 
 impl Transactions {
-    pub(super) fn change_time_max(&self) -> Duration {
-        self.change_time_max.get().copied().unwrap_or(Duration::MAX)
-    }
-
-    /// Keeps later attempts above `term`, if `key` is a decision key: its record lacks that promise.
-    pub(in crate::request::coordinator) fn note_unstored(&self, key: &[u8], term: Term) {
-        let Some(id) = transaction_of(key) else { return };
-        let mut unstored = self.unstored.lock();
-        unstored.insert(id, term.time);
-        if unstored.len() > UNSTORED_MAX {
-            unstored.pop_first();
-        }
-    }
-
     async fn enter(&self, name: (KeyspaceId, RequestId)) -> Running<'_> {
         loop {
             let mut first = {
@@ -136,18 +115,16 @@ impl Drop for Running<'_> {
     }
 }
 
-impl Coordinator {
-    /// Limits the steps of transactions to `purge_after`.
-    pub(crate) fn limit_steps(&self, purge_after: Duration) {
-        self.inner.transactions.change_time_max.get_or_init(|| purge_after);
-    }
-
+impl KeyChanges {
     /// Runs a transaction. Its keys are unlocked in the background, after the result.
     pub(crate) async fn transact(&self, request: TransactionRequest) -> Result<Results, Failure> {
-        let (node, slot, is_read) =
-            (self.clone(), self.enter()?, request.transaction.program.right() == Right::Read);
+        let (node, slot, is_read) = (
+            self.clone(),
+            self.coordinator.enter()?,
+            request.transaction.program.right() == Right::Read,
+        );
         let answered = answer_of(|answer| {
-            self.inner.tasks.spawn("transaction", async move {
+            self.tasks.spawn("transaction", async move {
                 Box::pin(node.route_transaction(&request, answer)).await;
                 drop(slot);
             });
@@ -177,28 +154,28 @@ impl Coordinator {
                 self.forward_transaction(request, &target, refusal).await
             });
         }
-        let entering = self.inner.transactions.enter((keyspace.id, transaction.id));
-        match self.inner.env.until(*deadline, entering).await {
+        let entering = self.transactions.enter((keyspace.id, transaction.id));
+        match self.env.until(*deadline, entering).await {
             Some(_running) => self.run_attempts(request, &target, answer).await,
-            None => answer(Err(self.unknown_outcome(&target, Level::Quorum))),
+            None => answer(Err(self.coordinator.unknown_outcome(&target, Level::Quorum))),
         }
     }
 
     /// Checks that this node can propose for the decision key.
     fn check_driver(&self, target: &Target, source: Source) -> Result<(), Failure> {
-        if !target.replicas.is_complete(self.inner.cluster.own()) {
-            return Err(self.no_coordinator(target, Level::Quorum));
+        if !target.replicas.is_complete(self.cluster.own()) {
+            return Err(self.coordinator.no_coordinator(target, Level::Quorum));
         }
-        if self.inner.replica.standing() != atoll_protocol::directory::ServingState::Serving {
-            return Err(self.not_serving("its replica is being filled"));
+        if self.replica.standing() != atoll_protocol::directory::ServingState::Serving {
+            return Err(self.coordinator.not_serving("its replica is being filled"));
         }
-        if self.inner.replica.is_refusing() && source == Source::Client {
+        if self.replica.is_refusing() && source == Source::Client {
             return Err(Failure::Storage {
                 detail: "the disk is full; see `atoll status`".to_owned(),
             });
         }
-        self.check_clock(target)?;
-        self.check_health(target, Level::Quorum, source)
+        self.coordinator.check_clock(target)?;
+        self.coordinator.check_health(target, Level::Quorum, source)
     }
 
     /// Passes the transaction to the other replicas of its decision key, until one accepts it. `refusal` is this node's own.
@@ -209,19 +186,19 @@ impl Coordinator {
         mut refusal: Failure,
     ) -> Result<Results, Failure> {
         let TransactionRequest { keyspace, transaction, deadline, arrival, .. } = request;
-        let mut candidates = self.edits().proposers(target, Level::Quorum, arrival.at).into_vec();
-        candidates.retain(|node| *node != self.inner.cluster.own());
+        let mut candidates = self.proposers(target, Level::Quorum, arrival.at).into_vec();
+        candidates.retain(|node| *node != self.cluster.own());
         let drive = DriveTransaction {
             call: transaction.call(keyspace.name.clone()),
             keyspace: keyspace.id,
         };
-        while let Some(driver) = self.next_candidate(&mut candidates, *deadline).await {
-            let call = self.inner.peers.invoke(driver, &drive, *deadline).planned(target.planned());
+        while let Some(driver) = self.coordinator.next_candidate(&mut candidates, *deadline).await {
+            let call = self.peers.invoke(driver, &drive, *deadline).planned(target.planned());
             match call.payload(transaction.payload.clone()).await {
                 Ok(Err(failure)) if is_of_one_node(&failure) => refusal = failure,
                 Ok(result) => return result,
                 Err(InvokeError::Call(CallError::NotSent)) => {}
-                Err(_) => return Err(self.unknown_outcome(target, Level::Quorum)),
+                Err(_) => return Err(self.coordinator.unknown_outcome(target, Level::Quorum)),
             }
         }
         Err(refusal)
@@ -234,7 +211,7 @@ impl Coordinator {
         target: &Target,
         answer: Answer<Results>,
     ) {
-        let (env, counters) = (&self.inner.env, &self.inner.counters);
+        let (env, counters) = (&self.env, &self.counters);
         let latest = request.arrival.at.after(request.deadline.since(request.arrival.at) / 2);
         let (mut answer, mut above, mut pause) =
             (Some(answer), Timestamp::default(), Duration::ZERO);
@@ -303,7 +280,7 @@ impl Coordinator {
                 transaction::Answer::Lost(_) if is_expired => Err(Failure::expired_transaction()),
                 transaction::Answer::Lost(failure) => return lost = failure,
                 transaction::Answer::Refused(failure) => Err(failure),
-                _ => Err(self.unknown_outcome(target, Level::Quorum)),
+                _ => Err(self.coordinator.unknown_outcome(target, Level::Quorum)),
             };
             answer.take().expect("an attempt has one result")(result);
         };
@@ -327,10 +304,10 @@ impl Coordinator {
         target: &Target,
         above: Timestamp,
     ) -> (Term, bool) {
-        let (env, replica) = (&self.inner.env, &self.inner.replica);
+        let (env, replica) = (&self.env, &self.replica);
         let (frontier, age) =
             replica.frontiers().timestamp_and_age(&target.stored, replica.partitions(), env.mono());
-        let unstored = self.inner.transactions.unstored.lock().get(&transaction.id).copied();
+        let unstored = self.coordinator.unstored_promise(transaction.id);
         let (now, used) = (env.wall(), above.max(frontier).max(unstored.unwrap_or_default()));
         let time = Timestamp(now.as_micros().max(used.0.saturating_add(1)));
         if transaction.program.right() == Right::Read {
@@ -346,7 +323,7 @@ impl Coordinator {
             results,
             Results::Aborted(..) | Results::Replied(Reply::NullArray | Reply::Error(_))
         );
-        self.inner.counters.increment(if is_aborted {
+        self.counters.increment(if is_aborted {
             Counter::TransactionsAborted
         } else {
             Counter::TransactionsCommitted
@@ -367,7 +344,7 @@ impl Coordinator {
         let cells = first.into_iter().map(|cell| cell.unwrap_or_else(missing)).collect();
         let TransactionRequest { transaction, limits, deadline, .. } = request;
         Ok(Some(
-            self.compute_program(transaction, cells, self.inner.env.wall(), limits, *deadline)
+            self.compute_program(transaction, cells, self.env.wall(), limits, *deadline)
                 .await
                 .results,
         ))
@@ -375,18 +352,19 @@ impl Coordinator {
 
     async fn read_all(&self, request: &TransactionRequest) -> Result<Vec<Option<Cell>>, Failure> {
         let TransactionRequest { keyspace, transaction, deadline, arrival, .. } = request;
-        let (local, mut gets) = (self.inner.cluster.own_dc(), Vec::new());
+        let (local, mut gets) = (self.cluster.own_dc(), Vec::new());
         for (key, ..) in transaction.program.keys() {
             let target = self
                 .locate_by_id(keyspace.id, key)
                 .ok_or_else(|| Invalid::UnknownKeyspace { name: keyspace.name.clone() })?;
             gets.push(answer_of(|answer| {
-                self.get(Get::plain(target, Level::Quorum, local, *deadline, *arrival), answer)
+                self.coordinator
+                    .get(Get::plain(target, Level::Quorum, local, *deadline, *arrival), answer)
             }));
         }
         let mut cells = Vec::with_capacity(gets.len());
         for get in gets {
-            let found = get.await.map_err(|_| self.stopping())??;
+            let found = get.await.map_err(|_| self.coordinator.stopping())??;
             cells.push(found.record.cells().next().map(|(_, cell)| cell.clone()));
         }
         Ok(cells)

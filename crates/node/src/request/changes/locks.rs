@@ -16,7 +16,7 @@ use atoll_protocol::wire::Failure;
 
 use super::queue::Turn;
 use super::route::HOPS_MAX;
-use super::{Edits, Pending};
+use super::{KeyChanges, Pending};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::Target;
 use crate::telemetry::counters::Counter;
@@ -25,11 +25,11 @@ use crate::telemetry::counters::Counter;
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// The changes of one round that have met a lock.
-pub(in crate::request::coordinator) struct Blocked {
-    pub(in crate::request::coordinator) lock: Lock,
-    pub(in crate::request::coordinator) changes: Vec<Pending>,
+pub(super) struct Blocked {
+    pub(super) lock: Lock,
+    pub(super) changes: Vec<Pending>,
     /// Whether another node's round has taken the lock.
-    pub(in crate::request::coordinator) is_contended: bool,
+    pub(super) is_contended: bool,
 }
 
 /// What waits in a queue.
@@ -42,7 +42,7 @@ struct Waiting {
     has_ending: bool,
 }
 
-impl Edits<'_> {
+impl KeyChanges {
     /// Returns when the key's queue should run again. `seen` is the last lock that it has waited for, and since when.
     pub(super) async fn wait_for_unlock(
         &self,
@@ -75,7 +75,7 @@ impl Edits<'_> {
             }
             let due = since.after(patience(lock, waiting.oldest_lock, self.round_trip(&target)));
             if due <= now {
-                self.node.resolve(target.keyspace.id, lock, Some(target.key.clone()));
+                self.resolve(target.keyspace.id, lock, Some(target.key.clone()));
                 *since = now;
                 if waiting.next_late.is_none() {
                     return;
@@ -84,7 +84,7 @@ impl Edits<'_> {
             }
             let poll = now.after((now.since(*since) / 4).clamp(POLL.0, POLL.1));
             self.env.until(waiting.next_late.unwrap_or(due).min(due).min(poll), arrival).await;
-            let stored = self.node.own_record(&target).await.ok().flatten();
+            let stored = self.coordinator.own_record(&target).await.ok().flatten();
             if stored.and_then(|record| record.lock()) != Some(lock) {
                 return;
             }

@@ -15,14 +15,15 @@ use atoll_protocol::wire::Failure;
 use parking_lot::Mutex;
 
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::request::PutParams;
-use crate::request::coordinator::{Coordinator, Get, GetAnswer, Target, answer_of};
+use crate::request::changes::KeyChanges;
+use crate::request::coordinator::PutParams;
+use crate::request::coordinator::{Get, GetAnswer, Target, answer_of};
 use crate::telemetry::Arrival;
 
 /// The delays between reads that do not show the outcome: from about one sync at each end to a fraction of the default deadline.
 const REREAD: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
 
-impl Coordinator {
+impl KeyChanges {
     /// The result of a proposal that has ended with `failure`: its decisions and the number of replicas that store them, if its key
     /// has moved and it took effect.
     pub(super) async fn resolve_if_moved(
@@ -33,13 +34,13 @@ impl Coordinator {
         failure: Failure,
     ) -> Result<(Vec<Decision>, u16), Failure> {
         let is_unknown = proposal.lock().abandon() && !seeded_bug(Mutant::FormerReplicaGivesUp);
-        match self.edits().retarget(target) {
+        match self.coordinator.retarget(target) {
             // A read at a higher level could wait for a sick replica, while writes at `QUORUM` wait for the queue.
             Err(moved @ Failure::NotServing { .. })
                 if is_unknown && params.level == Level::Quorum =>
             {
                 let reading = self.read_outcome(proposal, target, params);
-                self.inner.env.until(params.deadline, reading).await.flatten().ok_or(moved)
+                self.env.until(params.deadline, reading).await.flatten().ok_or(moved)
             }
             _ => Err(failure),
         }
@@ -48,17 +49,16 @@ impl Coordinator {
     /// A linearizable get, except that it does not wait for a lock, which may be that of the proposal itself.
     async fn read_past_lock(&self, get: &Get) -> Result<GetAnswer, Failure> {
         if get.target.view.topology.cluster_version() >= ClusterVersion::V7 {
-            let slot = self.enter()?;
+            let slot = self.coordinator.enter()?;
             if let Ok(Ok(found)) =
-                answer_of(|answer| self.begin_get(slot, get.clone(), answer)).await
+                answer_of(|answer| self.coordinator.begin_get(slot, get.clone(), answer)).await
                 && found.record.promise().is_none()
-                && (found.record.lock().is_some()
-                    || is_settled(&found.record, self.inner.env.wall()))
+                && (found.record.lock().is_some() || is_settled(&found.record, self.env.wall()))
             {
                 return Ok(found);
             }
         }
-        self.await_get(get.clone()).await
+        self.coordinator.await_get(get.clone()).await
     }
 
     /// Reads the key until it shows the outcome. Returns `None` if the proposal had no effect, or if no read can tell.
@@ -68,11 +68,14 @@ impl Coordinator {
         target: &Target,
         PutParams { level, local, deadline, arrival, .. }: PutParams,
     ) -> Option<(Vec<Decision>, u16)> {
-        let (env, own) = (&self.inner.env, self.inner.cluster.own());
+        let (env, own) = (&self.env, self.cluster.own());
         let (mut pause, mut previous) = (Duration::ZERO, None);
         loop {
             // Stop if the key has returned, because a round for the get would wait in this node's queue.
-            let current = self.relocate(target).filter(|moved| !moved.replicas.is_complete(own))?;
+            let current = self
+                .coordinator
+                .relocate(target)
+                .filter(|moved| !moved.replicas.is_complete(own))?;
             let arrival = Arrival { at: env.mono(), ..arrival };
             let get = Get::plain(current, level, local, deadline, arrival);
             if let Ok(found) = self.read_past_lock(&get).await {

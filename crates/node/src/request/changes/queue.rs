@@ -40,7 +40,7 @@ struct Queue {
 }
 
 #[derive(Default)]
-pub(in crate::request::coordinator) struct EditQueues {
+pub(super) struct EditQueues {
     queues: Queues,
     /// The edits of data types that wait for other datacenters. They have their own queues, so that they never delay local edits.
     remote_edits: Queues,
@@ -55,7 +55,7 @@ pub(super) struct Turn {
 }
 
 impl EditQueues {
-    pub(in crate::request::coordinator) fn new(sizing: Sizing) -> Self {
+    pub(super) fn new(sizing: Sizing) -> Self {
         let queues = || Arc::new(Sharded::new(sizing));
         Self { queues: queues(), remote_edits: queues(), ..Self::default() }
     }

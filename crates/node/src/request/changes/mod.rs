@@ -11,16 +11,20 @@
 
 mod edit;
 mod redis;
+mod serial;
 mod route;
 mod locks;
 mod forward;
 mod rename;
 mod non_serial;
 mod queue;
+mod scripts;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
@@ -31,28 +35,48 @@ use atoll_protocol::types::{Reply, Rules};
 use atoll_protocol::wire::{Extensions, Failure, Invalid, SerialReply};
 use bytes::Bytes;
 
-use super::slots::OperationSlot;
-use super::{Answer, Coordinator, Inner, Target};
+use super::coordinator::{
+    Answer, ChangingGets, Coordinator, Get, GetAnswer, OperationSlot, Target,
+};
 use crate::cluster::net::Peers;
 use crate::cluster::state::Cluster;
+use crate::deps::Deps;
 use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
 use crate::telemetry::Arrival;
+use crate::telemetry::conditions::Conditions;
+use crate::telemetry::counters::Counters;
 
 pub(crate) use edit::EditCall;
-pub(super) use forward::is_of_one_node;
-pub(super) use locks::Blocked;
-pub(super) use queue::EditQueues;
+use forward::is_of_one_node;
+use locks::Blocked;
+use queue::EditQueues;
 pub use redis::{RedisCall, RedisScan};
+pub use scripts::{ScriptId, Scripts};
+pub(crate) use serial::{DriveTransaction, TransactionRequest};
 
-/// Routes changes and runs their queues. Their gets, puts and proposals are operations of the coordinator `node`.
-pub(crate) struct Edits<'a> {
-    node: &'a Coordinator,
-    queues: &'a EditQueues,
-    env: &'a Env,
-    cluster: &'a Cluster,
-    peers: &'a Arc<Peers>,
-    replica: &'a Replica,
+/// Routes changes, and runs their queues and transactions. Their gets, puts and offers are operations of the coordinator.
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct KeyChanges(Arc<Shared>);
+
+/// The handles and the state of [`KeyChanges`].
+pub struct Shared {
+    coordinator: Coordinator,
+    env: Env,
+    cluster: Arc<Cluster>,
+    peers: Arc<Peers>,
+    replica: Replica,
+    tasks: Tasks,
+    counters: Counters,
+    conditions: Conditions,
+    /// `purge_after`: a purge forgets which rounds took effect, so no change may run longer.
+    change_time_max: Duration,
+    queues: EditQueues,
+    transactions: serial::Transactions,
+    resolutions: serial::Resolutions,
+    scripts: Scripts,
 }
 
 /// A write that depends on the current value of its key: a change of a serial key, Redis operations, or a native edit.
@@ -96,14 +120,14 @@ pub(crate) enum Preparation {
 }
 
 /// An admitted change.
-pub(super) struct Pending {
-    pub(super) request: KeyChange,
-    pub(super) answer: Answer<Decided>,
+struct Pending {
+    request: KeyChange,
+    answer: Answer<Decided>,
     preparation: Option<Preparation>,
     /// The writes that were fetched for its session.
     fetched: Option<Box<Record>>,
     /// The step of a transaction that replaces the change.
-    pub(super) step: Option<Arc<Step>>,
+    step: Option<Arc<Step>>,
     _slot: OperationSlot,
 }
 
@@ -126,12 +150,12 @@ impl KeyChange {
 
 impl Pending {
     /// Whether it can be sent again after an unknown outcome, and may then be reported as not applied.
-    pub(super) fn is_read(&self) -> bool {
+    fn is_read(&self) -> bool {
         self.request.change.action == Action::Read && self.step.is_none()
     }
 
     /// Whether it is a step that ends a transaction. Those wait for no lock, and overtake all other changes.
-    pub(super) fn ends_transaction(&self) -> bool {
+    fn ends_transaction(&self) -> bool {
         self.step.as_ref().is_some_and(|step| step.taken_lock().is_none())
     }
 }
@@ -155,14 +179,54 @@ impl Preparation {
     }
 }
 
-impl Coordinator {
-    /// Begins a change of a serial key, here or at another replica. Returns at once.
-    pub fn change(&self, request: KeyChange, answer: Answer<Decided>) {
-        self.edits().route(request, None, answer);
+impl KeyChanges {
+    /// The changes of the node that `coordinator` belongs to. None may run longer than `purge_after`.
+    pub fn new(deps: &Deps, coordinator: &Coordinator, purge_after: Duration) -> Self {
+        let Deps { env, cluster, peers, replica, tasks, counters, conditions, .. } = deps.clone();
+        let shared = Arc::new(Shared {
+            coordinator: coordinator.clone(),
+            queues: EditQueues::new(env.sizing()),
+            scripts: Scripts::new(env.clone()),
+            env,
+            cluster,
+            peers,
+            replica,
+            tasks,
+            counters,
+            conditions,
+            change_time_max: purge_after,
+            transactions: serial::Transactions::default(),
+            resolutions: serial::Resolutions::default(),
+        });
+        coordinator.set_changing_gets(Arc::<Shared>::downgrade(&shared));
+        Self(shared)
     }
 
-    pub(crate) fn edits(&self) -> Edits<'_> {
-        let Inner { edit_queues: queues, env, cluster, peers, replica, .. } = &*self.inner;
-        Edits { node: self, queues, env, cluster, peers, replica }
+    /// Begins a change of a serial key, here or at another replica. Returns at once.
+    pub fn change(&self, request: KeyChange, answer: Answer<Decided>) {
+        self.route(request, None, answer);
+    }
+
+    /// The Lua engine and the cached scripts.
+    pub fn scripts(&self) -> &Scripts {
+        &self.scripts
+    }
+}
+
+impl Deref for KeyChanges {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl ChangingGets for Shared {
+    fn settle(self: Arc<Self>, get: Get, _: Option<Record>, answer: Answer<GetAnswer>) {
+        KeyChanges(self).read_at_proposer(get, answer);
+    }
+
+    fn touch(self: Arc<Self>, get: Get, ttl: Duration, answer: Answer<GetAnswer>) {
+        KeyChanges(self).touch_by_edit(get, ttl, answer);
     }
 }

@@ -24,13 +24,11 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::edits::{Blocked, Decided, Pending};
-use crate::request::coordinator::failure::not_applied;
-use crate::request::coordinator::request::PutParams;
-use crate::request::coordinator::running_put::{PutOperation, RunningPut};
-use crate::request::coordinator::{
-    Answered, Coordinator, Inner, Target, answer_of, overloaded, quorum_spec,
-};
+use crate::request::changes::{Blocked, Decided, Pending};
+use crate::request::changes::{KeyChanges, Shared};
+use crate::request::coordinator::PutParams;
+use crate::request::coordinator::not_applied;
+use crate::request::coordinator::{Answered, Target, overloaded, quorum_spec};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -50,9 +48,9 @@ const RETRIES_BEFORE_GIVING_WAY: u32 = 4;
 /// How often a proposal above `QUORUM` checks whether it waits for an impaired replica: the usual limit of a healthy round.
 const BLOCKED_POLL: Duration = Duration::from_millis(200);
 
-impl Coordinator {
+impl KeyChanges {
     /// Decides the changes of one serial key in one proposal, and answers them. Returns those that have met a lock instead.
-    pub(in crate::request::coordinator) async fn decide(
+    pub(in crate::request::changes) async fn decide(
         &self,
         mut batch: Vec<Pending>,
         now: MonoTime,
@@ -74,9 +72,11 @@ impl Coordinator {
             Ok((decisions, acked)) => self.answer_all(batch, decisions, &ending, acked),
             Err(_) if !ending.blocked.is_empty() => batch,
             Err(failure) => {
-                self.report_refused(params.subject(target), &failure);
-                let unknown =
-                    proposal.lock().abandon().then(|| self.unknown_outcome(target, params.level));
+                self.coordinator.report_refused(params.subject(target), &failure);
+                let unknown = proposal
+                    .lock()
+                    .abandon()
+                    .then(|| self.coordinator.unknown_outcome(target, params.level));
                 self.fail_all(batch, &failure, unknown.as_ref());
                 return None;
             }
@@ -93,9 +93,7 @@ impl Coordinator {
         ending: &Ending,
         acked: u16,
     ) -> Vec<Pending> {
-        self.inner
-            .counters
-            .add(Counter::SerialChanges, (batch.len() - ending.blocked.len()) as u64);
+        self.counters.add(Counter::SerialChanges, (batch.len() - ending.blocked.len()) as u64);
         let mut blocked = Vec::new();
         for (index, (pending, decision)) in batch.into_iter().zip(decisions).enumerate() {
             if ending.blocked.binary_search(&index).is_ok() {
@@ -112,7 +110,7 @@ impl Coordinator {
         for pending in batch {
             let failure = match (unknown, failure) {
                 (None, _) => {
-                    self.edits().pass_on(pending, not_applied(failure.clone()));
+                    self.pass_on(pending, not_applied(failure.clone()));
                     continue;
                 }
                 _ if pending.is_read() => not_applied(failure.clone()),
@@ -134,7 +132,7 @@ impl Coordinator {
         let last = requests().max_by_key(|request| request.deadline)?;
         let params = PutParams {
             level: last.level,
-            local: self.inner.cluster.own_dc(),
+            local: self.cluster.own_dc(),
             quorum: QuorumKind::Strict,
             deadline: last.deadline,
             arrival: Arrival {
@@ -162,11 +160,11 @@ impl Coordinator {
         mut params: PutParams,
         mut on_offer: Option<oneshot::Sender<()>>,
     ) -> Result<(Vec<Decision>, u16), Failure> {
-        let (env, mut pauses) = (&self.inner.env, 0);
+        let (env, mut pauses) = (&self.env, 0);
         loop {
-            let offer = self.begin_offer(proposal, target, params, on_offer.take())?;
+            let offer = self.coordinator.begin_offer(proposal, target, params, on_offer.take())?;
             let Some(counted) = self.await_votes(offer, target, &params).await else {
-                return Err(self.unknown_outcome(target, params.level));
+                return Err(self.coordinator.unknown_outcome(target, params.level));
             };
             let computation = proposal.lock().take_computation();
             if let Some(computation) = computation {
@@ -184,7 +182,7 @@ impl Coordinator {
             let began = std::mem::replace(&mut params.arrival.at, env.mono());
             let (failure, is_contended) = match (next, counted) {
                 (Next::Offer, Ok(_)) if self.is_too_late(&proposal.lock(), began, &params) => {
-                    self.inner.counters.increment(Counter::WritesShed);
+                    self.counters.increment(Counter::WritesShed);
                     return Err(overloaded(Limit::OperationsInflight));
                 }
                 (_, Ok(_)) => continue,
@@ -196,9 +194,9 @@ impl Coordinator {
             };
             let mut pause = env.jitter(Backoff::new(SYNC_TIME, Duration::MAX).delay(pauses));
             if is_contended {
-                self.inner.counters.increment(Counter::SerialContentions);
-                self.inner.edit_queues.note_contended(target.stored.token(), params.arrival.at);
-                let round_trip = |(node, _): &(_, _)| self.inner.peers.rtt(*node);
+                self.counters.increment(Counter::SerialContentions);
+                self.queues.note_contended(target.stored.token(), params.arrival.at);
+                let round_trip = |(node, _): &(_, _)| self.peers.rtt(*node);
                 pause +=
                     target.replicas.nodes.iter().filter_map(round_trip).max().unwrap_or_default();
             } else if pauses >= RETRIES_BEFORE_GIVING_WAY && self.blocks_others(target, &params) {
@@ -220,7 +218,7 @@ impl Coordinator {
         target: &Target,
         params: &PutParams,
     ) -> Option<Result<Acknowledged, Failure>> {
-        let env = &self.inner.env;
+        let env = &self.env;
         let counted = loop {
             if params.level == Level::Quorum {
                 break offer.await;
@@ -232,17 +230,17 @@ impl Coordinator {
                 return None;
             }
         };
-        Some(counted.unwrap_or_else(|_| Err(self.stopping())))
+        Some(counted.unwrap_or_else(|_| Err(self.coordinator.stopping())))
     }
 
     fn blocks_others(&self, target: &Target, params: &PutParams) -> bool {
-        self.inner.edit_queues.has_weaker_level(&target.stored, params.level)
+        self.queues.has_weaker_level(&target.stored, params.level)
             && !seeded_bug(Mutant::StrongLevelBlocksKey)
     }
 
     /// Whether this node and its healthy peers cannot meet the level.
     fn needs_impaired_peer(&self, target: &Target, params: &PutParams) -> bool {
-        let Inner { env, cluster, peers, .. } = &*self.inner;
+        let Shared { env, cluster, peers, .. } = &**self;
         let Ok(spec) = quorum_spec(target, params.level, params.local) else { return false };
         let mut healthy = Tally::new(&spec);
         for (node, dc) in target.replicas.complete().filter(|(node, _)| *node != cluster.own()) {
@@ -257,7 +255,7 @@ impl Coordinator {
     /// wait in the same queues, and then have an unknown outcome.
     fn is_too_late(&self, proposal: &Proposal, began: MonoTime, params: &PutParams) -> bool {
         let now = params.arrival.at;
-        self.inner.operations.slots.taken() >= BUSY_OPERATIONS
+        self.coordinator.operations_in_flight() >= BUSY_OPERATIONS
             && proposal
                 .offer_deadline(now, params.deadline)
                 .is_some_and(|deadline| deadline.since(now) < now.since(began))
@@ -268,32 +266,8 @@ impl Coordinator {
         if computation.has_script() {
             self.scripts().with_engine(deadline, |engine| computation.run(engine)).await
         } else {
-            self.inner.env.blocking(|| computation.run(&NoScripts)).await
+            self.env.blocking(|| computation.run(&NoScripts)).await
         }
-    }
-
-    /// Begins the next Paxos prepare or accept. The receiver gets the result of the vote.
-    fn begin_offer(
-        &self,
-        proposal: &Arc<Mutex<Proposal>>,
-        first: &Target,
-        params: PutParams,
-        on_offer: Option<oneshot::Sender<()>>,
-    ) -> Result<Answered<Acknowledged>, Failure> {
-        let target = self.edits().retarget(first)?;
-        let deadline = proposal.lock().offer_deadline(params.arrival.at, params.deadline);
-        match deadline {
-            Some(deadline) => self.has_room_until(&target, params.level, params.local, deadline)?,
-            None => self.has_room(&target, params.level, params.local)?,
-        }
-        let slot = if deadline.is_some() { self.enter() } else { self.enter_reserved() };
-        let (slot, machine) = (slot?, self.admit_put(&target, &params)?);
-        let id = self.inner.operations.next_id();
-        let operation = PutOperation::offering(id, target, params, proposal.clone());
-        Ok(answer_of(|answer| {
-            RunningPut::new(self.clone(), slot, operation, machine, answer)
-                .begin_offer(proposal.clone(), on_offer);
-        }))
     }
 }
 

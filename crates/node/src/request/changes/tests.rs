@@ -1,4 +1,4 @@
-//! Edits, puts and touches of a merged key, on one replica, and the forwarding of changes.
+//! KeyChanges, puts and touches of a merged key, on one replica, and the forwarding of changes.
 
 use std::time::Duration;
 
@@ -17,21 +17,21 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
-use super::{EditCall, KeyChange, Pending, Preparation, RedisCall};
+use super::{EditCall, KeyChange, KeyChanges, Pending, Preparation, RedisCall};
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of;
 use crate::healing::purge::{KeySweeper, Purge, PurgePacing};
 use crate::healing::repair::{Repair, RepairPacing};
-use crate::request::coordinator::tests::{coordinator, requests};
-use crate::request::coordinator::{Coordinator, Get, Put, answer_of};
+use crate::request::coordinator::tests::{coordinator, handoff_of, requests};
+use crate::request::coordinator::{Get, Put, answer_of};
 use crate::store::replica::Expiry;
 
 const HOUR: Duration = Duration::from_hours(1);
 
 struct Bench {
     deps: Deps,
-    node: Coordinator,
+    node: KeyChanges,
     get: Get,
     _folder: TempDir,
 }
@@ -54,7 +54,12 @@ impl Bench {
         let edit = Edit::for_extended_settings(DEFAULT_KEYSPACE_ID, &settings).unwrap();
         deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
         let get = Get { level: Level::LocalQuorum, ..requests(&deps, None).0 };
-        Self { node: coordinator(&folder, &deps), deps, get, _folder: folder }
+        Self {
+            node: KeyChanges::new(&deps, &coordinator(&folder, &deps), HOUR),
+            deps,
+            get,
+            _folder: folder,
+        }
     }
 
     /// Adds `amount` to the counter, and returns its new value. A new key gets a TTL of an hour.
@@ -64,7 +69,7 @@ impl Bench {
         let Get { target, level, deadline, arrival, .. } = self.get.clone();
         let call = EditCall { target, edit, level, deadline, arrival };
         let (edited, _) =
-            answer_of(|answer| self.node.edits().edit(call, None, answer)).await.unwrap().unwrap();
+            answer_of(|answer| self.node.edit(call, None, answer)).await.unwrap().unwrap();
         edited.sums[0].clone()
     }
 
@@ -73,7 +78,8 @@ impl Bench {
         let token = self.get.target.stored.binding();
         let context = context.unwrap_or_else(|| Context::new(token));
         let put = Put { level: Level::One, body, context, ..requests(&self.deps, None).1 };
-        let acknowledged = answer_of(|answer| self.node.put(put, answer)).await.unwrap()?;
+        let acknowledged =
+            answer_of(|answer| self.node.coordinator.put(put, answer)).await.unwrap()?;
         Ok(Context::decode(&acknowledged.context, token).unwrap())
     }
 
@@ -87,11 +93,11 @@ impl Bench {
         let Update::Put(body, expires_at) = round.finish() else { panic!("`{command}` writes") };
         let expiry: Option<Expiry> = expires_at.map(Expiry::At);
         let put = Put { body, context, expiry, ..requests(&self.deps, None).1 };
-        answer_of(|answer| self.node.put(put, answer)).await.unwrap().unwrap();
+        answer_of(|answer| self.node.coordinator.put(put, answer)).await.unwrap().unwrap();
     }
 
     async fn read(&self, ttl: Option<Duration>) -> Record {
-        self.node.await_get(Get { ttl, ..self.get.clone() }).await.unwrap().record
+        self.node.coordinator.await_get(Get { ttl, ..self.get.clone() }).await.unwrap().record
     }
 }
 
@@ -119,7 +125,7 @@ async fn a_put_cancels_additions_unless_its_context_has_missed_them() {
 #[tokio::test]
 async fn a_rename_removes_only_what_it_has_read() {
     let bench = Bench::new();
-    let (edits, rules) = (bench.node.edits(), bench.get.target.rules(IfAbsent::Refuse));
+    let (edits, rules) = (&bench.node, bench.get.target.rules(IfAbsent::Refuse));
     bench.add(10, None).await;
     let removal = edits.draft_removal(&bench.get, rules).await.unwrap();
     assert_eq!(bench.add(3, None).await, "13");
@@ -140,14 +146,14 @@ async fn an_edit_includes_the_writes_of_its_session_or_fails() {
     let session = Some(Preparation::Session(context.as_ref().into()));
     let edit = KeyEdit::new(EditAction::Add(7));
     let call = EditCall { target: target.clone(), edit, level, deadline, arrival };
-    let edited = answer_of(|answer| bench.node.edits().edit(call, session, answer)).await.unwrap();
+    let edited = answer_of(|answer| bench.node.edit(call, session, answer)).await.unwrap();
     assert!(matches!(edited, Err(Failure::SessionBehind { .. })), "{edited:?}");
 
     let rules = target.rules(IfAbsent::Refuse);
     let operations = vec![Operation::Single(Step::Command(vec!["incr".into(), "k".into()]))];
     let change =
         RedisCall { target, rules, operations, level, deadline, arrival }.into_change().unwrap();
-    let (replies, _) = bench.node.edits().run_round(&[&change], &[&seen]).await.unwrap();
+    let (replies, _) = bench.node.run_round(&[&change], &[&seen]).await.unwrap();
     assert_eq!(replies, [[Reply::Integer(101)]]);
     assert_eq!(bench.add(1, None).await, "102");
 }
@@ -186,15 +192,11 @@ async fn a_settled_time_never_applies_to_an_outdated_record() {
     let time = Timestamp(5);
     frontiers.begin_cut(1, &[target.partition]);
     assert!(frontiers.settle(1, DEFAULT_KEYSPACE_ID, target.partition, time));
-    assert_eq!(
-        bench.node.edits().join_settled(target, &mut read, None).await,
-        None,
-        "the get was earlier"
-    );
-    assert_eq!(bench.node.edits().join_settled(target, &mut read, Some(time)).await, Some(time));
+    assert_eq!(bench.node.join_settled(target, &mut read, None).await, None, "the get was earlier");
+    assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, Some(time));
     assert_eq!(read, bench.read(None).await, "the local record is joined");
     frontiers.forget(&[]);
-    assert_eq!(bench.node.edits().join_settled(target, &mut read, Some(time)).await, None);
+    assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, None);
 }
 
 #[tokio::test]
@@ -206,7 +208,7 @@ async fn a_local_edit_overtakes_one_that_waits_for_another_datacenter() {
     let edit = KeyEdit::new(EditAction::Add(10));
     let call = EditCall { target, edit, level: Level::Quorum, deadline, arrival };
     let (sender, mut remote) = tokio::sync::oneshot::channel();
-    bench.node.edits().edit(call, None, Box::new(move |result| drop(sender.send(result))));
+    bench.node.edit(call, None, Box::new(move |result| drop(sender.send(result))));
     assert_eq!(bench.add(1, None).await, "1");
     assert!(remote.try_recv().is_err() && !silent.sent.lock().is_empty(), "it is still waiting");
 }
@@ -224,7 +226,7 @@ async fn an_expired_merge_is_purged_although_a_sibling_has_no_ttl() {
     assert!(bench.read(None).await.needs_sweep(bench.deps.env.wall()));
 
     let repair = Repair::new(&bench.deps, RepairPacing { cycle: HOUR });
-    let handoff = bench.node.inner.handoff.clone();
+    let handoff = handoff_of(&bench.node.coordinator);
     let purge = Purge::start(&bench.deps, repair, handoff, PurgePacing { after: PURGE_AFTER });
     purge.set_key_sweeper(Box::new(bench.node.clone()));
     // bounded poll: the runner ends a test that hangs.
@@ -250,9 +252,9 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
             preparation: None,
             fetched: None,
             step: None,
-            _slot: bench.node.enter().unwrap(),
+            _slot: bench.node.coordinator.enter().unwrap(),
         };
-        bench.node.edits().forward(pending, vec![PEER], None);
+        bench.node.forward(pending, vec![PEER], None);
         failure
     };
     assert!(!forward(bench.get.deadline).await.unwrap().may_have_applied(), "there is no link");
@@ -268,6 +270,6 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
     assert_eq!(declined.await.unwrap(), refusal);
 
     assert!(forward(bench.deps.env.mono()).await.unwrap().may_have_applied());
-    assert_eq!(bench.node.operations().running(), 0);
+    assert_eq!(bench.node.coordinator.operations().running(), 0);
     assert!(peers.end_forwarding(PEER).now_or_never().is_some(), "no write is in flight");
 }

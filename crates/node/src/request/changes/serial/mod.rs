@@ -1,4 +1,4 @@
-//! Paxos for serial keys (`protocol::serial`): linearizable gets, proposals for the batches that `edits` has queued, and transactions.
+//! Paxos for serial keys (`protocol::serial`): linearizable gets, proposals for the batches that a key's queue has collected, and transactions.
 
 mod transaction;
 mod resolver;

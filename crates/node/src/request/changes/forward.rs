@@ -14,11 +14,11 @@ use atoll_protocol::serial::Action;
 use atoll_protocol::wire::{Extensions, Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
 use parking_lot::Mutex;
 
-use super::{Decided, Edits, KeyChange, Pending, Preparation};
+use super::{Decided, KeyChange, KeyChanges, Pending, Preparation};
 use crate::cluster::net::{CallError, ForwardAnswer, ForwardCall};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::timers::{Deadlines, OnTimer};
-use crate::request::coordinator::{Coordinator, overloaded};
+use crate::request::coordinator::overloaded;
+use crate::request::coordinator::{Deadlines, OnTimer};
 
 /// A change and the proposers that it has not tried yet.
 struct Route {
@@ -30,12 +30,12 @@ struct Route {
 
 /// A change that was sent to one peer.
 struct Attempt {
-    coordinator: Coordinator,
+    changes: KeyChanges,
     /// The change, its call in flight and its timer; `None` once the attempt has ended.
     state: Mutex<Option<(Route, ForwardCall, Deadlines)>>,
 }
 
-impl Edits<'_> {
+impl KeyChanges {
     /// Tries `candidates` in order until one accepts the change. `refusal` is this node's own failure, if it has tried the change.
     pub(super) fn forward(
         &self,
@@ -48,15 +48,15 @@ impl Edits<'_> {
     }
 
     fn try_next_proposer(&self, mut route: Route) {
-        let proposer = self.node.candidate_without_probe(&mut route.candidates);
+        let proposer = self.coordinator.candidate_without_probe(&mut route.candidates);
         if proposer.is_some() || route.candidates.is_empty() {
             return self.try_proposer(proposer, route);
         }
-        let node = self.node.clone();
-        self.node.inner.tasks.spawn("forward-change", async move {
+        let node = self.clone();
+        self.tasks.spawn("forward-change", async move {
             let deadline = route.pending.request.deadline;
-            let proposer = node.next_candidate(&mut route.candidates, deadline).await;
-            node.edits().try_proposer(proposer, route);
+            let proposer = node.coordinator.next_candidate(&mut route.candidates, deadline).await;
+            node.try_proposer(proposer, route);
         });
     }
 
@@ -65,8 +65,9 @@ impl Edits<'_> {
         match proposer {
             None => {
                 let KeyChange { target, level, .. } = &route.pending.request;
-                let failure =
-                    route.refusal.unwrap_or_else(|| self.node.no_coordinator(target, *level));
+                let failure = route
+                    .refusal
+                    .unwrap_or_else(|| self.coordinator.no_coordinator(target, *level));
                 (route.pending.answer)(Err(failure));
             }
             Some(proposer) if proposer == self.cluster.own() => {
@@ -89,13 +90,13 @@ impl Edits<'_> {
             ..pending.request
         };
         let (preparation, step) = (pending.preparation.clone(), pending.step.clone());
-        let (node, answer) = (self.node.clone(), pending.answer);
+        let (node, answer) = (self.clone(), pending.answer);
         pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
-                let Ok(slot) = node.enter() else { return answer(Err(failure)) };
+                let Ok(slot) = node.coordinator.enter() else { return answer(Err(failure)) };
                 let pending =
                     Pending { request, answer, preparation, fetched: None, step, _slot: slot };
-                node.edits().forward(pending, candidates, Some(failure));
+                node.forward(pending, candidates, Some(failure));
             }
             result => answer(result),
         });
@@ -110,7 +111,7 @@ impl Edits<'_> {
         let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
         let preparation = route.pending.preparation.clone();
         let extensions = preparation.map_or(Extensions::NONE, Preparation::into_extensions);
-        let attempt = Arc::new(Attempt { coordinator: self.node.clone(), state: Mutex::new(None) });
+        let attempt = Arc::new(Attempt { changes: self.clone(), state: Mutex::new(None) });
         let receiver: Arc<Attempt> = attempt.clone();
         // Lock before sending, because another thread may receive the reply at once.
         let mut state = attempt.state.lock();
@@ -122,7 +123,7 @@ impl Edits<'_> {
         };
         let mut deadlines = Deadlines::default();
         deadlines.add(deadline);
-        deadlines.set_timer(self.node.timer_queue(target.partition), &attempt);
+        deadlines.set_timer(self.coordinator.timer_queue(target.partition), &attempt);
         *state = Some((route, call, deadlines));
     }
 
@@ -133,7 +134,7 @@ impl Edits<'_> {
         answer: ForwardAnswer,
     ) -> Option<Result<Decided, Failure>> {
         let (request, action) = (&pending.request, pending.request.change.action);
-        let unknown = || self.node.unknown_outcome(&request.target, request.level);
+        let unknown = || self.coordinator.unknown_outcome(&request.target, request.level);
         match answer {
             Ok((PeerReply::Decided(reply), payload)) if matches!(action, Action::Redis(_)) => {
                 let replies = codec::decode_payload(&payload).map_err(|_| unknown());
@@ -161,8 +162,8 @@ impl Edits<'_> {
 impl Attempt {
     fn end(&self, answer: ForwardAnswer) {
         let Some((mut route, call, mut deadlines)) = self.state.lock().take() else { return };
-        let edits = self.coordinator.edits();
-        deadlines.clear(edits.node.timer_queue(route.pending.request.target.partition));
+        let edits = &self.changes;
+        deadlines.clear(edits.coordinator.timer_queue(route.pending.request.target.partition));
         call.finish(&answer);
         match edits.forwarded_result(&route.pending, answer) {
             None => {}
@@ -180,7 +181,7 @@ impl OnTimer for Attempt {
 }
 
 /// Whether the failure is specific to one proposer, so that another may succeed.
-pub(in crate::request::coordinator) fn is_of_one_node(failure: &Failure) -> bool {
+pub(super) fn is_of_one_node(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::Storage { .. } | Failure::NotServing { .. } | Failure::Unavailable { .. }

@@ -26,8 +26,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::transaction::Measurement;
-use crate::request::coordinator::request::PutParams;
-use crate::request::coordinator::{Coordinator, KeyChange, Preparation, Target, answer_of};
+use crate::request::changes::{KeyChange, KeyChanges, Preparation};
+use crate::request::coordinator::PutParams;
+use crate::request::coordinator::{Target, answer_of};
 use crate::runtime::env::BoxFuture;
 use crate::telemetry::Arrival;
 
@@ -49,7 +50,7 @@ const LIGHT_BYTES: usize = 16 << 10;
 
 /// What the effects of one driver need.
 pub(super) struct Attempt<'a> {
-    pub(super) node: &'a Coordinator,
+    pub(super) node: &'a KeyChanges,
     pub(super) keyspace: &'a Keyspace,
     /// `None` for a resolver.
     pub(super) own: Option<OwnAttempt<'a>>,
@@ -153,7 +154,7 @@ impl Attempt<'_> {
     async fn execute(&self, effect: Effect) -> Event {
         match effect {
             Effect::Send(ticket, key, step, sends) => {
-                let (env, timeout) = (&self.node.inner.env, *self.timeout.0.lock());
+                let (env, timeout) = (&self.node.env, *self.timeout.0.lock());
                 let (began, result) = (env.mono(), self.send(key, &step, sends).await);
                 match &result {
                     Ok(StepReply::Resolved(verdict)) => self.timeout.allow_for(verdict.as_ref()),
@@ -190,7 +191,7 @@ impl Attempt<'_> {
         if let Some(measure) = self.own().measurement.lock().take() {
             measure(
                 if let Event::Overtaken(failure) = &event { Some(failure) } else { None },
-                self.node.inner.env.mono(),
+                self.node.env.mono(),
             );
         }
         event
@@ -204,7 +205,7 @@ impl Attempt<'_> {
         on_offer: Option<oneshot::Sender<()>>,
     ) -> Event {
         let OwnAttempt { proposal, decision_key, .. } = self.own();
-        let (local, arrival) = (self.node.inner.cluster.own_dc(), self.arrival());
+        let (local, arrival) = (self.node.cluster.own_dc(), self.arrival());
         let params = PutParams {
             level: Level::Quorum,
             local,
@@ -223,7 +224,7 @@ impl Attempt<'_> {
         step: &Step,
         earlier_sends: u32,
     ) -> Result<StepReply, Failure> {
-        let env = &self.node.inner.env;
+        let env = &self.node.env;
         if let Some(repeats) = earlier_sends.checked_sub(1) {
             env.sleep(env.jitter(RESEND.delay(repeats))).await;
         }
@@ -245,8 +246,7 @@ impl Attempt<'_> {
         let (level, change) = (Level::Quorum, Change::always(Action::Read));
         let request =
             KeyChange { target, level, change, value, hops, deadline, arrival: self.arrival() };
-        let decided =
-            answer_of(|answer| self.node.edits().route(request, Some(Preparation::Step), answer));
+        let decided = answer_of(|answer| self.node.route(request, Some(Preparation::Step), answer));
         let decided = decided.await.map_err(|_| Failure::nothing_acked(level))??;
         step.reply(decided.reply.outcome, decided.record.as_ref()).ok_or_else(|| {
             Failure::Internal { detail: "the proposer's reply to a step is malformed".to_owned() }
@@ -255,23 +255,22 @@ impl Attempt<'_> {
 
     fn arrival(&self) -> Arrival {
         Arrival {
-            at: self.node.inner.env.mono(),
+            at: self.node.env.mono(),
             trace: self.own.as_ref().and_then(|own| own.arrival.trace),
         }
     }
 
     fn step_deadline(&self) -> MonoTime {
-        let inner = &self.node.inner;
-        inner.env.mono().after(inner.transactions.change_time_max().min(*self.timeout.0.lock()))
+        self.node.env.mono().after(self.node.change_time_max.min(*self.timeout.0.lock()))
     }
 }
 
-impl Coordinator {
+impl KeyChanges {
     /// Locates `key` in the latest topology; `None` if its keyspace has been dropped.
     pub(super) fn locate_by_id(&self, keyspace: KeyspaceId, key: Bytes) -> Option<Target> {
-        let view = self.inner.cluster.view();
+        let view = self.cluster.view();
         let name = &view.in_use.by_id(keyspace)?.name;
-        Target::locate(&self.inner.cluster, name, key)
+        Target::locate(&self.cluster, name, key)
             .ok()
             .filter(|target| target.keyspace.id == keyspace)
     }
@@ -297,8 +296,7 @@ impl Coordinator {
                 })
                 .await
         } else {
-            self.inner
-                .env
+            self.env
                 .blocking(move || transaction.program.compute(cells, now, &limits, &NoScripts))
                 .await
         }
