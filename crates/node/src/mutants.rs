@@ -389,6 +389,11 @@ atoll_seeded_bug::mutants! {
     PubSubNotResent = "pubsub-not-resent", "pubsub Atoll 2026-12", "P11", Cluster,
         "a subscriber at a healthy node misses messages";
 
+    /// A batch is resent to the recipients that a relay has missed, without waiting for its later topology (`request/pubsub`).
+    /// Circumstance: the relay learns of a node's removal before the publisher's node does.
+    PubSubResentToRemoved = "pubsub-resent-to-removed", "pubsub Atoll 2027-01", "P9", Tests("scenarios", "pubsub::a_scale_in"),
+        "a message crosses to a datacenter once more for each removed node";
+
     /// A backfill (a write that restores a value from a backup) gets the current time as its timestamp (`replica::mint`).
     /// Circumstance: a key is written while its deleted value is being restored.
     BackfillUsesClock = "backfill-uses-clock", "backups Atoll design", "P1", Tests("atoll_node", "a_backfill"),

@@ -157,6 +157,7 @@ pub const KNOWN: &[&str] = &[
     "purge polled the hints",
     "read of a full node refused for its old topology",
     "Redis write on a replaced disk before all peers were met",
+    "relay with a later topology missed a recipient",
     "removal changed the majority of the clocks",
     "resumed node fetched the topology over a dead link",
     "salvage met a busy replica",

@@ -15,13 +15,14 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, Name, NodeIndex, OperationId};
+use atoll_protocol::pubsub::Batch;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::Vote;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::{
-    self, ApplyOutcome, Failure, Gossip, PeerNotice, PeerReply, PeerRequest, RepairReply,
+    self, ApplyOutcome, Failure, Gossip, Method, PeerNotice, PeerReply, PeerRequest, RepairReply,
     RepairRequest, Reply, Request, TypedRead,
 };
 use bytes::Bytes;
@@ -98,6 +99,7 @@ enum Sent {
     ReadOnFullDisk,
     Salvage,
     Ballot(Epoch),
+    Messages(Epoch),
 }
 
 #[derive(Clone, Copy)]
@@ -221,6 +223,9 @@ impl LinkWatch {
                 is_full.then_some(Sent::ReadOnFullDisk)
             }
             PeerRequest::Tree(request) => self.on_repair_request(request),
+            PeerRequest::Call(call) if call.method == Batch::NAME => {
+                self.is_remote(&self.watch.lock().sample).then_some(Sent::Messages(frame.epoch))
+            }
             PeerRequest::Call(call) => return self.on_call(&call.method),
             PeerRequest::Introduce(_) => return self.on_introduction(),
             PeerRequest::Ballot(
@@ -247,6 +252,11 @@ impl LinkWatch {
             }
             (Sent::Ballot(parent), _) if frame.epoch.0 > parent.0 + 1 => {
                 "ballot overtaken by two epochs"
+            }
+            (Sent::Messages(epoch), Ok(PeerReply::Call(missed)))
+                if missed != "[]" && frame.epoch > epoch.max(self.watch.lock().sample.epoch) =>
+            {
+                "relay with a later topology missed a recipient"
             }
             (Sent::Salvage, Ok(PeerReply::Tree(RepairReply::Busy))) => "salvage met a busy replica",
             _ => return,

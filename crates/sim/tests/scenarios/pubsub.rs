@@ -65,6 +65,25 @@ fn a_dead_relay_or_recipient_stalls_no_other_node() {
     }
 }
 
+/// I42: a relay knew that two servers were removed, and reported them as missed. The publisher's node did not know it yet, and sent
+/// each its own copy. A long round trip makes that likely.
+#[test]
+#[ignore = "slow"]
+fn a_scale_in_repeats_no_message() {
+    two_datacenters()
+        .lasting(50_000)
+        .adjusted(|plan| {
+            plan.shape.rtt_ms = 300;
+            let workload = &mut plan.workload;
+            // The scale-in is requested only while the clients are running.
+            (workload.operations, workload.think_ms) = (60, 4_000);
+            (workload.elastic, workload.data.publish_burst) = (2, 12);
+        })
+        .run()
+        .all_had(&["relay with a later topology missed a recipient"])
+        .none_had(RESENT);
+}
+
 #[test]
 #[ignore = "slow"]
 fn messages_wait_for_a_slow_link_and_cross_once() {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::collections::VecMap;
-use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::pubsub::{
     BATCHES_IN_FLIGHT_MAX, Origin, Outcome, Publication, Sender, Transmission, matching,
@@ -24,6 +24,7 @@ use super::calls::RETRY_PAUSE;
 use super::delivery::DELIVERY_TIMEOUT;
 use super::relay::transfer_time;
 use super::{PubSub, Route, State};
+use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::overloaded;
 
@@ -40,6 +41,9 @@ const REPLY_TIMEOUT: Duration = DELIVERY_TIMEOUT.saturating_add(Duration::from_s
 /// A relay is replaced after this much silence. It is twice the limit for a recipient, because replacing a live relay needlessly
 /// resends all batches in flight to the other datacenter.
 const RELAY_SILENCE_MAX: Duration = Duration::from_millis(500);
+
+/// How long a resend waits for a later topology. The fetch takes one round trip, and this allows for three between distant regions.
+const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl PubSub {
     /// Queues a message for all known subscriptions, and returns their number.
@@ -149,9 +153,27 @@ impl PubSub {
             let is_confirmed = outcome == Outcome::Answered(BTreeSet::new());
             if outcome == Outcome::NotSent || !(is_confirmed || sent.is_relayed) {
                 this.deps.env.sleep(RETRY_PAUSE).await;
+            } else if matches!(&outcome, Outcome::Answered(missed) if !missed.is_empty())
+                && sent.to != this.deps.cluster.own()
+            {
+                this.wait_for_latest_topology().await;
             }
             this.finish_transmission(route, &sent, &outcome);
         });
+    }
+
+    /// Waits until this node has the topology of a relay that has missed recipients. They may have been removed in it, and then
+    /// need no copies of their own.
+    ///
+    /// The relay cannot simply confirm them: until this node knows of the removal, its later batches could still reach them, and
+    /// their subscribers would see a gap.
+    async fn wait_for_latest_topology(&self) {
+        let Deps { env, cluster, peers, .. } = &self.deps;
+        let latest = peers.latest_epoch();
+        if latest > peers.epoch() && !seeded_bug(Mutant::PubSubResentToRemoved) {
+            let deadline = env.mono().after(TOPOLOGY_WAIT_MAX);
+            env.until(deadline, cluster.can_store_later_epoch(Epoch(latest.0 - 1))).await;
+        }
     }
 
     async fn transmit(self: Arc<Self>, sent: Transmission) -> Outcome {
