@@ -525,6 +525,11 @@ atoll_seeded_bug::mutants! {
     ClockStepFollowed = "clock-step-followed", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "reads delete serial keys that have not expired";
 
+    /// In a large cluster, a peer that is heard again after a silence is not told the time (`cluster/clocks/comparison`).
+    /// Circumstance: a machine is frozen with its clocks, and its connections survive.
+    LargeClusterMissesFreeze = "large-cluster-misses-freeze", "Atoll 2027-01", "P1", Tests("scenarios", "sick::a_large_cluster"),
+        "a node keeps a late clock, and acknowledges values that have already expired";
+
     /// A node relies on its clock before it has heard any peer (`cluster/clocks/comparison`).
     /// Circumstance: the whole cluster restarts, and the first node up has a wrong clock.
     UncomparedClockErases = "uncompared-clock-erases", "Atoll 2026-12", "P10", Tests("scenarios", "clocks::a_dropped_keyspace"),

@@ -38,6 +38,11 @@ atoll_seeded_bug::mutants! {
     PeerClockStepIgnored = "peer-clock-step-ignored", "Atoll 2026-12", "P1", Tests("scenarios", "sick::corrected_clocks"),
         "a node keeps the old time, and acknowledges values that have already expired";
 
+    /// A node queries the clocks of all peers that return from a silence at once (`protocol/clocks`).
+    /// Circumstance: a large cluster under overload.
+    ReturnsUnlimited = "returns-unlimited", "Atoll 2027-01", "P7", Tests("atoll_protocol", "clocks::"),
+        "clock queries grow quadratically with the cluster";
+
     /// A put treats a record that is still in transit to another datacenter as lost (`protocol/put/relays`).
     /// Circumstance: the link between the datacenters is saturated.
     SlowLinkResends = "slow-link-resends", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),

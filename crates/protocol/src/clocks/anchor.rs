@@ -8,8 +8,9 @@
 //! Invariants
 //! - I40: once the anchor is confirmed, it takes two clocks to move it.
 //! - One stepped clock costs every other node one query.
+//! - However many peers return from a silence, each second adds a bounded number of queries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::{agree, agreed, are_close, base};
 use crate::collections::VecMap;
 use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::sharing::TokenBucket;
 use crate::time::{MonoTime, WallTime};
 
 /// How long a reading of a peer's clock can change the estimate of cluster time. All replies of one round arrive within it.
@@ -35,6 +37,13 @@ const DOUBT_MAX: Duration = Duration::from_secs(3);
 /// The pause between rounds of clock queries while the readings contradict the estimate of cluster time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How many returned peers are queried per second. Under overload all peers fall silent again and again, so without a limit the
+/// traffic would be quadratic. At 1,000 nodes, the periodic rounds cost about as much.
+const RETURNS_PER_SECOND: u64 = 32;
+
+/// The queries that returned peers can get at once, as the time to earn them: more than a small cluster has peers.
+const RETURNS_BURST: Duration = Duration::from_secs(1);
+
 /// One node's estimate of the cluster's time, and its readings of the peers' clocks.
 #[derive(Debug)]
 pub struct ClockAnchor {
@@ -49,6 +58,9 @@ pub struct ClockAnchor {
     readings: VecMap<NodeIndex, Reading>,
     /// The peers whose reading may be outdated.
     due: BTreeSet<NodeIndex>,
+    /// The peers that are heard again after a silence and have not been queried yet, in the order of their return.
+    returned: VecDeque<NodeIndex>,
+    return_budget: TokenBucket,
     /// The peers whose request has triggered a clock query that has had no precise reply yet. On a slow link, queries would
     /// otherwise keep triggering each other.
     questioned: BTreeSet<NodeIndex>,
@@ -108,6 +120,8 @@ impl ClockAnchor {
             checked: machine,
             readings: VecMap::new(),
             due: BTreeSet::new(),
+            returned: VecDeque::new(),
+            return_budget: TokenBucket::default(),
             questioned: BTreeSet::new(),
             jumped: BTreeSet::new(),
             boots: VecMap::new(),
@@ -213,8 +227,10 @@ impl ClockAnchor {
     /// Schedules a query to `peer`, which is heard again after a silence. If its machine was frozen, only a query tells it that
     /// time has passed.
     pub fn on_return(&mut self, peer: NodeIndex, now: MonoTime) {
-        if self.readings.get(&peer).is_some_and(|reading| now.since(reading.asked) > FRESH_FOR) {
-            self.due.insert(peer);
+        if self.readings.get(&peer).is_some_and(|reading| now.since(reading.asked) > FRESH_FOR)
+            && !self.returned.contains(&peer)
+        {
+            self.returned.push_back(peer);
         }
     }
 
@@ -240,6 +256,14 @@ impl ClockAnchor {
         if is_round {
             self.round_at = now;
             self.questioned.clear();
+            self.returned.clear();
+        }
+        while (self.return_budget.wait(now, RETURNS_PER_SECOND, RETURNS_BURST).is_zero()
+            || seeded_bug(Mutant::ReturnsUnlimited))
+            && let Some(peer) = self.returned.pop_front()
+        {
+            self.return_budget.charge(now, 1, RETURNS_PER_SECOND);
+            self.due.insert(peer);
         }
         let due = std::mem::take(&mut self.due);
         peers.filter(|peer| is_round || due.contains(peer)).collect()
@@ -489,6 +513,27 @@ mod tests {
                 at(second + 2),
             );
         }
+    }
+
+    #[test]
+    fn returned_peers_are_asked_in_turn_at_a_limited_rate() {
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        round(anchor, 1, 0, &[0; 100]);
+        let mut asked_after = |returned: &[u16], second: u64| -> Vec<u16> {
+            for peer in returned {
+                anchor.on_return(NodeIndex(*peer), at(second));
+            }
+            let due = anchor.take_due((1..=100).map(NodeIndex), Duration::MAX, at(second));
+            due.into_iter().map(|peer| peer.0).collect()
+        };
+        let range = |first: u16, last: u16| -> Vec<u16> { (first..=last).collect() };
+        assert_eq!(asked_after(&[7], 2), [0_u16; 0], "its clock was just read");
+        assert_eq!(asked_after(&[7], 5), [7]);
+        assert_eq!(asked_after(&range(31, 100), 10), range(31, 62));
+        assert_eq!(asked_after(&[1, 100], 10), [0_u16; 0]);
+        assert_eq!(asked_after(&[], 11), range(63, 94));
+        assert_eq!(asked_after(&[], 12), [1, 95, 96, 97, 98, 99, 100]);
+        assert_eq!(asked_after(&[], 13), [0_u16; 0]);
     }
 
     #[test]

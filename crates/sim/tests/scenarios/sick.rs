@@ -94,6 +94,15 @@ fn a_resumed_machine_loses_no_new_value() {
     }
 }
 
+/// I51: the connections survive this freeze, so no handshake tells the node the time. Only its peers notice the silence.
+#[test]
+#[ignore = "slow"]
+fn a_large_cluster_tells_a_frozen_machine_the_time() {
+    let large = applications().adjusted(|plan| plan.knobs.small_nodes_max = Some(2));
+    let freeze = FaultKind::Suspend { node: 0, frozen: true };
+    check(large.seeds(1..=2).lasting(18_000).during(1_000..5_200, freeze));
+}
+
 /// A restarted node that cannot hear one peer does not vote on serial writes at first. Applications must not notice.
 #[test]
 #[ignore = "slow"]

@@ -74,10 +74,10 @@ impl ClockComparison {
         }
     }
 
-    /// Reports the peers that were `quiet` and are heard again, so that their clocks are read again. A large cluster skips this,
-    /// because under overload the traffic would be quadratic. It relies on the handshakes on new connections instead.
+    /// Reports the peers that were `quiet` and are heard again, so that their clocks are read again. A machine that was frozen
+    /// cannot notice that by itself, and its connections may have survived.
     fn note_returned_peers(&self, quiet: &mut BTreeSet<NodeIndex>) {
-        if self.is_large() {
+        if self.is_large() && seeded_bug(Mutant::LargeClusterMissesFreeze) {
             return;
         }
         let now = self.env.mono();
