@@ -55,6 +55,25 @@ async fn an_upgrade_is_finalized_only_when_confirmed_and_all_members_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn an_unreadable_topology_file_does_not_close_new_keyspaces() {
+    let mut cluster = Cluster::unpack(RELEASED).await;
+    let open = std::fs::read_to_string(cluster.topology()).unwrap();
+    cluster.write("topology.toml", format!("{open}[[node"));
+    start(&mut cluster).await;
+    let cli = cluster.cli();
+    let refused = cli.run(&FINALIZE).await;
+    refused.expect_code(2).expect_words(&["eu-0 could not read its topology file"]);
+    assert_eq!(status(&cli).await["version"], 1);
+
+    cluster.kill(0);
+    cluster.write("topology.toml", open);
+    start(&mut cluster).await;
+    cli.ok(&FINALIZE).await;
+    assert_eq!(cli.ok(&["keyspace", "default-access"]).await.text(), "new keyspaces are open\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_change_that_blocked_an_older_release_completes() {
     let mut cluster = Cluster::unpack(RELEASED).await;
     let epoch = accept_oversized_change(&Meta::open(&cluster.path("eu-0/meta.redb")).unwrap());

@@ -33,6 +33,8 @@ pub enum Closing {
     AtFinalization,
     /// Also in the first decision of a new cluster. The data directory has never served a client without a grant.
     AtFounding,
+    /// Its topology file exists, but could not be read at startup. It refuses a finalization that depends on the file.
+    Unknown,
 }
 
 /// The dependencies of a node's parts. Cheap to clone.

@@ -269,7 +269,7 @@ impl Directory {
         let deps = &self.inner.deps;
         let start = *self.inner.first_start.lock();
         start.is_some_and(|start| start != FirstStart::WithOlderRelease)
-            && deps.closing != Closing::AtFinalization
+            && matches!(deps.closing, Closing::Never | Closing::AtFounding)
             && deps.peers.latest_epoch() == Epoch(1)
             && deps.replica.standing() != ServingState::Filling
             && self.inner.own.lock().directory.is_original()

@@ -83,7 +83,8 @@ impl NodeOptions {
         network: NetworkConfig,
         founding: Founding,
     ) -> Result<Node, StartError> {
-        let topology = Arc::new(topology::choose(config)?);
+        let (topology, closing_by_file) = topology::choose(config)?;
+        let topology = Arc::new(topology);
         let own = find_own(config, &topology)?;
         let paths = credential_paths(config);
         let stamp = Stamp::of(&paths);
@@ -100,7 +101,7 @@ impl NodeOptions {
         let faults = Arc::new(emulation::links(&topology, own.0, self, emulator.clone()).await);
         let endpoint = bind(&env, config, network, credentials.clone(), emulator)?;
         let closing = match self.purpose {
-            Purpose::Production => topology::closing(config, &data.meta, &topology)?,
+            Purpose::Production => topology::closing(closing_by_file, &data.meta, &topology)?,
             Purpose::Development => Closing::Never,
         };
         let life = data.begin_incarnation(&env)?;

@@ -7,6 +7,7 @@ use atoll_protocol::wire::methods::{FinalizeUpgrade, GetUpgrade, UpgradeStatus};
 use super::calls::{Context, Handler};
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
+use crate::deps::{Closing, Deps};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The maximum number of nodes that are listed by name in an error message.
@@ -30,6 +31,7 @@ impl Handler for FinalizeUpgrade {
         let view = admin.parts.deps.cluster.view();
         if closing(&view).is_some() {
             check_members(&status(context, &view.topology))?;
+            check_topology_file(&admin.parts.deps)?;
             learn_all_keyspaces(context, &view.topology).await?;
         }
         let plan = |view: &View| {
@@ -59,6 +61,19 @@ async fn learn_all_keyspaces(context: &Context, topology: &Topology) -> Result<(
     let detail = format!(
         "the upgrade was not finalized: {} did not list its keyspaces in time. Repeat the command with a longer --deadline",
         node.name
+    );
+    Err(Rejection::new(Reason::NeedsUpgrade, detail))
+}
+
+/// Fails unless this node knows whether its topology file has `default_access`, which decides whether new keyspaces are closed.
+fn check_topology_file(deps: &Deps) -> Result<(), Rejection> {
+    if deps.closing != Closing::Unknown {
+        return Ok(());
+    }
+    let detail = format!(
+        "the upgrade was not finalized: {} could not read its topology file at startup, and needs to know whether it has \
+         `default_access`. Run `atoll config check` there, repair or delete the file, and restart the node",
+        deps.cluster.view().label(deps.cluster.own())
     );
     Err(Rejection::new(Reason::NeedsUpgrade, detail))
 }

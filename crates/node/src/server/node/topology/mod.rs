@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
-use atoll_protocol::topology::{Node, Topology, TopologyFile};
+use atoll_protocol::topology::{Addresses, Node, Topology, TopologyFile};
 
 use super::data::META;
 use super::error::StartError;
@@ -17,37 +17,49 @@ use crate::store::meta::{Meta, MetaError};
 #[cfg(test)]
 mod tests;
 
-/// The topology for the node that `config` describes.
-pub(super) fn choose(config: &Config) -> Result<Topology, StartError> {
-    let Some(stored) = stored(config)? else { return load_topology(&config.topology) };
+/// The topology for the node that `config` describes, and when its file asks to close new keyspaces.
+pub(super) fn choose(config: &Config) -> Result<(Topology, Closing), StartError> {
+    let stored = stored(config)?;
+    let path = &config.topology;
+    let file = parse_file(path);
+    let closing = closing_by(path, file.as_ref().ok());
+    let first = file.and_then(|file| check_file(path, &file));
+    let Some(stored) = stored else { return Ok((first?, closing)) };
     // The file may no longer exist.
-    let file = load_topology(&config.topology).ok();
-    let differing = file.map_or_else(Vec::new, |file| differing(&file, &stored));
+    let differing = first.ok().map_or_else(Vec::new, |first| differing(&first, &stored));
     if !differing.is_empty() {
         tracing::warn!(
             "{} differs from the cluster's topology, which counts, in {}; `atoll topology` changes the cluster",
-            config.topology.display(),
+            path.display(),
             differing.join(", ")
         );
     }
-    Ok(stored)
+    Ok((stored, closing))
 }
 
-/// When the node closes new keyspaces. Call this before the first incarnation begins: it marks a founder's new directory.
+/// When the node closes new keyspaces, given what [`choose`] found in its file. Call this before the first incarnation begins: it
+/// marks a founder's new directory.
 pub(super) fn closing(
-    config: &Config,
+    by_file: Closing,
     meta: &Meta,
     topology: &Topology,
 ) -> Result<Closing, MetaError> {
-    // The file may no longer exist.
-    let text = atoll_quic::read_config_file(&config.topology).unwrap_or_default();
-    if TopologyFile::parse(&text).is_ok_and(|file| file.default_access.is_some()) {
-        return Ok(Closing::Never);
+    if by_file == Closing::Never {
+        return Ok(by_file);
     }
     if topology.epoch() == Epoch(1) && meta.directory()?.is_none() {
         meta.store_starts_closed()?;
     }
-    Ok(if meta.starts_closed()? { Closing::AtFounding } else { Closing::AtFinalization })
+    Ok(if meta.starts_closed()? { Closing::AtFounding } else { by_file })
+}
+
+/// What the topology file at `path` asks for. `file` is `None` if it could not be read or parsed.
+fn closing_by(path: &Path, file: Option<&TopologyFile>) -> Closing {
+    match file {
+        Some(file) if file.default_access.is_some() => Closing::Never,
+        None if !matches!(path.try_exists(), Ok(false)) => Closing::Unknown,
+        _ => Closing::AtFinalization,
+    }
 }
 
 /// The nodes of `file` that differ in `cluster` or are missing from it. Nodes added since the founding are ignored.
@@ -84,11 +96,20 @@ pub(super) fn stored(config: &Config) -> Result<Option<Topology>, StartError> {
 /// # Errors
 /// [`StartError::TopologyUnreadable`], or [`StartError::Topology`] with every problem.
 pub fn load_topology(path: &Path) -> Result<Topology, StartError> {
+    check_file(path, &parse_file(path)?)
+}
+
+fn parse_file(path: &Path) -> Result<TopologyFile, StartError> {
     let shown = path.display().to_string();
     let text = atoll_quic::read_config_file(path).map_err(|error| {
         StartError::TopologyUnreadable { path: shown.clone(), detail: error.to_string() }
     })?;
-    TopologyFile::read(&text).map_err(|problems| StartError::Topology { path: shown, problems })
+    TopologyFile::parse(&text).map_err(|problems| StartError::Topology { path: shown, problems })
+}
+
+fn check_file(path: &Path, file: &TopologyFile) -> Result<Topology, StartError> {
+    file.check(Addresses::Required)
+        .map_err(|problems| StartError::Topology { path: path.display().to_string(), problems })
 }
 
 /// The node that `config` describes, in `topology`.

@@ -1,4 +1,4 @@
-use atoll_protocol::topology::{Addresses, Edit};
+use atoll_protocol::topology::Edit;
 
 use super::*;
 
@@ -22,4 +22,22 @@ fn an_edited_file_is_noticed_and_one_that_lacks_later_nodes_is_not() {
     assert_eq!(differing(&founded, &grown), Vec::<String>::new());
     assert_eq!(differing(&founded, &moved), [name.to_string()]);
     assert_eq!(differing(&grown, &founded), ["later"]);
+}
+
+#[test]
+fn only_a_missing_file_counts_as_one_without_default_access() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("topology.toml");
+    let closing = || closing_by(&path, parse_file(&path).ok().as_ref());
+    assert_eq!(closing(), Closing::AtFinalization);
+    let open = format!("default_access = 'open'\n{FILE}");
+    for (bytes, expected) in [
+        (FILE.as_bytes(), Closing::AtFinalization),
+        (open.as_bytes(), Closing::Never),
+        ("default_access = 'open".as_bytes(), Closing::Unknown),
+        (b"\xff".as_slice(), Closing::Unknown),
+    ] {
+        std::fs::write(&path, bytes).unwrap();
+        assert_eq!(closing(), expected);
+    }
 }
