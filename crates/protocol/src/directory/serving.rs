@@ -8,7 +8,7 @@
 //! 3. If there are too few complete owners, the node repairs from all owners, which recovers everything that still exists.
 
 use super::{ServingState, Verdict};
-use crate::ids::DcIndex;
+use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The state of a peer's verdict on this node's directory.
@@ -85,6 +85,15 @@ impl Source {
     /// A permanently lost owner in `dc`. It is not waited for, but the writes that it acknowledged must come from other owners.
     pub fn lost(dc: DcIndex) -> Self {
         Self { dc, standing: ServingState::Filling, is_repaired: true }
+    }
+
+    /// An owner whose data has been copied. It counts as lost unless it `is_intact`.
+    pub fn copied((node, dc): (NodeIndex, DcIndex), is_intact: impl Fn(NodeIndex) -> bool) -> Self {
+        if is_intact(node) {
+            Self { dc, standing: ServingState::Serving, is_repaired: true }
+        } else {
+            Self::lost(dc)
+        }
     }
 
     /// Whether the complete ones among all `others` intersect every majority of the owners, so that they have every write that one

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::directory::{ServingState, Source};
+use atoll_protocol::directory::Source;
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Doubts;
@@ -62,13 +62,7 @@ impl View {
         let serial =
             keyspaces.iter().filter(|id| id.is_serial()).find_map(|id| self.keyspaces.by_id(*id));
         let Some((keyspace, name)) = serial.zip(self.node_name(own)) else { return doubts };
-        let source = |(node, dc)| {
-            if is_intact(node) {
-                Source { dc, standing: ServingState::Serving, is_repaired: true }
-            } else {
-                Source::lost(dc)
-            }
-        };
+        let source = |owner| Source::copied(owner, &is_intact);
         partitions.retain(|partition| {
             let replicas = self.replicas(keyspace, *partition);
             let others: Vec<_> =

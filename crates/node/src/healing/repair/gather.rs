@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 
 use atoll_protocol::collections::{VecMap, VecSet};
-use atoll_protocol::directory::{CaughtUp, ServingState, Source};
+use atoll_protocol::directory::{CaughtUp, Source};
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::{Leaf, PlacementGroup};
 use atoll_protocol::put::Liveness;
@@ -230,13 +230,7 @@ impl Recovery {
         own_dc: DcIndex,
         is_intact: impl Fn(NodeIndex) -> bool,
     ) -> Witnesses {
-        let source = |&(node, dc): &(NodeIndex, DcIndex)| {
-            if is_intact(node) {
-                Source { dc, standing: ServingState::Serving, is_repaired: true }
-            } else {
-                Source::lost(dc)
-            }
-        };
+        let source = |owner: &(NodeIndex, DcIndex)| Source::copied(*owner, &is_intact);
         let count = |owners: &Owners| match CaughtUp::of(
             own_dc,
             &owners.iter().map(source).collect::<Vec<_>>(),

@@ -341,9 +341,9 @@ impl Scrub {
                 partitions.clone(),
                 is_intact,
             ));
-            if deps.may_lack_doubts() {
-                return Err(Outcome::Again);
-            }
+        }
+        if recoveries.iter().any(|recovery| !recovery.serial.is_empty()) && deps.may_lack_doubts() {
+            return Err(Outcome::Again);
         }
         if let Some(directory) =
             directory.as_ref().filter(|_| !seeded_bug(Mutant::SalvageRaisesNoDoubt))
