@@ -17,7 +17,6 @@ pub mod documents;
 pub mod operator;
 pub mod retry;
 pub mod text;
-pub mod blocking;
 mod error;
 
 pub use error::Error;

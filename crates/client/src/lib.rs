@@ -103,5 +103,7 @@ pub use request::{
     States, Touch, Transaction, TryUpdate, Typed, TypedGet, Update, Updated,
 };
 pub use request_id::RequestId;
+#[doc(hidden)]
+pub use runtime::compute as on_blocking_thread;
 pub use session::{SessionParseError, SessionToken};
 pub use versions::{Deleted, Siblings, Value, Versions, Written};

@@ -89,7 +89,7 @@ pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 }
 
 /// Runs a CPU-intensive job on the blocking thread pool.
-pub(crate) async fn compute<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+pub async fn compute<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::runtime::Handle::current().spawn_blocking(job).await {
         Ok(result) => result,
         Err(error) => match error.try_into_panic() {

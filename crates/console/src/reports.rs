@@ -1,10 +1,10 @@
 //! Routes for keyspaces and maintenance.
 
-use atoll_admin::blocking::on_blocking_thread;
 use atoll_admin::documents::explain::KeyReplicas;
 use atoll_admin::documents::per_node::{NodeList, NodeResult};
 use atoll_admin::documents::{hints, repair, ring, storage, tombstones, usage};
 use atoll_client::admin::{HintsCommand, RepairCommand};
+use atoll_client::on_blocking_thread;
 use atoll_gateway::console::{Call, Route};
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use atoll_admin::blocking::on_blocking_thread;
-use atoll_client::Name;
+use atoll_client::{Name, on_blocking_thread};
 use atoll_gateway::console::{Call, Route, RouteError, RouteResult};
 use futures_util::FutureExt;
 use schemars::JsonSchema;

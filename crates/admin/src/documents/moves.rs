@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_client::admin::Topology;
-use atoll_client::{Client, Error, Name};
+use atoll_client::{Client, Error, Name, on_blocking_thread};
 use atoll_protocol::ids::DcIndex;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::blocking::on_blocking_thread;
 use crate::operator::MoveBacklog;
 
 /// The partitions that are changing owners.

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use atoll_client::admin::ClusterView;
-use atoll_client::{Client, Error, Invalid, KeyspaceDefinition};
+use atoll_client::{Client, Error, Invalid, KeyspaceDefinition, on_blocking_thread};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::topology::Placement;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::blocking::on_blocking_thread;
 
 /// One node's share of a keyspace.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

@@ -15,11 +15,10 @@ pub mod syntax;
 mod tests;
 
 use atoll_client::admin::{AlterKeyspace, Change, KeyspaceReport, Topology, TopologyEdit};
-use atoll_client::{Client, Error as ClientError, Invalid};
+use atoll_client::{Client, Error as ClientError, Invalid, on_blocking_thread};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::methods::GetUpgrade;
 
-use crate::blocking::on_blocking_thread;
 use crate::{Error, operator};
 pub use changes::{ChangeSet, TopologyChanges};
 use changes::{named, replication};
