@@ -178,7 +178,8 @@ fn withheld(
             .collect(),
     };
     (!commands.is_empty()).then(|| format!(
-        "keyspace `{keyspace}` did not get saved access that this cluster no longer grants; to give it: {}",
+        "keyspace `{keyspace}` was restored with less access than in the backup, because this cluster no longer grants that access. \
+         To grant it again, run: {}",
         commands.join("; ")
     ))
 }
