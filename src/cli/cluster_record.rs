@@ -57,11 +57,23 @@ impl ClusterRecord {
             }
             Err(error) => {
                 tracing::warn!(
+                    path = %self.path.display(),
                     error = source::cause(&error),
                     "cannot record that the cluster exists; set ATOLL_CLUSTER_EXISTS=true for this node"
                 )
             }
         }
+    }
+
+    /// A warning for a machine that is being set up, if it still has the record of an earlier installation.
+    pub(super) fn leftover_warning(&self) -> Option<String> {
+        self.path.exists().then(|| {
+            format!(
+                "warning: {} is left from an earlier installation, so an empty node waits for that cluster. To found a new \
+                 cluster, delete the file",
+                self.path.display()
+            )
+        })
     }
 
     /// Lets the node found a cluster again.

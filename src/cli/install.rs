@@ -104,19 +104,20 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
     if current.as_ref() != Some(&next) {
         drafts.push(Draft::owned(&target, next.as_bytes(), PUBLIC, Some(&owner))?);
     }
+    let record = ClusterRecord::of(&args.config_dir, &config.node.node);
     if let Some(marker) = marker {
-        ClusterRecord::of(&args.config_dir, &config.node.node).remove()?;
+        record.remove()?;
         let path = args.config_dir.join(rebuilt::MARKER);
         drafts.push(Draft::owned(&path, marker.as_bytes(), PUBLIC, Some(&owner))?);
+    }
+    let is_new_founder = installed.is_none() && !config.node.join;
+    if let Some(warning) = record.leftover_warning().filter(|_| is_new_founder) {
+        console.talk(warning);
     }
     let compared = current.as_deref().filter(|_| args.replace_config).unwrap_or(&next);
     let differs = compared != text;
     drafts.into_iter().try_for_each(Draft::commit)?;
-    // Reports further files that the configuration needs, but that were not in `certs`.
-    let used: PathBuf = Config::load(&target).map_err(Error::Config)?.certificate;
-    if fs::read(&used).ok() != fs::read(&config.node.certificate).ok() {
-        console.talk(format!("warning: the node uses {}, which was not replaced", used.display()));
-    }
+    check_installed(&target, &config.node, console)?;
     let advice = match installed {
         None => "Start it with: systemctl start atoll",
         Some(_) if !differs => "A running node reloads its certificates within seconds.",
@@ -128,6 +129,15 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
         config.node.node,
         args.config_dir.display()
     ))
+}
+
+/// Reports files that the configuration at `target` needs but lacks, and warns if it does not use the certificate of `source`.
+fn check_installed(target: &Path, source: &Config, console: &mut Console) -> Result<(), Error> {
+    let used = Config::load(target).map_err(Error::Config)?.certificate;
+    if fs::read(&used).ok() != fs::read(&source.certificate).ok() {
+        console.talk(format!("warning: the node uses {}, which was not replaced", used.display()));
+    }
+    Ok(())
 }
 
 /// The `kept` configuration of a joining node, which a rebuild has made a founder.

@@ -314,5 +314,7 @@ async fn a_formed_cluster_is_not_founded_again_when_all_its_volumes_are_missing(
     cluster.node(0).prints(&["recorded that the cluster exists"]).await;
     cluster.stop_all().await;
     fs::remove_dir_all(cluster.path("eu-0")).unwrap();
-    serve_nothing(&cluster, &[start(&cluster, 0)]).await;
+    let founder = [start(&cluster, 0)];
+    serve_nothing(&cluster, &founder).await;
+    founder[0].prints(&["state/eu-0.cluster-exists"]).await;
 }

@@ -163,6 +163,18 @@ async fn only_a_rebuild_on_an_empty_disk_clears_join() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_first_installation_names_the_record_of_an_earlier_cluster() {
+    let desk = Desk::new(1).await;
+    let record = "etc/state/eu-1.cluster-exists";
+    desk.bash(&format!("mkdir -p etc/certs etc/state; touch {record}")).await;
+    let install = "install shop/eu-1 --config-dir etc --data-dir data";
+    desk.ok(install).await.expect_words(&[record, "delete the file"]);
+    let repeated = desk.ok(install).await.to_string();
+    assert!(!repeated.contains(record), "{repeated}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn only_the_first_installation_of_a_rebuilt_folder_clears_the_record_of_the_cluster() {
     let desk = Desk::new(1).await;
     let record = "etc/state/eu-1.cluster-exists";

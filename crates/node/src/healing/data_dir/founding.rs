@@ -34,10 +34,6 @@ use crate::store::meta::FirstStart;
 /// redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
-const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is set or this node has recorded its cluster: it serves \
-                        nothing until a member reaches it. Check DNS and the network. If no node has data, start all founders once \
-                        with `atoll node --new-cluster`";
-
 const MEETING: &str = "the data directory is new, and this node serves nothing until it has met a member or every founder. Start all \
                        nodes of the topology file. If no node has data, you can instead restart the running ones once with \
                        `atoll node --new-cluster`";
@@ -146,7 +142,12 @@ impl Directory {
         *self.inner.hold.lock() = Hold::Awaiting(standing);
         deps.replica.set_standing(ServingState::Undecided);
         if deps.peers.epoch() == Epoch(1) {
-            deps.conditions.raise(ConditionKind::Filling, "", AWAITING);
+            let detail = format!(
+                "the data directory is new, and ATOLL_CLUSTER_EXISTS is set or state/{}.cluster-exists is present: waiting for \
+                 a member. Check DNS and the network. If no node has data, start all founders once with `atoll node --new-cluster`",
+                deps.cluster.view().label(deps.cluster.own())
+            );
+            deps.conditions.raise(ConditionKind::Filling, "", detail);
         }
     }
 
