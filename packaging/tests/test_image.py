@@ -93,6 +93,21 @@ def test_a_healthy_trial_accepts_only_the_latest_password(container):
         assert node.stop() == 0 and password not in node.log()
 
 
+def test_a_restart_does_not_undo_a_revocation(container):
+    mounts = [new_volume()]
+    node = container(mounts=mounts, env={"ATOLL_TRIAL_PASSWORD": PASSWORDS[0]})
+    node.start().wait_until_succeeds(HEALTH)
+    node.run("atoll", "keyspace", "revoke", "default", "trial", "--deadline=30s")
+    assert node.stop() == 0
+
+    # The new password is set after the grants, so the health check waits for them.
+    node = container(mounts=mounts, env={"ATOLL_TRIAL_PASSWORD": PASSWORDS[1]})
+    node.start().wait_until_succeeds(HEALTH)
+    node.run(*SET)
+    key = (node.address, 7480, "/v1/keyspaces/default/keys/hello?timeout=20s")
+    assert request(*key, headers={"Authorization": f"Bearer {PASSWORDS[1]}"})[0] == 404
+
+
 def test_the_health_check_names_what_is_missing(container):
     node = container(mounts=[new_volume()], env={"ATOLL_TRIAL_PASSWORD": PASSWORDS[0]})
     node.start().wait_until_succeeds(HEALTH)
