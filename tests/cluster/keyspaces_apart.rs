@@ -6,7 +6,10 @@ use atoll_protocol::keyspace::Conflict;
 
 use crate::harness::{Cli, Cluster, Seats, Strace, connect, name, until};
 
-/// A command line that asks one node only.
+/// The nodes `eu-0`, `eu-1` and `us-0` at cluster version 7, where a node creates a keyspace without the voters.
+const UNFINALIZED: &str = "tests/fixtures/data-f64c48b9/data.tar.gz";
+
+/// A command line that asks one node only, until the next call replaces its profile.
 fn at(cluster: &Cluster, index: usize) -> Cli {
     let address = cluster.members[index].address.to_string();
     cluster.cli_with(|profile| profile.seeds = vec![address])
@@ -26,7 +29,7 @@ async fn only_the_side_with_the_voters_creates_a_keyspace() {
     for other in ["eu-1", "eu-2"] {
         cluster.cli().ok(&["fault", "partition", "eu-0", other]).await;
     }
-    let (minority, majority) = (at(&cluster, 0), at(&cluster, 1));
+    let majority = at(&cluster, 1);
     // The SDK would otherwise ask another node.
     let mut create = CreateKeyspace::new(name("carts"));
     let admin = connect(&cluster.profile(), Role::Admin).await;
@@ -46,12 +49,62 @@ async fn only_the_side_with_the_voters_creates_a_keyspace() {
         cluster.restart(index).await;
     }
     cluster.connected().await;
+    let minority = at(&cluster, 0);
     assert_eq!(names(&minority).await, ["carts", "default", "orders"]);
     assert_eq!(
         minority.ok(&["keyspace", "show", "carts", "-o", "json"]).await.json()["conflict"],
         "lww"
     );
     assert_eq!(minority.ok(&["get", "ada", "-k", "carts", "-o", "raw"]).await.stdout, b"milk");
+}
+
+/// Creates keyspaces on two nodes that never run together, and puts a value into each: `orders` is defined alike, `carts` is not.
+async fn defined_apart() -> Cluster {
+    let mut cluster = Cluster::unpack(UNFINALIZED).await;
+    for (index, conflict) in [(0, "siblings"), (1, "lww")] {
+        cluster.restart(index).await;
+        let cli = at(&cluster, index);
+        cli.ok(&["keyspace", "create", "orders"]).await;
+        cli.ok(&["keyspace", "create", "carts", "--conflict", conflict]).await;
+        for keyspace in ["orders", "carts"] {
+            cli.ok(&["put", conflict, "milk", "--keyspace", keyspace, "--level", "ONE"]).await;
+        }
+        cluster.stop_all().await;
+    }
+    cluster.restart_all().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn before_finalization_a_rival_keyspace_is_renamed_and_keeps_its_values() {
+    let mut cluster = defined_apart().await;
+    let renamed = until("all nodes know every definition", async || {
+        let mut lists = Vec::new();
+        for index in 0..3 {
+            lists.push(names(&at(&cluster, index)).await);
+        }
+        let renamed = lists[0].iter().find(|name| name.starts_with("carts.")).cloned();
+        renamed.filter(|_| lists.iter().all(|list| *list == lists[0])).ok_or(format!("{lists:?}"))
+    })
+    .await;
+    // The client that created the later definition is told where it is.
+    let status = cluster.cli().ok(&["status", "-o", "json"]).await;
+    let is_told =
+        ["keyspace-defined-twice", &renamed].iter().all(|word| status.text().contains(word));
+    assert!(is_told, "{status}");
+    for index in 0..3 {
+        cluster.kill(index);
+        cluster.restart(index).await;
+    }
+    cluster.connected().await;
+    let cli = cluster.cli();
+    for (keyspace, key) in
+        [("orders", "siblings"), ("orders", "lww"), ("carts", "siblings"), (&renamed, "lww")]
+    {
+        let get = ["get", key, "--keyspace", keyspace, "--level", "ALL", "-o", "raw"];
+        assert_eq!(cli.ok(&get).await.stdout, b"milk", "{key} in {keyspace}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
