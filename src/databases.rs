@@ -1,16 +1,21 @@
-//! Creates Redis databases, for `atoll redis create` and `atoll dev env`: first the keyspace, and then its number.
+//! Creates Redis databases, for `atoll redis create`, `atoll app create` and `atoll dev env`: first the keyspace, then its pipeline
+//! mode, and then its number. No client therefore sees a new database in another mode.
 //!
 //! Invariant: after a failure in between, repeating the command finishes it.
 
 use std::time::Duration;
 
 use atoll_client::admin::{
-    Change, CreateKeyspace, Database, DatabaseEdit, DatabaseModes, DatabaseReport, KeyspaceReport,
+    AlterKeyspace, Change, CreateKeyspace, Database, DatabaseEdit, DatabaseModes, DatabaseReport,
+    KeyspaceReport, KeyspaceSettings,
 };
 use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::topology::Datacenters;
+use atoll_protocol::topology::{Datacenters, Pipelines};
 use atoll_protocol::types::Kind;
+
+/// The mode of a new database of any kind. It is stored, because a keyspace without the setting has concurrent pipelines.
+pub(crate) const NEW_PIPELINES: Pipelines = Pipelines::Ordered;
 
 /// The keyspace of a database, if it has to be created.
 pub(crate) struct NewKeyspace {
@@ -57,6 +62,32 @@ pub(crate) async fn ensure_keyspace(
         found = find(client, &name).await?;
     }
     Ok(found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?.definition)
+}
+
+/// Makes `new` a database with the default modes, under the lowest number that is not among the `existing` ones.
+pub(crate) async fn create_default(
+    client: &Client,
+    existing: &[DatabaseReport],
+    new: NewKeyspace,
+) -> Result<DatabaseReport, Error> {
+    let number = (0..u16::MAX)
+        .find(|number| existing.iter().all(|report| report.database.number != *number))
+        .unwrap_or(u16::MAX);
+    let keyspace = ensure_keyspace(client, new).await?;
+    set_pipelines(client, &keyspace, NEW_PIPELINES).await?;
+    define(client, number, keyspace, DatabaseModes::default()).await
+}
+
+/// Sets the pipeline mode of the database on `keyspace`.
+pub(crate) async fn set_pipelines(
+    client: &Client,
+    keyspace: &KeyspaceDefinition,
+    mode: Pipelines,
+) -> Result<(), Error> {
+    let mut settings = KeyspaceSettings::default();
+    settings.pipelines = Some(mode);
+    let params = AlterKeyspace::new(keyspace.name.clone(), settings);
+    client.alter_keyspace(&params).await.map(drop)
 }
 
 /// Gives `keyspace` its number and modes.

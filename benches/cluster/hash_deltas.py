@@ -58,7 +58,8 @@ class Benchmark:
         self.options = options
         self.cluster = cluster
         kind = ["--available", "--data-types"] if options.counters else ["--available"]
-        cluster.atoll("redis", "create", DATABASE, "hashes", *kind, "--deadline", "10s")
+        modes = ["--pipelines", "concurrent"]
+        cluster.atoll("redis", "create", DATABASE, "hashes", *kind, *modes, "--deadline", "10s")
         self.clients: list[Redis] = []
         for dc in DATACENTERS:
             url = cluster.exports("--dc", dc)["ATOLL_REDIS"]

@@ -84,6 +84,7 @@ class Nodes(NodeCluster):
         )
         sites.enter("eu")
         create = ["redis", "create", "0", "backlog", "--available", "--deadline", "20s"]
+        create += ["--pipelines", "concurrent"]
         self.until("the database", lambda: self.run(*create).returncode == 0)
         # Both nodes must know the database before the outage.
         for site in ADDRESSES:

@@ -92,7 +92,8 @@ class LimitedCluster(Cluster):
         if self.cell.workload == "pipeline":
             self.atoll("redis", "create", "0", KEYSPACE, "--pipelines", "concurrent")
         elif self.cell.scheme:
-            self.atoll("redis", "create", "0", KEYSPACE, "--kind", "lww")
+            options = ["--kind", "lww", "--pipelines", "concurrent"]
+            self.atoll("redis", "create", "0", KEYSPACE, *options)
         else:
             conflict = "serial" if self.cell.workload == "serial" else "siblings"
             self.atoll("keyspace", "create", KEYSPACE, "--conflict", conflict)

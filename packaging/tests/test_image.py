@@ -1,6 +1,7 @@
 """The image's user, arguments and choice between a configured node and a trial node."""
 
 import fnmatch
+import json
 import signal
 
 import images
@@ -79,6 +80,8 @@ def test_a_trial_node_serves_and_keeps_its_data(container):
     assert request(*key)[0] == 401
     assert request(*key, headers={"Authorization": f"Bearer {stranger}"})[0] == 404
     wait_for("database 0", lambda: redis_increments(node.address, 6379, password))
+    [database] = json.loads(node.run("atoll", "redis", "list", "--output=json", "--deadline=30s"))
+    assert (database["across_keys"], database["pipelines"]) == ("refuse", "ordered")
 
 
 def test_a_healthy_trial_accepts_only_the_latest_password(container):

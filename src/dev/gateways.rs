@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use atoll_client::admin::{AcrossKeys, DatabaseModes, IfAbsent};
 use atoll_client::{Client, Error, Name};
 use atoll_node::server::config::{Config, GatewayConfig};
 use atoll_protocol::types::Kind;
@@ -31,22 +30,13 @@ pub(crate) fn add_gateways(gateway: &mut GatewayConfig, config: &Config) {
     }
 }
 
-/// The number of the database of this kind, which is created under the lowest free number if there is none.
+/// The number of the database of this kind, which is created as in production if there is none.
 pub(super) async fn ensure_database(client: &Client, kind: Kind) -> Result<u16, Error> {
-    let (name, if_absent) = if kind == Kind::Serial {
-        ("redis", IfAbsent::Refuse)
-    } else {
-        ("redis-available", IfAbsent::Local)
-    };
+    let name = if kind == Kind::Serial { "redis" } else { "redis-available" };
     let (name, existing) = (Name::new(name).expect("a valid name"), client.databases().await?);
     if let Some(report) = existing.iter().find(|report| report.keyspace.name == name) {
         return Ok(report.database.number);
     }
-    let number = (0..u16::MAX)
-        .find(|number| existing.iter().all(|report| report.database.number != *number))
-        .unwrap_or(u16::MAX);
-    let modes = DatabaseModes { across_keys: AcrossKeys::Each, if_absent, read_level: None };
     let new = NewKeyspace { name, kind, factors: Vec::new(), ttl: None, residency: None };
-    let keyspace = Box::pin(databases::ensure_keyspace(client, new)).await?;
-    Box::pin(databases::define(client, number, keyspace, modes)).await.map(|_| number)
+    Ok(Box::pin(databases::create_default(client, &existing, new)).await?.database.number)
 }

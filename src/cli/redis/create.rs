@@ -43,13 +43,13 @@ pub(super) struct CreateArgs {
     /// Default TTL for keys written without one, such as 30d
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
-    /// With each, MSET, RENAME and MULTI over several keys run key by key. With refuse, they are transactions in a serial database, and refused in others [default: refuse, or unchanged]
+    /// With each, commands and MULTI over several keys run key by key. With refuse, they are atomic in a serial database, and the others refuse MSET, RENAME and MULTI [default: refuse, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = ["refuse", "each"])]
     across_keys: Option<String>,
     /// With local, a database that is not serial checks SET NX in one region, so two callers can both win [default: refuse, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = ["refuse", "local"])]
     if_absent: Option<String>,
-    /// With concurrent, a connection's commands for different keys share round trips between regions, but can overtake each other [default: ordered for a new serial database, concurrent for a new available one, or unchanged]
+    /// With concurrent, a connection's commands for different keys run at the same time, which is faster, but they can overtake each other [default: ordered, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = pipelines_parser())]
     pipelines: Option<Pipelines>,
     /// Consistency level of reads; LOCAL_ONE is fast, but may return old values [default: that of writes, or unchanged]
@@ -129,9 +129,6 @@ pub(in crate::cli) async fn create_default(
     rule: &ResidencyArg,
     console: &mut Console,
 ) -> Result<u16, Error> {
-    let number = (0..u16::MAX)
-        .find(|number| existing.iter().all(|report| report.database.number != *number))
-        .unwrap_or(u16::MAX);
     let new = NewKeyspace {
         name: name.clone(),
         kind,
@@ -139,16 +136,9 @@ pub(in crate::cli) async fn create_default(
         ttl: None,
         residency: rule.residency.clone(),
     };
-    let keyspace: KeyspaceDefinition =
-        databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
-    let kind: Kind = PipelineModes::read(client).await?.kind(&keyspace);
-    if kind == Kind::Serial {
-        pipelines::set(client, &keyspace, Pipelines::Ordered).await?;
-    }
-    let report: DatabaseReport =
-        databases::define(client, number, keyspace, DatabaseModes::default())
-            .await
-            .map_err(Error::change)?;
+    let report = databases::create_default(client, existing, new).await.map_err(Error::change)?;
+    let number = report.database.number;
+    let kind = PipelineModes::read(client).await?.kind(&report.keyspace);
     console.talk(format!("created database {number} with keyspace `{name}`"));
     notes(&report.keyspace, kind, &client.topology().await.map_err(Error::read)?)
         .for_each(|note| console.talk(note));
@@ -164,14 +154,14 @@ impl CreateArgs {
         existing: &[DatabaseReport],
     ) -> Result<Pipelines, Error> {
         let wanted = match existing.iter().find(|report| report.keyspace.id == keyspace.id) {
-            None => self.pipelines.or(keyspace.id.is_serial().then_some(Pipelines::Ordered)),
+            None => self.pipelines.or(Some(databases::NEW_PIPELINES)),
             // The node will refuse a second number, so the existing database must not change.
             Some(report) => self.pipelines.filter(|_| report.database.number == self.number),
         };
         let Some(wanted) = wanted else {
             return Ok(PipelineModes::read(client).await?.of(keyspace));
         };
-        pipelines::set(client, keyspace, wanted).await?;
+        databases::set_pipelines(client, keyspace, wanted).await.map_err(Error::change)?;
         Ok(wanted)
     }
 

@@ -1,8 +1,8 @@
-//! Reads, sets and explains the pipeline mode of a database, which is a setting of its keyspace.
+//! Reads and explains the pipeline mode of a database, which is a setting of its keyspace.
 
 use std::collections::BTreeMap;
 
-use atoll_client::admin::{AlterKeyspace, KeyspaceId, KeyspaceSettings};
+use atoll_client::admin::{KeyspaceId, KeyspaceSettings};
 use atoll_client::{Client, KeyspaceDefinition};
 use atoll_protocol::topology::Pipelines;
 use atoll_protocol::types::Kind;
@@ -28,25 +28,14 @@ impl PipelineModes {
     }
 }
 
-pub(super) async fn set(
-    client: &Client,
-    keyspace: &KeyspaceDefinition,
-    mode: Pipelines,
-) -> Result<(), Error> {
-    let mut settings = KeyspaceSettings::default();
-    settings.pipelines = Some(mode);
-    let params = AlterKeyspace::new(keyspace.name.clone(), settings);
-    client.alter_keyspace(&params).await.map(drop).map_err(Error::change)
-}
-
 /// What `mode` guarantees, and what it costs.
 pub(super) fn explain(kind: Kind, mode: Pipelines) -> &'static str {
     match (mode, kind) {
         (Pipelines::Ordered, Kind::Serial) => {
-            "ordered pipelines: a connection's commands take effect in order, as in Redis; across regions, each further key of a pipeline adds its own round trips"
+            "ordered pipelines: a connection's commands take effect in order, as in Redis; the commands of a pipeline share their round trips between regions"
         }
         (Pipelines::Ordered, _) => {
-            "ordered pipelines outside a serial database: a connection's commands run in order, with round trips within the region for each key; other regions may see another order"
+            "ordered pipelines outside a serial database: a connection's commands run in order, and each write adds its round trips within the region; other regions may see another order"
         }
         _ => {
             "concurrent pipelines: commands for different keys share their round trips, but can overtake each other; never pipeline a lock with the data that it protects"

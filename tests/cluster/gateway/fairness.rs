@@ -20,7 +20,8 @@ async fn shared_node() -> (Cluster, Gateway, Gateway) {
     );
     let light = Gateway::enable(&mut cluster, &settings).await;
     let noisy = light.login(&cluster.cli(), "noisy").await;
-    atoll(&cluster.cli(), "redis create 0 app --available").await;
+    // With concurrent pipelines, one connection can have the most requests in flight.
+    atoll(&cluster.cli(), "redis create 0 app --available --pipelines concurrent").await;
     light.send(&format!("PUT {KEYS}/large"), vec![b'x'; VALUE_BYTES]).await.is(204);
     light.send(&format!("PUT {KEYS}/small"), "v").await.is(204);
     (cluster, light, noisy)

@@ -89,7 +89,7 @@ async fn lua_can_be_turned_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
+async fn a_new_database_has_ordered_pipelines_and_an_existing_one_keeps_its_mode() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
     atoll(&cli, "keyspace create native --conflict serial").await;
@@ -98,10 +98,14 @@ async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
         ("0 app --across-keys each", "ordered"),
         ("0 app --pipelines concurrent", "concurrent"),
         ("0 app", "concurrent"),
-        ("1 near --available", "concurrent"),
+        ("1 near --available", "ordered"),
+        ("1 near --pipelines concurrent", "concurrent"),
+        ("1 near --if-absent local", "concurrent"),
         ("1 near --pipelines ordered", "ordered"),
         ("2 fast --pipelines concurrent", "concurrent"),
         ("3 native", "ordered"),
+        ("4 last --kind lww", "ordered"),
+        ("5 sums --kind merged", "ordered"),
     ] {
         let created = atoll(&cli, &format!("redis create {arguments} -o json")).await;
         let created = created.expect_words(&[&format!("{mode} pipelines"), "round trips"]);
@@ -111,7 +115,10 @@ async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
     for arguments in ["9 app", "9 app --pipelines ordered", "0 app --pipelines sorted"] {
         run(&cli, &format!("redis create {arguments}")).await.expect_code(2);
     }
-    assert_eq!(pipeline_modes(&cli).await, ["concurrent", "ordered", "concurrent", "ordered"]);
+    assert_eq!(
+        pipeline_modes(&cli).await,
+        ["concurrent", "ordered", "concurrent", "ordered", "ordered", "ordered"]
+    );
     let listed = atoll(&cli, "redis list")
         .await
         .expect_words(&["ordered pipelines", "concurrent pipelines"]);

@@ -6,6 +6,7 @@ mod busy_keys;
 mod data_types;
 mod data_types_setting;
 mod databases;
+mod development;
 mod expiry;
 mod import;
 mod limits;
