@@ -57,3 +57,19 @@ async fn the_databases_have_the_modes_of_production() {
     assert_eq!(modes().await[0], "each refuse concurrent");
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_distant_node_knows_a_change_when_its_command_returns() {
+    let cluster = DevCluster::start(Seats::all().await, TOPOLOGY, &["--wan"]).await;
+    cluster.connected().await;
+    let cli = cluster.cli();
+    let mut redis = connect(&cluster, "us", "ATOLL_REDIS").await;
+    atoll(&cli, "redis create 2 near --kind siblings --dc eu").await;
+    redis.check("SELECT 2 => +OK\nSET a 1 NX => -ERR…--if-absent local…").await;
+    atoll(&cli, "redis create 2 near --if-absent local --dc eu").await;
+    redis.check("SET a 1 NX => +OK").await;
+    atoll(&cli, "redis remove 2 --dc eu").await;
+    redis.check("SELECT 2 => -ERR…atoll redis create…").await;
+    cluster.stop().await;
+}

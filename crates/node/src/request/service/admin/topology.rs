@@ -1,4 +1,6 @@
 //! Reads and changes the topology for a client.
+//!
+//! Invariant: a change is answered only after the healthy nodes were asked to fetch it, whatever its kind.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,13 +77,14 @@ impl AdminService {
                         )
                         .await
                 }
-                change => service.parts.changes.execute(change, expected, deadline).await,
+                change => {
+                    let executed = service.parts.changes.execute(change, expected, deadline).await;
+                    if let Ok((_, topology)) = &executed {
+                        service.spread(topology, deadline).await;
+                    }
+                    executed
+                }
             };
-            if let (Change::Password(_) | Change::Restore(_), Ok((_, topology))) =
-                (&change, &changed)
-            {
-                service.spread(topology, deadline).await;
-            }
             form.answer(&service.parts.deps, changed, reply_to).await;
         });
     }
@@ -116,12 +119,20 @@ impl AdminService {
     }
 
     /// Replaces the `lost` voters by force.
-    pub(super) fn replace_voters(&self, lost: Vec<Name>, deadline: MonoTime, reply_to: ReplyTo) {
-        let parts = self.parts.clone();
+    pub(super) fn replace_voters(
+        self: &Arc<Self>,
+        lost: Vec<Name>,
+        deadline: MonoTime,
+        reply_to: ReplyTo,
+    ) {
+        let service = self.clone();
         reply_to.in_turn(move |reply_to| async move {
-            let forced = parts.epochs.replace_voters(&lost, deadline).await;
+            let forced = service.parts.epochs.replace_voters(&lost, deadline).await;
+            if let Ok(topology) = &forced {
+                service.spread(topology, deadline).await;
+            }
             let forced = forced.map(|topology| (ChangeReport::default(), topology));
-            Form::Nodes.answer(&parts.deps, forced, reply_to).await;
+            Form::Nodes.answer(&service.parts.deps, forced, reply_to).await;
         });
     }
 }
