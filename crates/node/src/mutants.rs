@@ -694,6 +694,11 @@ atoll_seeded_bug::mutants! {
     NewLeaderSkipsCount = "new-leader-skips-count", "Atoll 2026-12", "P6", Tests("scenarios", "purges::a_new_leader"),
         "tombstones are not purged after their partition gets another leader";
 
+    /// The hidden keys of transactions count towards the size of their keyspace (`store/replica/sizes`).
+    /// Circumstance: many transactions in a keyspace with a small quota.
+    HiddenKeysAreMeasured = "hidden-keys-are-measured", "Atoll 2027-01", "P11", Tests("atoll_node", "hidden_keys_are_neither_live_nor_dead"),
+        "a keyspace without deletes raises `dead-records-exceed-quota`";
+
     /// A node allows counters to be compacted without first fetching the writes that were in flight during its purge round
     /// (`healing/purge/round`).
     /// Circumstance: an addition or a reset reads its key before the round, is minted after it, and is then delayed.

@@ -6,6 +6,7 @@
 //!
 //! Invariants
 //! - A write is noted after it can be read.
+//! - The hidden keys of transactions are in no sample. They are no user's data, and stay until their deadlines whatever a user does.
 //! - Each stripe has its own samples and lock, so stripes never wait for each other.
 //! - No lock is held while the disk is read.
 
@@ -19,12 +20,14 @@ use atoll_protocol::quota::{Census, Estimate, Measurement, SampleKey};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::{Partitions, Token};
+use atoll_protocol::transaction::transaction_of;
 use atoll_storage::ScanLimit;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Replica, ReplicaError, StoredKey};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The total number of sample entries, which is divided among the keyspaces that have data. They take about 30 MiB.
 const ENTRIES_TOTAL: usize = 1 << 18;
@@ -92,16 +95,22 @@ impl Samples {
         Self { seed, partitions, shards, is_complete: AtomicBool::new(false) }
     }
 
-    /// Describes a record of `length` bytes under a `stored` key.
+    /// Describes a record of `length` bytes under a `stored` key; `None` if it does not count.
     pub(super) fn describe(
         &self,
         stored: &[u8],
         length: u64,
         live_until: Option<WallTime>,
     ) -> Option<RecordSize> {
+        let keyspace = StoredKey::keyspace_in(stored)?;
+        let is_hidden =
+            keyspace.is_serial() && transaction_of(StoredKey::key_in(stored)?).is_some();
+        if is_hidden && !seeded_bug(Mutant::HiddenKeysAreMeasured) {
+            return None;
+        }
         let bytes = u32::try_from(stored.len() as u64 + length).unwrap_or(u32::MAX);
         Some(RecordSize {
-            keyspace: StoredKey::keyspace_in(stored)?,
+            keyspace,
             key: (StoredKey::head(stored)?, xxh3_64_with_seed(stored, self.seed)),
             record: Measurement::new(bytes, live_until),
         })
@@ -296,6 +305,9 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
+    use atoll_protocol::transaction::decision_key;
+    use atoll_protocol::types::RequestId;
+
     use super::*;
 
     const KEYSPACE: KeyspaceId = KeyspaceId(7);
@@ -324,5 +336,20 @@ mod tests {
         samples.note_dropped(std::slice::from_ref(&(start.as_slice()..end.as_slice())));
         assert_eq!(occupied(), [0, 1, 0, 0]);
         assert_eq!(estimate(), (100, 1));
+    }
+
+    #[test]
+    fn hidden_keys_are_neither_live_nor_dead() {
+        let samples = Samples::new(1, Partitions::new(16).unwrap(), 4);
+        // In other kinds, such names are ordinary keys.
+        for (keyspace, expected) in [(KEYSPACE.to_serial(), (0, 0)), (KEYSPACE, (1, 1))] {
+            for (random, end) in [(1, WallTime::MAX), (2, WallTime::default())] {
+                let key = decision_key(RequestId::from_parts(WallTime::default(), random));
+                samples
+                    .note([(StoredKey::new(keyspace, &key).as_bytes(), Stored::Record(84, end))]);
+            }
+            let share = samples.estimate(keyspace, WallTime::from_micros(1), |_| true).to_share(1);
+            assert_eq!((share.keys, share.dead_keys), expected);
+        }
     }
 }
