@@ -180,6 +180,9 @@ async fn a_link_needs_an_admin_and_a_gateway_and_works_once() {
     }
     assert!(admin.routes("/v1/dev").await.is_empty());
     admin.send("POST /v1/dev/heal").await.refused(404, "route-not-found");
+    let refused =
+        admin.send("POST /v1/admin/repair/start\nIdempotency-Key: 7").await.is(400).json();
+    assert!(refused["detail"].as_str().unwrap().contains("Idempotency-Key"), "{refused}");
     cluster
         .cli_with(|profile| profile.admin = None)
         .run(&["console", "--print-url"])

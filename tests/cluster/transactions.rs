@@ -81,6 +81,25 @@ async fn a_bad_atomic_batch_writes_nothing_and_names_the_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_serial_addition_with_an_idempotency_key_counts_once() {
+    let mut cluster = Cluster::single().await;
+    let caller = Gateway::enable(&mut cluster, "").await;
+    transactional(&cluster).await;
+    let add = async |query: &str, id: RequestId| {
+        caller.send(&format!("POST /v1/keyspaces/s/add/n?{query}\nIdempotency-Key: {id}"), "").await
+    };
+    let (first, second) = (RequestId::new(), RequestId::new());
+    for (id, sum) in [(first, "5"), (first, "5"), (second, "10"), (first, "5")] {
+        let added = add("by=5&max=12", id).await.is(200);
+        assert_eq!((added.header("atoll-sum"), added.header("atoll-repeated")), (sum, ""));
+    }
+    add("by=1", first).await.is(400);
+    let refused = add("by=5&max=12", RequestId::new()).await.json();
+    assert_eq!((&refused["code"], &refused["operation"]), (&json!("out-of-bounds"), &json!(null)));
+    assert_eq!(caller.send("GET /v1/keyspaces/s/keys/n", "").await.is(200).body, b"10");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn http_repeats_the_result_of_a_key_and_names_a_failed_operation() {
     let mut cluster = Cluster::single().await;
     let caller = Gateway::enable(&mut cluster, "").await;

@@ -28,7 +28,7 @@ async fn collections_are_edited_and_retries_count_once() {
         edits_are_atomic(&gateway, keyspace).await;
     }
     retries_count_once(&gateway).await;
-    serial_additions_ignore_the_header(&gateway).await;
+    unusable_request_ids_are_refused(&gateway, &cluster.cli()).await;
     the_command_line_edits_and_reads(&cluster.cli()).await;
     let client = cluster.client().await;
     for name in ["shop", "exact"] {
@@ -84,16 +84,23 @@ async fn retries_count_once(gateway: &Gateway) {
     gateway.send(&delete, "").await.refused(409, "stale-context");
 }
 
-async fn serial_additions_ignore_the_header(gateway: &Gateway) {
-    let valid = RequestId::new().to_string();
-    for (sum, id) in [(1, valid.as_str()), (2, valid.as_str()), (3, EXPIRED), (4, "any text")] {
-        let add = format!("POST /v1/keyspaces/exact/add/views?max=9\nIdempotency-Key: {id}");
-        assert_eq!(gateway.send(&add, "").await.is(200).json(), sum);
-        let add = format!("POST /v1/keyspaces/missing/add/views\nIdempotency-Key: {id}");
-        gateway.send(&add, "").await.is(404);
+async fn unusable_request_ids_are_refused(gateway: &Gateway, cli: &Cli) {
+    let valid = RequestId::new();
+    for (path, id, status) in [
+        ("exact/add/views", "any text".to_owned(), 400),
+        ("exact/add/views", EXPIRED.to_owned(), 400),
+        ("exact/add/views?renew_ttl=1h", valid.to_string(), 400),
+        ("exact/add/views?level=ALL", valid.to_string(), 400),
+        ("default/add/views", valid.to_string(), 400),
+        ("shop/add/views", "7".to_owned(), 400),
+        ("missing/add/views", valid.to_string(), 404),
+    ] {
+        let add = format!("POST /v1/keyspaces/{path}\nIdempotency-Key: {id}");
+        gateway.send(&add, "").await.is(status);
     }
-    let malformed = format!("POST {SHOP}/add/views\nIdempotency-Key: 7");
-    gateway.send(&malformed, "").await.refused(400, "invalid-request");
+    let refused = crate::grants::run(cli, "add views 1 -k exact --once new").await;
+    refused.expect_code(2).expect_words(&["atomic batch"]);
+    gateway.get("/v1/keyspaces/exact/keys/views").await.is(404);
 }
 
 async fn the_command_line_edits_and_reads(cli: &Cli) {

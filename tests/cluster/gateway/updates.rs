@@ -19,7 +19,7 @@ async fn batches_and_updates_apply_conditionally_and_once() {
     conditions_are_enforced(&gateway).await;
     additions_count_once(&gateway).await;
     misplaced_members_are_refused(&gateway).await;
-    an_ignored_header_is_reported(&gateway).await;
+    writes_that_cannot_remember_a_request_id_refuse_it(&gateway).await;
     for kind in ["siblings", "lww", "merged", "serial"] {
         atoll(&cluster.cli(), &format!("keyspace create {kind} --kind {kind} --ttl 1h")).await;
         a_put_sets_an_expiry_time(&gateway, kind).await;
@@ -99,17 +99,27 @@ async fn misplaced_members_are_refused(gateway: &Gateway) {
     gateway.get("/v1/keyspaces/exact/keys/bad").await.is(404);
 }
 
-async fn an_ignored_header_is_reported(gateway: &Gateway) {
-    for (request, expected) in [
-        ("POST /v1/keyspaces/shop/add/views", ""),
-        ("POST /v1/keyspaces/exact/add/views", "idempotency-key"),
-        ("PUT /v1/keyspaces/shop/keys/k", "idempotency-key"),
-        ("POST /v1/keyspaces/shop/batch", "idempotency-key"),
-        ("POST /v1/admin/repair/start", "idempotency-key"),
+async fn writes_that_cannot_remember_a_request_id_refuse_it(gateway: &Gateway) {
+    let send = async |request: &str, body: String| {
+        gateway.send(&format!("{request}\nIdempotency-Key: {}", RequestId::new()), body).await
+    };
+    let of = |operation: Value| {
+        json!({"operations": [{"op": "get", "key": "a"}, operation]}).to_string()
+    };
+    for (request, body) in [
+        ("PUT /v1/keyspaces/shop/keys/twice", "v".to_owned()),
+        ("DELETE /v1/keyspaces/shop/keys/twice", String::new()),
+        ("POST /v1/keyspaces/shop/batch", of(json!({"op": "add", "key": "twice"}))),
+        ("POST /v1/keyspaces/shop/batch", of(json!({"op": "put", "key": "twice", "value": "v"}))),
     ] {
-        let with_id = format!("{request}\nIdempotency-Key: {}", RequestId::new());
-        assert_eq!(gateway.send(&with_id, "").await.header("atoll-ignored"), expected, "{request}");
-        assert_eq!(gateway.send(request, "").await.header("atoll-ignored"), "", "{request}");
+        let refused = send(request, body).await.is(400).json();
+        assert!(refused["detail"].as_str().unwrap().contains("Idempotency-Key"), "{refused}");
+    }
+    send("GET /v1/keyspaces/shop/keys/twice", String::new()).await.is(404);
+    let add = of(json!({"op": "add", "key": "twice", "request_id": RequestId::new().to_string()}));
+    for _ in 0..2 {
+        let added = send("POST /v1/keyspaces/shop/batch", add.clone()).await.is(200).json();
+        assert_eq!(added["results"][1]["sum"], "1", "{added}");
     }
 }
 

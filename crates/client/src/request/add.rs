@@ -112,7 +112,7 @@ impl Add {
         let Self { target, addition: Addition { amount, min, max, ttl }, renewal, once } = self;
         if once.is_some() && (min, max) != (i64::MIN, i64::MAX) {
             return Err(Error::message(
-                &"bounds need a serial keyspace, and a request ID needs a merged one; omit one of the two",
+                &"bounds need a serial keyspace, where only transactions have request IDs; give the ID to an atomic batch with this addition",
             ));
         }
         let action: EditAction = match renewal {

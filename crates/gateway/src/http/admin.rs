@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::api::{Api, Peer, Received};
 use super::body;
 use super::params::{Options, Param};
+use super::preconditions::refuse_request_id;
 use super::problem::{Code, Problem};
 use super::reply::{JSON, Reply};
 use crate::console::{Call, Input, Route, RouteError};
@@ -71,6 +72,9 @@ impl Served {
                 Code::Denied,
                 "this needs an admin; log in with `atoll console`, or use an admin certificate",
             ));
+        }
+        if !route.method.is_safe() {
+            refuse_request_id(&head.headers, "omit the header")?;
         }
         let query = head.uri.query().unwrap_or_default();
         let (params, checked_query, body_bytes_max): (&[Param], _, _) = match route.input {

@@ -19,10 +19,9 @@ use hyper::{HeaderMap, Version};
 use super::body;
 use super::hang_up::HangUp;
 use super::origin::Origins;
-use super::preconditions::IDEMPOTENCY_KEY;
 use super::problem::{Code, Problem};
 use super::queue::RequestQueue;
-use super::reply::{IGNORED, Reply};
+use super::reply::Reply;
 use super::session_tokens::SessionTokens;
 use super::sessions::{self, SESSION_PREFIX};
 use crate::arrival::Arrival;
@@ -59,8 +58,6 @@ pub(super) struct Received {
     pub(super) head: Parts,
     pub(super) body: Body,
     pub(super) started: MonoTime,
-    /// The header that the response reports as ignored. A route that enforces it clears this.
-    pub(super) ignored: Option<&'static str>,
     /// Whether a part of its body may be unread.
     pub(super) has_body: bool,
 }
@@ -165,19 +162,12 @@ impl Api {
         let now = self.host.env().mono();
         Peer::of(&request.head).arrival.note(now);
         self.meter.record(operation, reply.result, now.since(request.started));
-        reply.with(IGNORED, request.ignored.map(str::to_owned)).into_response()
+        reply.into_response()
     }
 
     pub(super) fn receive(&self, request: Request) -> Received {
         let (head, body) = request.into_parts();
-        let ignored = head.headers.contains_key(IDEMPOTENCY_KEY).then_some(IDEMPOTENCY_KEY);
-        Received {
-            head,
-            ignored,
-            has_body: !body.is_end_stream(),
-            body,
-            started: self.host.env().mono(),
-        }
+        Received { head, has_body: !body.is_end_stream(), body, started: self.host.env().mono() }
     }
 
     /// The response for `problem`. If the client has too many unread refusals, it has only headers.

@@ -25,7 +25,7 @@ use super::body::parse_object;
 use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, values_of};
-use super::keys::{Outcome, execute, open, prepare};
+use super::keys::{Outcome, execute, open, prepare, transaction};
 use super::params::{Atomicity, Options, Param};
 use super::problem::{Code, Problem};
 use super::reply::Reply;
@@ -241,16 +241,7 @@ async fn run_atomically(
         });
         batch = batch.with(prepared.map_err(|problem| problem.at(index))?.0);
     }
-    let mut batch = batch.atomic();
-    if let Some(id) = options.transaction_id.clone().transpose().map_err(Problem::invalid)? {
-        batch = batch.once(id);
-    }
-    if let Some(timeout) = options.timeout {
-        batch = batch.deadline(timeout);
-    }
-    if let Some(trace) = options.trace {
-        batch = batch.trace(trace);
-    }
+    let batch = transaction(batch, options.once, options);
     for (index, ((operation, key), result)) in kinds.into_iter().zip(batch.await?).enumerate() {
         Outcome::of(operation, None, Ok(result))
             .and_then(|outcome| {
@@ -298,9 +289,16 @@ fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Prob
         serde_json::from_str(text.get())
             .map_err(|error| Problem::invalid(format!("operations[{index}]: {error}")))
     });
-    let operations = operations.collect::<Result<_, _>>()?;
+    let operations = operations.collect::<Result<Vec<_>, _>>()?;
     if batch.atomic {
         options.atomicity = Atomicity::Transaction;
+    } else if options.once.is_some()
+        && let Some(index) = operations.iter().position(BatchOperation::can_apply_twice)
+    {
+        return Err(Problem::invalid(format!(
+            "only an atomic batch remembers an `Idempotency-Key`, so a repeat would apply operations[{index}] again; set `atomic` in a \
+             serial keyspace, give each addition a `request_id` in a merged one, or omit the header"
+        )));
     }
     if let Some(session) = batch.session {
         options.set(Param::Session, session.as_bytes())?;
@@ -420,6 +418,14 @@ impl BatchOperation {
             _ => Bytes::new(),
         };
         Ok(Step { index, operation, options, value })
+    }
+
+    fn can_apply_twice(&self) -> bool {
+        match self.op {
+            Verb::Get | Verb::Check | Verb::Touch => false,
+            Verb::Add | Verb::Edit => self.request_id.is_none(),
+            Verb::Put | Verb::Set | Verb::Delete => true,
+        }
     }
 
     /// Refuses the members of other operations, except those that are parameters.

@@ -1,8 +1,8 @@
 //! Operations on one key, alone or in a batch.
 
 use atoll_client::{
-    Added, BatchRequest, BatchResult, Client, Context, Error, ErrorKind, Keyspace, Session,
-    Versions, Written,
+    Added, AtomicBatch, Batch, BatchRequest, BatchResult, Client, Context, Error, ErrorKind,
+    Keyspace, RequestId, Session, Versions, Written,
 };
 use atoll_protocol::types::{Part, RankOrder};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, flags_of, rfc3339, values_of};
 use super::lookup::LookupResult;
-use super::params::{Options, Replaces, Types};
+use super::params::{Atomicity, Options, Replaces, Types};
 use super::problem::{Code, Problem};
 use super::reply::{
     BINARY, CONTEXT, EXPIRES_AT, FLAGS, REPEATED, Reply, SESSION, SIBLINGS, SUM, TYPE,
@@ -68,6 +68,9 @@ pub(super) async fn serve(
     let keyspace = open(client, session.as_ref(), keyspace);
     let reply: Result<Reply, Problem> = match operation {
         Operation::Lookup => lookup(&keyspace, options).await,
+        _ if options.atomicity == Atomicity::Transaction => {
+            Box::pin(add_atomically(&keyspace, options)).await
+        }
         _ => execute(&keyspace, operation, options, value)
             .await
             .map(|outcome| outcome.into_reply(operation)),
@@ -169,6 +172,47 @@ pub(super) fn prepare(
     Ok((request, None))
 }
 
+/// Makes `batch` a transaction with the request ID `once`, and the timeout and trace of `options`.
+pub(super) fn transaction(batch: Batch, once: Option<RequestId>, options: &Options) -> AtomicBatch {
+    let mut batch = batch.atomic();
+    if let Some(id) = once {
+        batch = batch.once(id);
+    }
+    if let Some(timeout) = options.timeout {
+        batch = batch.deadline(timeout);
+    }
+    if let Some(trace) = options.trace {
+        batch = batch.trace(trace);
+    }
+    batch
+}
+
+/// Runs a serial addition as an atomic batch of one, because only a transaction remembers its request ID.
+async fn add_atomically(keyspace: &Keyspace, options: &mut Options) -> Result<Reply, Problem> {
+    if options.renew_ttl.is_some() {
+        return Err(Problem::invalid(
+            "in a serial keyspace, an addition with an `Idempotency-Key` cannot renew a TTL; omit `renew_ttl`, and touch the key afterwards",
+        ));
+    }
+    let once = options.once.take();
+    let (add, _) = prepare(keyspace, Operation::Add, options, Bytes::new())?;
+    let results = transaction(keyspace.batch().with(add), once, options).await;
+    // The caller has sent no batch, so the error names no operation.
+    let results = results.map_err(|error| match error {
+        Error::NotCommitted { cause, .. } => *cause,
+        error => error,
+    })?;
+    let [BatchResult::Added(added)] = results.as_slice() else {
+        unreachable!("a transaction has the result of each request")
+    };
+    // A repeat gets the first result, and cannot be told from it. So there is no `Atoll-Repeated`.
+    Ok(sum_of(added))
+}
+
+fn sum_of(added: &Added) -> Reply {
+    Reply::json(&added.sum()).tagged(added.written().version()).with(SUM, added.sum().to_string())
+}
+
 fn key_of(options: &Options) -> Result<&[u8], Problem> {
     options.key.as_deref().ok_or_else(|| {
         Problem::invalid("the key is missing; append /KEY or ?key=KEY. To list keys, use /v1/keyspaces/KEYSPACE/scan")
@@ -226,10 +270,7 @@ impl Outcome {
         match self {
             Self::Found(found) => reply_of(found, operation),
             Self::Checked => Reply::no_content(),
-            Self::Added(added) => Reply::json(&added.sum())
-                .tagged(added.written().version())
-                .with(SUM, added.sum().to_string())
-                .with(REPEATED, added.is_repeat().to_string()),
+            Self::Added(added) => sum_of(&added).with(REPEATED, added.is_repeat().to_string()),
             Self::Edited(written, result) => Reply::json(&result).tagged(written.version()),
             Self::Written(written) => Reply::no_content()
                 .tagged(written.version())

@@ -192,7 +192,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
         all.push(json!({
             "name": IDEMPOTENCY_KEY,
             "in": "header",
-            "description": "A version 7 UUID from the last ten minutes. Atomic batches with the same one get the first result, and other batches ignore it. In a merged keyspace, additions with the same one count once. In a serial keyspace, `edit` refuses it, and `add` ignores it and responds with `Atoll-Ignored: idempotency-key`.",
+            "description": "A version 7 UUID from the last ten minutes. In a merged keyspace, additions with the same one count once. In a serial keyspace, a repeated `add` or atomic batch gets the first result. Any other request whose repeat would apply again refuses it.",
             "schema": {"type": "string", "format": "uuid"},
         }));
     }
@@ -274,7 +274,7 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
         Operation::Add => {
             let headers = json!({
                 "atoll-sum": header("The sum as text, since some JSON parsers round above 2^53."),
-                "atoll-repeated": header("Whether the `Idempotency-Key` was already counted."),
+                "atoll-repeated": header("Whether the `Idempotency-Key` was already counted. A serial addition with one omits this header."),
             });
             let content = json!({JSON: {"schema": schemas.subschema_for::<i64>()}});
             return (

@@ -1,10 +1,9 @@
 //! `If-Match` and `If-None-Match` (RFC 9110, section 13). The entity tag of a serial key is its version.
-//! `Idempotency-Key` is here too: in a merged keyspace, it makes an addition conditional on not having been counted.
+//! `Idempotency-Key` is here too: it makes a write conditional on not having been applied.
 //!
 //! Invariant: a precondition of a write is enforced or refused, never ignored. Reads ignore them, as they are not cacheable.
 
 use atoll_client::{Precondition, RequestId};
-use atoll_protocol::types::Kind;
 use hyper::HeaderMap;
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 
@@ -13,26 +12,40 @@ use super::problem::Problem;
 
 pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// The request ID of an addition or edit. `kind` returns `None` for an unknown keyspace.
+/// The request ID of a request on a keyspace. Those that are always safe to repeat need none.
 pub(super) fn request_id(
     operation: Operation,
     headers: &HeaderMap,
-    kind: impl FnOnce() -> Option<Kind>,
 ) -> Result<Option<RequestId>, Problem> {
-    if !operation.takes_request_id() || !headers.contains_key(IDEMPOTENCY_KEY) {
-        return Ok(None);
-    }
-    match (operation, kind()) {
-        // Earlier releases ignored the header, and some HTTP libraries send it with every POST.
-        (Operation::Add, Some(kind)) if kind != Kind::Merged => Ok(None),
-        // The node reports an unknown keyspace. If it has just been created, the ID must apply.
-        (Operation::Add, None) => Ok(parse_request_id(headers).unwrap_or_default()),
-        _ => parse_request_id(headers),
+    match operation {
+        Operation::Add | Operation::Edit | Operation::Batch => parse_request_id(headers),
+        Operation::Put | Operation::Delete => {
+            let fix = "omit the header, or send the write to a serial keyspace as an atomic batch";
+            refuse_request_id(headers, fix).map(|()| None)
+        }
+        Operation::Get
+        | Operation::Touch
+        | Operation::Lookup
+        | Operation::Scan
+        | Operation::Changes
+        | Operation::Keyspaces
+        | Operation::Keyspace
+        | Operation::Status => Ok(None),
     }
 }
 
+/// Refuses `Idempotency-Key` for a request that cannot remember it.
+pub(super) fn refuse_request_id(headers: &HeaderMap, fix: &str) -> Result<(), Problem> {
+    if headers.contains_key(IDEMPOTENCY_KEY) {
+        return Err(Problem::invalid(format!(
+            "this request cannot remember an `Idempotency-Key`, so a repeat would apply again; {fix}"
+        )));
+    }
+    Ok(())
+}
+
 /// Parses `Idempotency-Key`, which may be quoted.
-pub(super) fn parse_request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
+fn parse_request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {

@@ -21,7 +21,6 @@ pub(super) const FLAGS: HeaderName = HeaderName::from_static("atoll-flags");
 pub(super) const SUM: HeaderName = HeaderName::from_static("atoll-sum");
 pub(super) const REPEATED: HeaderName = HeaderName::from_static("atoll-repeated");
 pub(super) const TYPE: HeaderName = HeaderName::from_static("atoll-type");
-pub(super) const IGNORED: HeaderName = HeaderName::from_static("atoll-ignored");
 pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("atoll-expires-at");
 
 /// A response whose body is complete.

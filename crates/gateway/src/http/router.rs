@@ -5,6 +5,8 @@ use std::sync::{Arc, LazyLock};
 use atoll_client::{Client, Name};
 use atoll_node::runtime::tasks::Tasks;
 use atoll_protocol::identity::Role;
+use atoll_protocol::limits::TRANSACTION_TIMEOUT_DEFAULT;
+use atoll_protocol::types::Kind;
 
 use axum::Router;
 use axum::body::HttpBody;
@@ -75,24 +77,17 @@ impl Api {
     }
 
     async fn answer(&self, endpoint: Endpoint, request: &mut Received) -> Result<Reply, Problem> {
-        let Received { head, body, started, ignored, has_body } = request;
-        // Whether the header has an effect here depends on the keyspace.
-        let undecided: Option<&'static str> =
-            ignored.take_if(|_| endpoint.operation.takes_request_id());
+        let Received { head, body, started, has_body } = request;
         let peer = Peer::of(head);
         let role = self.authenticate(head, *started).await?;
         let (keyspace, mut options) = parse(endpoint, head)?;
         let operation = endpoint.operation;
-        options.once = preconditions::request_id(operation, &head.headers, || {
-            self.host.kind(&role, &Name::new(keyspace).ok()?)
-        })?;
-        if options.once.is_none() {
-            *ignored = ignored.or(undecided);
-        }
-        if operation == Operation::Batch {
-            options.transaction_id = preconditions::parse_request_id(&head.headers)
-                .map_err(|problem| problem.detail)
-                .transpose();
+        options.once = preconditions::request_id(operation, &head.headers)?;
+        // If this node does not know the keyspace yet, its replicas honour or refuse the ID.
+        let kind = || self.host.kind(&role, &Name::new(keyspace).ok()?);
+        if operation == Operation::Add && options.once.is_some() && kind() == Some(Kind::Serial) {
+            options.atomicity = Atomicity::Transaction;
+            options.timeout.get_or_insert(TRANSACTION_TIMEOUT_DEFAULT);
         }
         let mut memory = self.reserve(&role)?;
         let body = if body.is_end_stream() {
@@ -104,10 +99,8 @@ impl Api {
         self.charge_wait(operation, &mut options, head)?;
         let _executing = peer.slot.execute();
         let login = Login { peer, client: self.logins.client(role.clone()).await?, role };
-        let reply =
-            self.execute(operation, &login, keyspace, &mut options, body, &mut memory).await;
-        ignored.take_if(|_| options.atomicity == Atomicity::Transaction);
-        let mut reply = reply?;
+        let mut reply =
+            self.execute(operation, &login, keyspace, &mut options, body, &mut memory).await?;
         if operation == Operation::Changes {
             // The credential may have been revoked during the wait.
             Box::pin(self.authenticate(head, self.host.env().mono())).await?;

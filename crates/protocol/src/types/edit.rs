@@ -132,7 +132,7 @@ impl KeyEdit {
             Kind::Merged => return Ok(()),
             Kind::Serial if self.request.is_none() => return Ok(()),
             Kind::Serial => {
-                "a serial keyspace does not remember request IDs; omit the ID, or use a keyspace that was created with --kind merged"
+                "a serial keyspace remembers only the request IDs of transactions; send a counter's addition as an atomic batch with this ID, omit the ID, or use a keyspace that was created with --kind merged"
             }
             Kind::Siblings | Kind::Lww => {
                 "concurrent edits would be lost; use a serial keyspace, or create a merged one with `atoll keyspace create NAME --kind merged`"

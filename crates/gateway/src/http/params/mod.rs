@@ -99,10 +99,9 @@ pub(super) struct Options {
     pub(super) amount: Option<i64>,
     pub(super) at_least: Option<i64>,
     pub(super) at_most: Option<i64>,
+    /// The `Idempotency-Key`. For an operation of a batch: its own `request_id`.
     pub(super) once: Option<RequestId>,
-    /// For a batch: its `Idempotency-Key`, or why that is invalid. Only an atomic batch uses it.
-    pub(super) transaction_id: Option<Result<RequestId, String>>,
-    /// For a batch: what its body has asked for.
+    /// For a batch: what its body has asked for. A serial addition with a request ID is a transaction too.
     pub(super) atomicity: Atomicity,
     pub(super) types: Types,
     /// What a lookup asks for. It needs exactly one.
@@ -504,7 +503,7 @@ fn parse_token<T: FromStr<Err: Display>>(text: &str) -> Option<Result<T, Problem
     })
 }
 
-/// How the operations of a batch run.
+/// How the operations of a request run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Atomicity {
     #[default]
