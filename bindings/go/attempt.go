@@ -42,6 +42,8 @@ type request[R any] struct {
 	wait   time.Duration // of a long poll
 	feed   *feedRoute    // shared by the polls of one feed
 	parts  parts[R]      // nil unless it is a batch that is not atomic
+	// isSlow marks a request that may take long on a healthy gateway, and is hedged early only at a silent one.
+	isSlow bool
 	// isResult reports whether an error is the stored result of the request's ID, and so that of every attempt. It may be nil.
 	isResult func(*Error) bool
 	// decode converts a success. It may return an *Error to fail the attempt.

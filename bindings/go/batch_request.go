@@ -78,7 +78,7 @@ func (s scope) runAtomic(ctx context.Context, operations []operation, id string)
 		}
 		// With the canonical spelling, net/http would resend the request itself, and hide that it may have been applied.
 		r.header = http.Header{"idempotency-key": {id}}
-		r.effect = min(r.effect, idempotent)
+		r.effect, r.isSlow = min(r.effect, idempotent), true
 		// A gateway also names the operation that it finds invalid, which says nothing about other attempts.
 		r.isResult = func(failure *Error) bool { return failure.operation != nil && failure.Code != ErrInvalid }
 		batch, err := r.send(ctx, s)

@@ -121,7 +121,9 @@ func (f *flight[R]) run(ctx context.Context) (none R, err error) {
 		select {
 		case <-ctx.Done():
 		case <-due:
-			if f.effect != writes {
+			if f.isSlow && f.wait == 0 {
+				due = f.whenSilent(ctx, f.next, f.hedge/2)
+			} else if f.effect != writes {
 				due = time.After(f.hedge)
 			} else if f.next = f.responsive(ctx); ctx.Err() != nil {
 				continue

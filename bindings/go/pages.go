@@ -119,7 +119,7 @@ func (k Keyspace[T]) ScanPage(ctx context.Context, scan Scan) (Page[T], error) {
 	if scan.Segment != nil {
 		query.Set("segment", fmt.Sprintf("%d/%d", scan.Segment.Index, scan.Segment.Of))
 	}
-	return k.page(ctx, request[pageResponse]{name: "scan", method: http.MethodGet, route: "scan", query: query})
+	return k.page(ctx, request[pageResponse]{name: "scan", method: http.MethodGet, route: "scan", query: query, isSlow: true})
 }
 
 // Changes follows the change feed until the first error. After its first page, it waits out outages.
@@ -128,7 +128,7 @@ func (k Keyspace[T]) ScanPage(ctx context.Context, scan Scan) (Page[T], error) {
 // To resume the feed later, save each page's cursor after processing its entries.
 func (k Keyspace[T]) Changes(ctx context.Context, feed Feed) iter.Seq2[Page[T], error] {
 	return func(yield func(Page[T], error) bool) {
-		r := request[pageResponse]{name: "changes", method: http.MethodPost, route: "changes", query: url.Values{}}
+		r := request[pageResponse]{name: "changes", method: http.MethodPost, route: "changes", query: url.Values{}, isSlow: true}
 		r.feed = &feedRoute{refusing: map[*gateway]bool{}}
 		setUnlessZero(r.query, "limit", feed.PageSize)
 		// The first poll does not wait: until there is a cursor, a retry would skip changes.

@@ -1,6 +1,6 @@
 package atoll
 
-// Probes keep writes away from a frozen gateway, and bring calls back to a preferred one.
+// Probes keep writes away from a frozen gateway, tell it from a slow request, and bring calls back to a preferred one.
 // Only calls start probes, so an idle client falls silent.
 
 import (
@@ -20,6 +20,8 @@ const (
 	recheckTime = 2 * time.Second
 	// Calls return to a gateway after this many probes in a row, or 30 s. Its datacenter needs time for missed writes.
 	stableProbes = 16
+	// A slow request stays at a gateway that answers probes for this many tenths of its time. Its own connection may be dead.
+	slowSteps = 5
 )
 
 // responsive chooses the gateway for a write. After a silence, it probes one after the other until any answers.
@@ -49,6 +51,42 @@ func (s scope) responsive(ctx context.Context) *gateway {
 		c.mutex.Lock()
 	}
 	return c.current
+}
+
+// whenSilent fires when a slow request at g is due for a hedge: once a probe has had no answer for a step.
+func (s scope) whenSilent(ctx context.Context, g *gateway, step time.Duration) <-chan time.Time {
+	due := make(chan time.Time, 1)
+	go func() {
+		for i := range slowSteps {
+			end := time.After(step)
+			if i > 0 && !s.isAlive(ctx, g, step) {
+				break
+			}
+			select {
+			case <-end:
+			case <-ctx.Done():
+				return
+			}
+		}
+		due <- time.Now()
+	}()
+	return due
+}
+
+// isAlive reports whether g has just answered another request, or answers a probe within step.
+func (s scope) isAlive(ctx context.Context, g *gateway, step time.Duration) bool {
+	s.client.mutex.Lock()
+	silence := time.Since(g.answeredAt)
+	s.client.mutex.Unlock()
+	if silence < step/2 {
+		return true
+	}
+	failure := s.probe(ctx, g, step)
+	if failure != nil && (failure.Status == 0 || failure.Status >= http.StatusInternalServerError) {
+		return false
+	}
+	s.client.answered(g, nil)
+	return true
 }
 
 // recheck starts to probe the preferred gateways in the background, if calls have left them.

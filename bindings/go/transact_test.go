@@ -170,3 +170,24 @@ func TestAFunctionThatReturnsWithAGetInFlightWritesNothing(t *testing.T) {
 	close(release)
 	expectError(t, <-late, atoll.ErrInvalid)
 }
+
+func TestASlowAtomicBatchStaysAtAGatewayThatAnswersProbes(t *testing.T) {
+	probed := make(chan struct{}, 8)
+	probe := func(w http.ResponseWriter, r *http.Request) {
+		answer(200, "{}")(w, r)
+		probed <- struct{}{}
+	}
+	// The second probe is sent when a get would be hedged.
+	slow := func(w http.ResponseWriter, r *http.Request) {
+		<-probed
+		<-probed
+		committed(w, r)
+	}
+	keys := probedGateways(t, nil, probe, "a", slow).WithTimeout(8 * time.Second)
+	expect(t, outcomes(order(keys).RunAtomic(ctx)), "0 3")
+}
+
+func TestAnAtomicBatchLeavesASilentGateway(t *testing.T) {
+	keys := probedGateways(t, nil, silence, "ab", silence, committed).WithTimeout(4 * time.Second)
+	expect(t, outcomes(order(keys).RunAtomic(ctx)), "0 3")
+}

@@ -23,6 +23,7 @@ export function atomicBatchOf(steps: Step[], session: string | undefined, id: st
     ...request(steps, session, () => true, { atomic: true }),
     headers: { "idempotency-key": id },
     effect: steps.every(isRead) ? "read" : "idempotent",
+    isSlow: true,
     // A gateway also names the operation that it finds invalid, which says nothing about other attempts.
     isResult: ({ operation, code }) => operation !== undefined && code !== "invalid-request",
   };

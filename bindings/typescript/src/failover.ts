@@ -12,6 +12,9 @@ import type { Selector } from "./selector.js";
 /** The next gateway is also asked after this share of the time, so at most five attempts are in flight. */
 const HEDGE_SHARE = 0.2;
 
+/** A slow request stays at a gateway that answers probes for this many tenths of its time. Its own connection may be dead. */
+const SLOW_STEPS = 5;
+
 /** A batch with failed writes waits this many hedge delays for its other attempts, which may have started one later. */
 const MERGE_HEDGES = 2;
 
@@ -65,12 +68,21 @@ export class Flight<R> {
 
   async #firstResult(): Promise<{ value: R } | undefined> {
     const { selector, request, deadline } = this;
+    /** The gateway of a slow request's latest attempt, while it may get more time. */
+    let watched: { gateway: Gateway; steps: number; isAlive: boolean } | undefined;
     for (let dueAt = 0; !this.#isOver; ) {
-      if (performance.now() >= dueAt) {
+      if (performance.now() >= dueAt && watched?.isAlive && watched.steps < SLOW_STEPS) {
+        const step = { gateway: watched.gateway, steps: watched.steps + 1, isAlive: false };
+        selector.isAlive(step.gateway, request.keyspace, this.#hedgeMs / 2).then((isAlive) => {
+          step.isAlive = isAlive;
+        });
+        [watched, dueAt] = [step, performance.now() + this.#hedgeMs / 2];
+      } else if (performance.now() >= dueAt) {
         if (request.effect === "write") this.#next = await selector.responsive(request.keyspace, deadline);
         if (this.#isOver) break;
+        if (request.isSlow) watched = { gateway: this.#next, steps: 1, isAlive: true };
         this.#start();
-        dueAt = performance.now() + this.#hedgeMs;
+        dueAt = performance.now() + this.#hedgeMs / (watched ? 2 : 1);
       }
       const outcome = await this.#outcome(dueAt);
       if (!outcome) continue;
@@ -85,7 +97,7 @@ export class Flight<R> {
       const pauseMs = this.#pauseMs(outcome.error);
       const isUncertain = this.#mayHaveApplied && request.effect === "write";
       if (this.#running.size === 0 && (pauseMs >= deadline.leftMs || isUncertain)) return undefined;
-      dueAt = performance.now() + pauseMs;
+      [watched, dueAt] = [undefined, performance.now() + pauseMs];
     }
     // These may be frozen, so the next write probes them.
     if (!deadline.isAborted) for (const gateway of this.#running.keys()) gateway.suspect();

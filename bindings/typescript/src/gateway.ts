@@ -26,6 +26,8 @@ export interface Request<R> {
   body?: Buffer | string;
   /** An idempotent write has the same effect however often it is applied. */
   effect: "read" | "idempotent" | "write";
+  /** It may take long on a healthy gateway, and is hedged early only at a silent one. */
+  isSlow?: boolean;
   /** How long a long poll may wait. */
   waitMs?: number;
   traceparent?: string;

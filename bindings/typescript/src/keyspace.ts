@@ -282,6 +282,7 @@ export class Keyspace<T> {
       route: "scan",
       params: { ...range, cursor, limit: pageSize, keys_only: keysOnly, types: true },
       effect: "read",
+      isSlow: true,
       decode: ({ body }) => {
         const page = parse<{ items: WireResult[]; cursor: string | null }>(body);
         return { entries: this.#entries(page.items), cursor: page.cursor ?? undefined };
@@ -315,6 +316,7 @@ export class Keyspace<T> {
           wait_seconds: waitMs / 1000,
         }),
         effect: "read",
+        isSlow: waitMs === 0,
         waitMs,
         feed,
         decode: ({ body }) => {

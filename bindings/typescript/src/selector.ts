@@ -77,6 +77,15 @@ export class Selector {
     return this.current;
   }
 
+  /** Whether a gateway has just answered another request, or answers a probe within `timeoutMs`. */
+  async isAlive(gateway: Gateway, keyspace: string, timeoutMs: number): Promise<boolean> {
+    if (performance.now() - gateway.answeredAt < timeoutMs / 2) return true;
+    const error = await probe(gateway, keyspace, timeoutMs).ended;
+    if (error && (error.status ?? 500) >= 500) return false;
+    this.answered(gateway, []);
+    return true;
+  }
+
   /** Starts to probe the preferred gateways in the background, if calls have left them. */
   recheck(keyspace: string): void {
     for (const gateway of this.#preferred) {

@@ -177,3 +177,23 @@ test("a generator function is refused", async (t) => {
   });
   await assert.rejects(asynchronous, { message: /generator/ });
 });
+
+test("a slow atomic batch stays at a gateway that answers probes", async (t) => {
+  const { keys, probes, script, asked } = await gateways(t);
+  script.push((slow) => {
+    probes.answer = (response) => {
+      ok("{}")(response);
+      // The second probe is sent when a get would be hedged.
+      if (probes.asked.length === 2) committed(slow);
+    };
+  });
+  await keys.batch(ORDER, { atomic: true, timeoutMs: 8000 });
+  assert.deepEqual([asked(), probes.asked], ["a", "aa"]);
+});
+
+test("an atomic batch leaves a silent gateway after one probe", async (t) => {
+  const { keys, probes, asked } = await gateways(t, silence, committed);
+  probes.answer = silence;
+  await keys.batch(ORDER, { atomic: true, timeoutMs: 4000 });
+  assert.deepEqual([asked(), probes.asked], ["ab", "a"]);
+});

@@ -23,6 +23,11 @@ atoll_seeded_bug::mutants! {
     HedgesAreFree = "hedges-are-free", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
         "an overloaded cluster gets every read three times";
 
+    /// The SDK hedges a watched request without probing its node (`protocol/dispatch`).
+    /// Circumstance: a transaction that waits for a lock, on an otherwise idle connection.
+    SlowNodeCountsAsSilent = "slow-node-counts-as-silent", "Atoll 2027-01", "P11", Tests("atoll_protocol", "dispatch::"),
+        "a slow transaction competes with its own second sending";
+
     /// The SDK retries a write that got no reply (`protocol/dispatch`).
     /// Circumstance: a connection that breaks during a write.
     SdkRepeatsUnknownWrite = "sdk-repeats-unknown-write", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),

@@ -77,8 +77,8 @@ impl Client {
         };
         let mut extensions = Extensions::NONE;
         extensions.is_bulk = matches!(aim, Aim::Key { .. });
-        let limits =
-            Limits { attempt_timeout: timeout / 2, ..Limits::begin(&self.profile, timeout) };
+        let limits = Limits::begin(&self.profile, timeout);
+        let limits = if operation == Operation::Read { limits.watched() } else { limits };
         Box::pin(async move {
             let answer = self
                 .dispatcher

@@ -27,10 +27,12 @@ impl Dispatcher {
     ) -> Result<FeedPage, Error> {
         let deadline = deadline.unwrap_or(profile.deadline.max(DEADLINE_MIN));
         let wait = request.wait.min(WAIT_MAX);
-        let limits = Limits {
-            attempt_timeout: wait + deadline / 2,
-            is_long_poll: !wait.is_zero(),
-            ..Limits::begin(profile, wait.saturating_add(deadline))
+        let limits = Limits::begin(profile, wait.saturating_add(deadline));
+        // A long poll is not watched, or every idle feed would keep probing its node.
+        let limits = if wait.is_zero() {
+            limits.watched()
+        } else {
+            Limits { attempt_timeout: wait + deadline / 2, is_long_poll: true, ..limits }
         };
         let job = Job {
             request: Request::Call(Call::new(request)),

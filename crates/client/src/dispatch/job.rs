@@ -53,6 +53,8 @@ pub(crate) struct Limits {
     pub(crate) allowed: Duration,
     /// The time after which a read is hedged.
     pub(crate) attempt_timeout: Duration,
+    /// If given, the request is also hedged once its node has been silent for this long.
+    pub(crate) silence_max: Option<Duration>,
     /// Time that is waited for a connection before another node is asked.
     pub(crate) dial_timeout: Duration,
     /// Maximum number of attempts.
@@ -96,6 +98,7 @@ impl Limits {
             deadline,
             allowed,
             attempt_timeout,
+            silence_max: None,
             dial_timeout,
             attempts_max,
             is_long_poll: false,
@@ -108,6 +111,13 @@ impl Limits {
         let allowed = profile.deadline.max(CONTROL_DEADLINE_MIN);
         // Status and explain wait for nodes that are down; another node would wait as well.
         Self { attempt_timeout: allowed, ..Self::begin(profile, allowed) }
+    }
+
+    /// The same limits, for a request that is safe to repeat, but may be slow on a healthy node. It leaves a silent node as fast as
+    /// a get does. If the node answers probes, a read is hedged after half of its time, and a write never.
+    pub(crate) fn watched(self) -> Self {
+        let attempt_timeout = self.attempt_timeout.max(self.allowed / 2);
+        Self { attempt_timeout, silence_max: Some(self.attempt_timeout), ..self }
     }
 
     /// The same limits, for an operation that reads and then writes.
@@ -145,7 +155,8 @@ impl Job {
 
     /// An operator's request without a payload.
     pub(crate) fn control(request: Request, operation: Operation, profile: &Profile) -> Self {
-        let (aim, limits) = (Aim::Anyone, Limits::control(profile));
+        let (aim, mut limits) = (Aim::Anyone, Limits::control(profile));
+        limits.silence_max = (operation == Operation::Read).then_some(profile.attempt_timeout);
         Self {
             request,
             payload: Bytes::new(),

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_protocol::dispatch::{Condition, NodeHealth, Silence};
+use atoll_protocol::dispatch::{Condition, NodeHealth, Silence, Watch};
+use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Envelope, Extended, Extensions, Failure, Reply, Request};
@@ -51,13 +52,24 @@ impl Link {
         self.health().on_timeout(self.age(runtime::now()));
     }
 
+    /// How much longer a watched request waits before it asks again; `None` if the node is silent.
+    pub(crate) fn watch(&self, now: Instant, silence_max: Duration) -> Option<Duration> {
+        let rtt = self.rtt();
+        let next = self.health().watch(self.age(now), silence_max, rtt);
+        match next {
+            Watch::Wait(pause) => Some(pause),
+            Watch::Probe(pause) => {
+                // The reader records any reply, even if nobody waits for it.
+                drop(self.send(probe_frame()));
+                Some(pause)
+            }
+            Watch::Hedge => None,
+        }
+    }
+
     /// Whether the node replies within `timeout`, and is not impaired.
     pub(crate) async fn probe(&self, timeout: Duration) -> bool {
-        let mut request = Extended::<&Request>::from(&Request::Features);
-        request.extensions.accepts_extensions = true;
-        let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
-        let frame = request.to_frame(Bytes::new(), envelope).expect("the message has ten bytes");
-        let Ok(Some(reply)) = tokio::time::timeout(timeout, self.call(frame)).await else {
+        let Ok(Some(reply)) = tokio::time::timeout(timeout, self.call(probe_frame())).await else {
             self.on_timeout();
             return false;
         };
@@ -68,4 +80,11 @@ impl Link {
         }
         !is_impaired && !self.is_stopping()
     }
+}
+
+fn probe_frame() -> Frame {
+    let mut request = Extended::<&Request>::from(&Request::Features);
+    request.extensions.accepts_extensions = true;
+    let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
+    request.to_frame(Bytes::new(), envelope).expect("the message has ten bytes")
 }

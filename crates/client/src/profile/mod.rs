@@ -112,8 +112,9 @@ impl Profile {
     /// Sets how long to wait for a read reply or a new connection before trying another node.
     /// Defaults to 400 ms.
     ///
-    /// The first attempt stays valid until the deadline, and the first successful reply is used. A
-    /// write is not hedged, because sending it to another node could apply it twice.
+    /// The first attempt stays valid until the deadline, and the first successful reply is used. Scans,
+    /// atomic batches and additions with a request ID are hedged after this time only if their node
+    /// does not answer a probe either. Other writes are not hedged, because they could apply twice.
     #[must_use]
     pub fn attempt_timeout(self, attempt_timeout: Duration) -> Self {
         Self { attempt_timeout, ..self }

@@ -255,10 +255,9 @@ async fn send(
         if transaction.program.right() == Right::Read { Operation::Read } else { Operation::Write };
     let (mut unknown, mut pause) = (None, Duration::ZERO);
     loop {
-        // A sending gets half of the time, so that a retry can replace a node that hangs.
-        let mut sending =
-            Limits::begin(&target.keyspace.profile, limits.left().min(limits.allowed / 2));
-        sending.attempt_timeout = sending.attempt_timeout.max(sending.allowed / 2);
+        // A sending gets half of the time, so that a retry can replace a node that answers only probes.
+        let allowed = limits.left().min(limits.allowed / 2);
+        let sending = Limits::begin(&target.keyspace.profile, allowed).watched();
         let job = target.job(
             request.clone(),
             transaction.payload.clone(),

@@ -260,6 +260,7 @@ impl Target {
         // The node ignores the database number of an edit.
         let request =
             Request::Redis(RedisRequest { keyspace, database: 0, key, right: Right::Write, level });
+        let limits = if once.is_some() { limits.watched() } else { limits };
         let mut job = self.job(request, payload, (Operation::Write, self.level), limits)?;
         job.extensions.session = session;
         let send = || self.keyspace.dispatcher.run(&job);

@@ -233,8 +233,7 @@ impl Scan {
         let reach = profile.dc_failover.reach(self.level);
         let token = self.cursor.as_ref().and_then(Cursor::token);
         let aim = Aim::Key { keyspace, key: self.keys.prefix.clone(), token, reach };
-        let limits = Limits::begin(profile, self.deadline);
-        let limits = Limits { attempt_timeout: self.deadline / 2, ..limits };
+        let limits = Limits::begin(profile, self.deadline).watched();
         let operation = Operation::Read;
         let mut job = Job {
             request,

@@ -5,12 +5,12 @@ use std::time::Duration;
 use atoll_protocol::dispatch::Condition;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::wire::Failure;
+use atoll_protocol::wire::{Failure, Request};
 
 use super::fake::{Act, FakeCluster, down, up};
 use super::{PATIENCE, is_get, is_put, name, within};
 use crate::admin::FaultCommand;
-use crate::{Client, DcFailover, Error, ErrorKind, Profile};
+use crate::{Client, DcFailover, Error, ErrorKind, Profile, RequestId};
 
 fn overloaded() -> Act {
     let retry_after = Duration::from_millis(1);
@@ -178,6 +178,28 @@ async fn all_gets_at_a_silent_node_are_repeated() {
         log.iter().filter(|(node, request)| *node == replica && is_get(request)).count() == 100
     });
     within(all_were_ignored).await.unwrap();
+}
+
+/// The key has one replica, so that the requests go there first. Their own timeouts are far beyond the test's patience.
+#[tokio::test]
+async fn scans_and_additions_with_an_id_leave_a_silent_node() {
+    for is_scan in [true, false] {
+        let cluster = FakeCluster::new(&[up("eu", "n1"), up("eu", "n2"), up("eu", "n3")], 1);
+        let users = hedging(&cluster, Duration::from_millis(400)).await;
+        let request = async || {
+            if is_scan {
+                users.scan().prefix("k").deadline(10 * PATIENCE).page().await.map(drop)
+            } else {
+                users.add("k", 1).once(RequestId::new()).deadline(10 * PATIENCE).await.map(drop)
+            }
+        };
+        within(request()).await.unwrap();
+        let is_ours =
+            |(_, request): &(_, Request)| matches!(request, Request::Scan(_) | Request::Redis(_));
+        let log = cluster.shared.log.borrow().clone();
+        *cluster.shared.silent.lock() = log.into_iter().find(is_ours).map(|(node, _)| node);
+        within(request()).await.unwrap();
+    }
 }
 
 /// A handle that is connected to all three nodes, and hedges after `delay`.

@@ -32,6 +32,8 @@ pub struct Dispatch {
     access: Access,
     deadline: Duration,
     attempt_timeout: Duration,
+    /// For a watched request: how long its node may be silent.
+    silence_max: Option<Duration>,
     attempts_max: u32,
     /// The nodes already chosen in the current pass. A pass tries each node at most once.
     asked: SmallVec<[NodeIndex; 4]>,
@@ -48,7 +50,7 @@ pub struct Dispatch {
     hedged: u32,
 }
 
-/// Further attempts of a read, which run beside an overdue one.
+/// Further attempts of a request, which run beside an overdue one.
 #[derive(Debug)]
 #[must_use]
 #[non_exhaustive]
@@ -80,6 +82,7 @@ impl Dispatch {
             access,
             deadline,
             attempt_timeout,
+            silence_max: None,
             attempts_max,
             asked: SmallVec::new(),
             excluded: Vec::new(),
@@ -90,6 +93,17 @@ impl Dispatch {
             was_unavailable: false,
             hedged: 0,
         }
+    }
+
+    /// Also hedges the request once its node has been silent for `silence_max`, if that is given. A write must have a request ID.
+    #[must_use]
+    pub fn watched(self, silence_max: Option<Duration>) -> Self {
+        Self { silence_max, ..self }
+    }
+
+    /// The limit for [`NodeHealth::watch`] during the last attempt; `None` if it is not watched, or cannot be hedged.
+    pub fn silence_max(&self, budget: &RetryBudget) -> Option<Duration> {
+        self.silence_max.filter(|_| self.has_attempts_left(budget))
     }
 
     /// How often the request has been sent.
@@ -137,8 +151,7 @@ impl Dispatch {
     pub fn begin_attempt(&mut self, budget: &RetryBudget, left: Duration) -> Duration {
         debug_assert!(!self.asked.is_empty(), "a node was chosen");
         self.attempts += 1;
-        let may_hedge =
-            self.access == Access::Read && self.attempts < self.attempts_max && budget.is_enabled();
+        let may_hedge = self.access == Access::Read && self.has_attempts_left(budget);
         if may_hedge { left.min(self.attempt_timeout) } else { left }
     }
 
@@ -149,7 +162,10 @@ impl Dispatch {
         budget: &RetryBudget,
         silence: Silence,
     ) -> Option<Hedge> {
-        assert_eq!(self.access, Access::Read, "only reads are hedged");
+        assert!(
+            self.access == Access::Read || self.silence_max.is_some(),
+            "only requests that are safe to repeat are hedged"
+        );
         let overdue: NodeIndex = *self.asked.last()?;
         let cause = if silence == Silence::Lasts { Cause::Silent } else { Cause::Slow };
         if !self.has_other_node(nodes) || !budget.allows(cause) {
@@ -249,6 +265,10 @@ impl Dispatch {
             && self.best(nodes, 0).is_some_and(|next| {
                 dc_of(nodes, next) == dc && nodes.condition(next).is_responsive()
             })
+    }
+
+    fn has_attempts_left(&self, budget: &RetryBudget) -> bool {
+        self.attempts < self.attempts_max && budget.is_enabled()
     }
 
     fn has_other_node(&self, nodes: &impl Nodes) -> bool {

@@ -7,9 +7,10 @@
 //! ```
 //!
 //! An attempt must pass the [`LinkGates`] of its connection, and is valid until the deadline. If a read is overdue, the same loop
-//! runs beside it as a [`Hedge`].
+//! runs beside it as a [`Hedge`]. A request that may be slow on a healthy node is [watched](Dispatch::watched) instead: it is hedged
+//! once its node does not even answer a probe.
 //!
-//! Invariant: a write that may have been applied is never sent again.
+//! Invariant: a write that may have been applied is never sent again, unless it is watched.
 
 mod attempts;
 mod budget;
@@ -25,7 +26,7 @@ mod tests;
 pub use attempts::{Dispatch, Hedge, budget_for};
 pub use budget::RetryBudget;
 pub use gates::{LinkGates, Pass};
-pub use node_health::{NodeHealth, redial_backoff};
+pub use node_health::{NodeHealth, Watch, redial_backoff};
 pub use retry::{AttemptError, Silence, shows_old_view};
 pub use routing::{Condition, Nodes, Preference, Reach};
 pub use window::{Feedback, Window, WindowEntry};

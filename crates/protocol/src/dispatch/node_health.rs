@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Condition, Silence};
 use crate::backoff::Backoff;
 use crate::health::Avoidance;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 use crate::wire::Failure;
 
@@ -18,6 +19,9 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// The delays between failed dials. A restarted node is found within the longest: 50 ms × 2^5, rounded.
 const REDIAL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
+/// The round trips that a probe may always take: its own, and two for a lost packet.
+const PROBE_ROUND_TRIPS: u32 = 3;
+
 const _: () = assert!(IDLE_AFTER.as_secs() < SUSPICION.as_secs());
 
 /// The health of one connected node.
@@ -26,19 +30,33 @@ pub struct NodeHealth {
     heard: MonoTime,
     /// The last timeout since the last reply.
     timed_out: Option<MonoTime>,
+    /// When a watched request sent a probe, unless a reply has arrived since.
+    probed: Option<MonoTime>,
     avoidance: Avoidance,
+}
+
+/// What a watched request does while it has no reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Watch {
+    /// Wait this long, and ask again.
+    Wait(Duration),
+    /// Send a probe, wait this long, and ask again.
+    Probe(Duration),
+    /// Hedge the request: the node has not answered the probe.
+    Hedge,
 }
 
 impl NodeHealth {
     /// A connection that was established at `now`.
     pub fn new(now: MonoTime) -> Self {
-        Self { heard: now, timed_out: None, avoidance: Avoidance::default() }
+        Self { heard: now, timed_out: None, probed: None, avoidance: Avoidance::default() }
     }
 
     /// A reply has arrived, even if its request was abandoned.
     pub fn on_heard(&mut self, now: MonoTime) {
         self.heard = now;
         self.timed_out = None;
+        self.probed = None;
     }
 
     /// The last reply says that the node is impaired.
@@ -79,6 +97,23 @@ impl NodeHealth {
         }
         self.timed_out = Some(now);
         Silence::Lasts
+    }
+
+    /// Tells a slow request from a silent node. After half of `silence_max` without any reply, the node is probed, and has the other
+    /// half to answer. All requests at the node share that probe.
+    pub fn watch(&mut self, now: MonoTime, silence_max: Duration, rtt: Duration) -> Watch {
+        let half = silence_max / 2;
+        let patience = half.max(rtt * PROBE_ROUND_TRIPS);
+        match self.probed {
+            Some(at) if now.since(at) >= patience => Watch::Hedge,
+            Some(at) => Watch::Wait(patience.saturating_sub(now.since(at))),
+            None if self.silence(now) < half => Watch::Wait(half.saturating_sub(self.silence(now))),
+            None if seeded_bug(Mutant::SlowNodeCountsAsSilent) => Watch::Hedge,
+            None => {
+                self.probed = Some(now);
+                Watch::Probe(patience)
+            }
+        }
     }
 
     /// The node's condition, unless it is [up](Condition::Up).

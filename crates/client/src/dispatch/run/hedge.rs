@@ -1,4 +1,6 @@
-//! Hedged reads: the remaining attempts run beside an overdue one, and the first success ends both.
+//! Hedges: the remaining attempts run beside an overdue one, and the first success ends both.
+//!
+//! Invariant: a hedged write fails as not applied only if all its attempts have.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -9,10 +11,10 @@ use tokio::time::timeout_at;
 
 use super::{Attempt, Attempted, Run};
 use crate::dispatch::attempt::{Sent, Unanswered};
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Operation};
 use crate::runtime;
 
-/// A read that has had no reply for `waited`.
+/// An attempt without a reply, which is hedged after `waited`.
 pub(super) struct Overdue<'s, 'l> {
     pub(super) attempt: Attempt<'s>,
     pub(super) sent: &'s mut Sent<'l>,
@@ -30,11 +32,37 @@ impl Overdue<'_, '_> {
 }
 
 impl Run<'_> {
-    /// Waits for `overdue` until the deadline, with a hedge if one is allowed.
-    pub(super) fn hedge<'s, 'l: 's>(
+    /// Waits for `overdue`, and hedges it at `due`. A watched one is hedged earlier if its node falls silent.
+    pub(super) fn watch<'s, 'l: 's>(
         &'s mut self,
-        overdue: Overdue<'s, 'l>,
+        mut overdue: Overdue<'s, 'l>,
+        due: Instant,
     ) -> BoxFuture<'s, Attempted> {
+        Box::pin(async move {
+            let silence_max = self.dispatch.silence_max(&self.dispatcher.budget);
+            while let Some(limit) = silence_max {
+                let now = runtime::now();
+                let Some(pause) = overdue.attempt.link.watch(now, limit) else {
+                    overdue.waited = limit;
+                    return self.hedge(overdue).await;
+                };
+                let until = now.checked_add(pause).map_or(due, |until| until.min(due));
+                if let Ok(frame) = timeout_at(until.into(), overdue.sent.ticket.reply()).await {
+                    return overdue.attempt.on_reply(frame);
+                }
+                if until == due {
+                    break;
+                }
+            }
+            if due >= self.job.limits.deadline {
+                return overdue.attempt.on_deadline();
+            }
+            self.hedge(overdue).await
+        })
+    }
+
+    /// Waits for `overdue` until the deadline, with a hedge if one is allowed.
+    fn hedge<'s, 'l: 's>(&'s mut self, overdue: Overdue<'s, 'l>) -> BoxFuture<'s, Attempted> {
         let Attempt { dispatcher, snapshot, link, .. } = overdue.attempt;
         let now: Instant = runtime::now();
         let silence: Silence = link.on_overdue(now, overdue.waited);
@@ -42,22 +70,26 @@ impl Run<'_> {
         let Some(hedge) = self.dispatch.begin_hedge(&view, &dispatcher.budget, silence) else {
             return Box::pin(overdue.result());
         };
+        // The failure of one attempt of a write says nothing about the other.
+        let is_read = self.job.operation == Operation::Read;
         Box::pin(async move {
             let first = pin!(async {
                 overdue.result().await.inspect(|_| hedge.on_needless(&dispatcher.budget))
             });
             let (first, second): (Box<Unanswered>, Error) =
                 match select(first, pin!(self.attempts())).await {
-                    Either::Left((Err(first), second)) if !is_final(&first) => match second.await {
-                        Ok(answer) => return Ok(answer),
-                        Err(second) => (first, second),
-                    },
+                    Either::Left((Err(first), second)) if !(is_read && is_final(&first)) => {
+                        match second.await {
+                            Ok(answer) => return Ok(answer),
+                            Err(second) => (first, second),
+                        }
+                    }
                     Either::Left((result, _)) => return result,
                     Either::Right((Ok(answer), _)) => {
                         link.on_timeout();
                         return Ok(answer);
                     }
-                    Either::Right((Err(second), _)) if is_about_request(&second) => {
+                    Either::Right((Err(second), _)) if is_read && is_about_request(&second) => {
                         return Err(Unanswered::Hopeless(second).into());
                     }
                     Either::Right((Err(second), first)) => match first.await {
@@ -67,8 +99,9 @@ impl Run<'_> {
                 };
             self.dispatch.end_hedge(&hedge);
             Err(match (&*first, &second) {
+                _ if second.may_have_applied() => Unanswered::Hopeless(second).into(),
                 // A node's error says more than a missing reply.
-                (Unanswered::TimedOut | Unanswered::Lost(_), Error::Failed { .. }) => {
+                (Unanswered::TimedOut | Unanswered::Lost(_), Error::Failed { .. }) if is_read => {
                     Unanswered::Hopeless(second).into()
                 }
                 _ => first,

@@ -149,10 +149,13 @@ impl<'a> Run<'a> {
             let attempted: Attempted = match attempt::send(link, job, snapshot.epoch(), left, shed)
             {
                 Ok(ref mut sent) => {
-                    match timeout_at((now + wait).into(), sent.ticket.reply()).await {
+                    let silence_max = self.dispatch.silence_max(&dispatcher.budget);
+                    let first = silence_max.map_or(wait, |limit| wait.min(limit / 2));
+                    match timeout_at((now + first).into(), sent.ticket.reply()).await {
                         Ok(frame) => attempt.on_reply(frame),
-                        Err(_) if wait == left => attempt.on_deadline(),
-                        Err(_) => self.hedge(Overdue { attempt, sent, waited: wait }).await,
+                        Err(_) => {
+                            self.watch(Overdue { attempt, sent, waited: wait }, now + wait).await
+                        }
                     }
                 }
                 Err(unanswered) => Err(unanswered),
@@ -412,8 +415,8 @@ impl<'a> Run<'a> {
 }
 
 fn dispatch_of(job: &Job) -> Dispatch {
-    let Limits { allowed, attempt_timeout, attempts_max, .. } = job.limits;
-    Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max)
+    let Limits { allowed, attempt_timeout, silence_max, attempts_max, .. } = job.limits;
+    Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max).watched(silence_max)
 }
 
 #[cfg(test)]

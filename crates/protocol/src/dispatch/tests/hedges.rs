@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::dispatch::{
     Access, AttemptError, Condition, Dispatch, Hedge, NodeHealth, Nodes, Preference, Reach,
-    RetryBudget, Silence,
+    RetryBudget, Silence, Watch,
 };
 use crate::ids::{DcIndex, NodeIndex};
 use crate::limits::Limit;
@@ -128,4 +128,37 @@ fn a_slow_or_refusing_node_is_not_sick() {
     assert_eq!(health.degraded(now), None);
     assert_eq!(health.on_overdue(now.after(OVERDUE), OVERDUE), Silence::Lasts);
     assert_eq!(health.degraded(now.after(OVERDUE)), Some(Condition::Suspect));
+}
+
+#[test]
+fn a_watched_request_stays_at_a_node_that_answers_probes() {
+    let (half, rtt) = (OVERDUE / 2, Duration::from_millis(1));
+    let (mut health, mut now) = (NodeHealth::new(MonoTime::ZERO), MonoTime::ZERO);
+    for _ in 0..10 {
+        assert_eq!(health.watch(now, OVERDUE, rtt), Watch::Wait(half));
+        now = now.after(half);
+        assert_eq!(health.watch(now, OVERDUE, rtt), Watch::Probe(half));
+        assert_eq!(health.watch(now, OVERDUE, rtt), Watch::Wait(half), "requests share a probe");
+        health.on_heard(now);
+    }
+    assert_eq!(health.watch(now.after(half), OVERDUE, rtt), Watch::Probe(half));
+    assert_eq!(health.watch(now.after(OVERDUE), OVERDUE, rtt), Watch::Hedge);
+    assert_eq!(health.on_overdue(now.after(OVERDUE), OVERDUE), Silence::Lasts);
+}
+
+#[test]
+fn a_far_node_has_time_to_answer_a_probe() {
+    let (mut health, now) = (NodeHealth::new(MonoTime::ZERO), MonoTime::ZERO.after(DEADLINE));
+    assert_eq!(health.watch(now, OVERDUE, OVERDUE), Watch::Probe(3 * OVERDUE));
+    assert_eq!(health.watch(now.after(OVERDUE), OVERDUE, OVERDUE), Watch::Wait(2 * OVERDUE));
+}
+
+#[test]
+fn a_write_is_hedged_only_if_it_is_watched() {
+    let client = Client::new();
+    assert_eq!(client.send(Access::Write).silence_max(&client.budget), None);
+    let mut dispatch = client.send(Access::Write).watched(Some(OVERDUE));
+    assert_eq!(dispatch.silence_max(&client.budget), Some(OVERDUE));
+    assert_eq!(dispatch.silence_max(&RetryBudget::new(0)), None);
+    assert!(dispatch.begin_hedge(&client, &client.budget, Silence::Lasts).is_some());
 }
