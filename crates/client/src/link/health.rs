@@ -59,7 +59,7 @@ impl Link {
         match next {
             Watch::Wait(pause) => Some(pause),
             Watch::Probe(pause) => {
-                // The reader records any reply, even if nobody waits for it.
+                // The reader records any reply, even if its ticket is dropped.
                 drop(self.send(probe_frame()));
                 Some(pause)
             }
