@@ -42,6 +42,7 @@ const (
 	errRouteNotFound   Code = "route-not-found"
 	errSessionTooLarge Code = "session-too-large"
 	errDenied          Code = "denied"
+	errNotAnInteger    Code = "not-an-integer"
 )
 
 const unknownDetail = "the write may or may not have been applied; read the key before you repeat it"
@@ -58,6 +59,8 @@ type Error struct {
 	RetryAfter time.Duration `json:"-"`
 	// Version is the current version after ErrConditionFailed, or 0 if the key has no value.
 	Version uint64
+	// Key is the key whose condition, bound or limit has failed [Keyspace.Transact], or empty.
+	Key string `json:"-"`
 
 	operation *int
 	cause     error

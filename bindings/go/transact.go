@@ -1,16 +1,18 @@
 package atoll
 
-// Transactions as functions, as in crates/client/src/request/transact.rs: gets become checks, and writes are buffered.
+// Transactions as functions, as in crates/client/src/request/transact: gets become checks, and writes are buffered.
 //
 // Invariants:
 //   - A function's result is returned only if all its gets belonged to one state of the keyspace.
 //   - The function runs again only after a failed check, which has written nothing.
 //   - Nothing is committed if the function returns with a get in flight.
+//   - The operations on a key take effect in their order.
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"runtime"
@@ -20,6 +22,7 @@ import (
 )
 
 const (
+	transactionKeysMax = 100
 	// The upper bounds of the random pauses before a function runs again.
 	roundPauseMin = 2 * time.Millisecond
 	roundPauseMax = 256 * time.Millisecond
@@ -32,9 +35,11 @@ const (
 type Transaction[T any] struct {
 	keyspace     Keyspace[T]
 	mutex        sync.Mutex
-	reads        map[string]Entry[T]
-	writes       map[string]operation
-	refusal      error // of the first invalid write, which fails the commit even if the function ignores it
+	keys         map[string]bool
+	reads        map[string]response
+	additions    map[string]operation // those before a key's first set or delete
+	writes       map[string]operation // a key's latest set or delete, with the additions after it
+	refusal      error                // the first invalid write, bound or limit, which fails the commit even if the function ignores it
 	getsInFlight int
 	hasEnded     bool
 }
@@ -51,16 +56,19 @@ func (k Keyspace[T]) Transact(ctx context.Context, function func(ctx context.Con
 	defer cancel()
 	reserve := timeLeft(ctx) / roundReserveDivisor
 	for bound := roundPauseMin; ctx.Err() == nil; bound = min(2*bound, roundPauseMax) {
-		tx := &Transaction[T]{keyspace: k.WithLevel(Quorum), reads: map[string]Entry[T]{}, writes: map[string]operation{}}
+		tx := &Transaction[T]{
+			keyspace: k.WithLevel(Quorum), keys: map[string]bool{}, reads: map[string]response{},
+			additions: map[string]operation{}, writes: map[string]operation{},
+		}
 		failure := function(ctx, tx)
 		// A goroutine that the function has just started gets a chance to begin its get.
 		runtime.Gosched()
-		reads, writes, refusal := tx.end()
+		refusal := tx.end()
 		var err error
-		if failure = cmp.Or(failure, refusal); failure == nil && len(writes) > 0 {
-			err = tx.commit(ctx, reads, writes)
-		} else {
-			err = tx.verify(ctx, reads)
+		if failure = cmp.Or(failure, refusal); failure == nil && len(tx.writes)+len(tx.additions) > 0 {
+			err = tx.commit(ctx)
+		} else if len(tx.reads) > 1 { // A single get needs no second look.
+			err = tx.verify(ctx)
 		}
 		if !errors.Is(err, ErrConditionFailed) {
 			// If both have failed, a get of the function has probably failed for the same reason.
@@ -79,19 +87,55 @@ func (k Keyspace[T]) Transact(ctx context.Context, function func(ctx context.Con
 
 // Get returns the value, including this transaction's own writes. It fails with [ErrNotFound] if the key is missing,
 // which the function may handle. A key is read only once.
-func (t *Transaction[T]) Get(ctx context.Context, key string) (none T, err error) {
+func (t *Transaction[T]) Get(ctx context.Context, key string) (T, error) {
+	values, err := t.GetMany(ctx, key)
+	value, exists := values[key]
+	if err == nil && !exists {
+		err = ErrNotFound.with("key %q has no value", key)
+	}
+	return value, err
+}
+
+// GetMany is like [Transaction.Get] for each key, in one request. The result lacks the missing keys.
+func (t *Transaction[T]) GetMany(ctx context.Context, keys ...string) (map[string]T, error) {
 	t.countGet(1)
 	defer t.countGet(-1)
-	entry, isKnown, err := t.lookUp(key, nil)
-	if err == nil && !isKnown {
-		if entry, err = t.keyspace.Read(ctx, key); err == nil {
-			entry, _, err = t.lookUp(key, &entry)
+	unknown, err := t.unknown(keys)
+	if err != nil {
+		return nil, err
+	}
+	found, err := t.fetch(ctx, unknown)
+	if err != nil {
+		return nil, err
+	}
+	seen, err := t.lookUp(keys, found)
+	values := map[string]T{}
+	for _, own := range seen {
+		if len(own.Values) > 0 && err == nil {
+			values[own.Key], err = t.keyspace.format.entry(own).Value()
 		}
 	}
 	if err != nil {
-		return none, err
+		return nil, err
 	}
-	return entry.Value()
+	return values, nil
+}
+
+// Add adds to a counter when the transaction commits. The options are [AtLeast], [AtMost] and [TTL].
+//
+// It does not read the key, so it does not conflict with concurrent additions. If the sum is out of bounds, Transact
+// returns [ErrOutOfBounds] with [Error.Key], and does not run again. After an error, the transaction does not commit.
+func (t *Transaction[T]) Add(key string, amount int64, options ...Option) error {
+	addition := newOperation("add", key, options, Option{"by", amount})
+	for _, option := range options {
+		if option.name != "ttl" && option.name != "min" && option.name != "max" {
+			addition.err = ErrInvalid.with("Add in a transaction takes only AtLeast, AtMost and TTL, not %s", option.name)
+		}
+	}
+	if _, low, high := addition.numbers(); low.Cmp(high) > 0 {
+		addition.err = contradictoryBounds().at(key)
+	}
+	return t.buffer(addition)
 }
 
 // Set sets the key when the transaction commits. The options are [TTL] and [Flags].
@@ -106,7 +150,7 @@ func (t *Transaction[T]) Set(key string, value T, options ...Option) error {
 	return t.buffer(write)
 }
 
-// Delete deletes the key when the transaction commits. It fails only if the transaction has ended.
+// Delete deletes the key when the transaction commits. After an error, the transaction does not commit.
 func (t *Transaction[T]) Delete(key string) error {
 	return t.buffer(newOperation("delete", key, nil))
 }
@@ -117,53 +161,137 @@ func (t *Transaction[T]) countGet(change int) {
 	t.getsInFlight += change
 }
 
-// lookUp returns what the transaction sees. It first records found, unless that is nil or the key has been read.
-func (t *Transaction[T]) lookUp(key string, found *Entry[T]) (entry Entry[T], isKnown bool, err error) {
+// unknown counts the keys as used, and returns those that must be read.
+func (t *Transaction[T]) unknown(keys []string) (unknown []string, err error) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	for _, key := range keys {
+		if err := t.use(key); err != nil {
+			return nil, err
+		}
+		_, isRead := t.reads[key]
+		if _, isWritten := t.writes[key]; !isRead && !isWritten && !slices.Contains(unknown, key) {
+			unknown = append(unknown, key)
+		}
+	}
+	return unknown, nil
+}
+
+// fetch reads the keys in one request.
+func (t *Transaction[T]) fetch(ctx context.Context, keys []string) (found []response, err error) {
+	gets := convert(keys, func(key string) operation { return newOperation("get", key, nil) })
+	if found = make([]response, len(gets)); len(gets) == 1 {
+		found[0], err = t.keyspace.scope.runOne(ctx, gets[0])
+	} else if len(gets) > 1 {
+		found, err = t.keyspace.scope.runBatch(ctx, gets)
+	}
+	for i := range found {
+		if found[i].Key, found[i].KeyBase64 = keys[i], nil; found[i].Error != nil {
+			return nil, found[i].Error.failure()
+		}
+	}
+	return found, err
+}
+
+// lookUp returns what the transaction sees. It first records found, except for keys that have been read.
+func (t *Transaction[T]) lookUp(keys []string, found []response) (seen []response, err error) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	if t.hasEnded {
-		return entry, false, transactionEnded()
+		return nil, transactionEnded()
 	}
-	if entry, isKnown = t.reads[key]; !isKnown && found != nil {
-		t.reads[key], entry, isKnown = *found, *found, true
-	}
-	if write, isWritten := t.writes[key]; isWritten {
-		own := response{Key: key, Values: []storedValue{}}
-		if write.op == "set" {
-			own.Values = []storedValue{{element: element{ValueBase64: write.body}}}
+	t.record(found)
+	for _, key := range keys {
+		own := t.reads[key]
+		if write, isWritten := t.writes[key]; isWritten && write.op == "delete" {
+			own = response{Key: key}
+		} else if isWritten {
+			own = holding(key, write.body)
+		} else if _, isAdded := t.additions[key]; isAdded {
+			sum, err := t.sum(key)
+			if err != nil {
+				return nil, err
+			}
+			own = holding(key, sum)
 		}
-		return t.keyspace.format.entry(own), true, nil
+		seen = append(seen, own)
 	}
-	return entry, isKnown, nil
+	return seen, nil
 }
 
 func (t *Transaction[T]) buffer(write operation) error {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
-	if t.hasEnded {
-		return transactionEnded()
+	if err := t.use(write.key); err != nil {
+		return err
 	}
-	if t.refusal = cmp.Or(t.refusal, write.err); write.err == nil {
+	if t.refusal = cmp.Or(t.refusal, write.err); write.err != nil {
+		return write.err
+	}
+	earlier, isWritten := t.writes[write.key]
+	first, isAdded := t.additions[write.key]
+	var failure *Error
+	switch {
+	case write.op != "add":
 		// The caller may reuse the bytes before the commit.
 		write.body = slices.Clone(write.body)
 		t.writes[write.key] = write
+	case isWritten:
+		if earlier.op == "delete" {
+			earlier.op, earlier.body = "set", []byte("0")
+			if ttl, hasTTL := write.params["ttl"]; hasTTL {
+				earlier.params["ttl"] = ttl
+			}
+		}
+		earlier.body, failure = write.sum(earlier.body)
+		t.writes[write.key] = earlier
+	case isAdded:
+		t.additions[write.key], failure = first.followedBy(write)
+	default:
+		t.additions[write.key] = write
 	}
-	return write.err
+	return t.refuse(write.key, failure)
 }
 
-func (t *Transaction[T]) end() (reads map[string]Entry[T], writes map[string]operation, refusal error) {
+// end makes the transaction refuse the function's calls. From then on, only Transact uses its maps, without the mutex.
+func (t *Transaction[T]) end() (refusal error) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	t.hasEnded = true
 	if t.refusal == nil && t.getsInFlight > 0 {
 		t.refusal = ErrInvalid.with("the function returned with a get in flight, so nothing was written; wait for its goroutines")
 	}
-	return t.reads, t.writes, t.refusal
+	return t.refusal
 }
 
 // commit fails with ErrConditionFailed if a key has changed since it was read.
-func (t *Transaction[T]) commit(ctx context.Context, reads map[string]Entry[T], writes map[string]operation) error {
-	for key, found := range reads {
+func (t *Transaction[T]) commit(ctx context.Context) error {
+	err := t.send(ctx)
+	// An amount or a value may come from a key that has changed since.
+	if len(t.reads) > 0 && (errors.Is(err, ErrOutOfBounds) || errors.Is(err, errNotAnInteger)) {
+		if conflict := t.verify(ctx); errors.Is(conflict, ErrConditionFailed) {
+			return conflict
+		}
+	}
+	return err
+}
+
+func (t *Transaction[T]) send(ctx context.Context) error {
+	// The additions before a set or delete are not sent, so their bounds are tested here.
+	replaced := slices.DeleteFunc(slices.Sorted(maps.Keys(t.additions)), func(key string) bool { return t.writes[key].op == "" })
+	found, err := t.fetch(ctx, slices.DeleteFunc(slices.Clone(replaced), func(key string) bool { return t.reads[key].Key != "" }))
+	if err != nil {
+		return err
+	}
+	t.record(found)
+	for _, key := range replaced {
+		if _, err := t.sum(key); err != nil {
+			return err
+		}
+	}
+	writes := maps.Clone(t.additions)
+	maps.Copy(writes, t.writes)
+	for key, found := range t.reads {
 		if _, isWritten := writes[key]; !isWritten {
 			writes[key] = newOperation("check", key, nil)
 		}
@@ -171,25 +299,77 @@ func (t *Transaction[T]) commit(ctx context.Context, reads map[string]Entry[T], 
 		writes[key].params[condition.name] = condition.value
 	}
 	operations := convert(slices.Sorted(maps.Keys(writes)), func(key string) operation { return writes[key] })
-	_, err := t.keyspace.scope.runAtomic(ctx, operations, NewRequestID())
+	_, err = t.keyspace.scope.runAtomic(ctx, operations, NewRequestID())
+	var failure *Error
+	if i, ok := FailedOperation(err); ok && i < len(operations) && errors.As(err, &failure) {
+		return failure.at(operations[i].key)
+	}
 	return err
 }
 
-// verify is like commit without writes. A single get needs no second look.
-func (t *Transaction[T]) verify(ctx context.Context, reads map[string]Entry[T]) error {
-	if len(reads) <= 1 {
-		return nil
-	}
-	gets := convert(slices.Sorted(maps.Keys(reads)), func(key string) operation { return newOperation("get", key, nil) })
+// verify is like commit without writes.
+func (t *Transaction[T]) verify(ctx context.Context) error {
+	gets := convert(slices.Sorted(maps.Keys(t.reads)), func(key string) operation { return newOperation("get", key, nil) })
 	current, err := t.keyspace.scope.runAtomic(ctx, gets, NewRequestID())
 	for i, found := range current {
-		if key := gets[i].key; found.Version != reads[key].Version {
-			conflict := ErrConditionFailed.with("the transaction was not committed, because other writers changed %q", key)
+		if key := gets[i].key; found.Version != t.reads[key].Version {
+			conflict := ErrConditionFailed.with("the transaction was not committed, because other writers changed it")
 			conflict.Version, conflict.operation = found.Version, &i
-			return conflict
+			return conflict.at(key)
 		}
 	}
 	return err
+}
+
+// use counts a key. The caller holds the mutex.
+func (t *Transaction[T]) use(key string) error {
+	if t.hasEnded {
+		return transactionEnded()
+	}
+	if len(t.keys) >= transactionKeysMax && !t.keys[key] {
+		return t.refuse(key, ErrInvalid.with("a transaction has at most %d keys; split it", transactionKeysMax))
+	}
+	t.keys[key] = true
+	return nil
+}
+
+func (t *Transaction[T]) record(found []response) {
+	for _, read := range found {
+		if _, isRead := t.reads[read.Key]; !isRead {
+			t.reads[read.Key] = read
+		}
+	}
+}
+
+// sum returns the value that was read, after the additions.
+func (t *Transaction[T]) sum(key string) ([]byte, error) {
+	counter := []byte("0")
+	for _, stored := range t.reads[key].Values {
+		counter = []byte(stored.value())
+	}
+	sum, failure := t.additions[key].sum(counter)
+	return sum, t.refuse(key, failure)
+}
+
+// refuse makes a failure, unless it is nil, fail the commit.
+func (t *Transaction[T]) refuse(key string, failure *Error) error {
+	if failure == nil {
+		return nil
+	}
+	err := error(failure.at(key))
+	t.refusal = cmp.Or(t.refusal, err)
+	return err
+}
+
+// at returns a copy that names the key. The hook may have seen the original.
+func (e *Error) at(key string) *Error {
+	named := *e
+	named.Key, named.Detail = key, fmt.Sprintf("key %q: %s", key, e.Detail)
+	return &named
+}
+
+func holding(key string, value []byte) response {
+	return response{Key: key, Values: []storedValue{{element: element{ValueBase64: value}}}}
 }
 
 func transactionEnded() error {

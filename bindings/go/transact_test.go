@@ -191,3 +191,15 @@ func TestAnAtomicBatchLeavesASilentGateway(t *testing.T) {
 	keys := probedGateways(t, nil, silence, "ab", silence, committed).WithTimeout(4 * time.Second)
 	expect(t, outcomes(order(keys).RunAtomic(ctx)), "0 3")
 }
+
+func TestAFailedBoundCountsOnlyIfTheGetsStillHold(t *testing.T) {
+	bound, current := failedAt(0, "out-of-bounds"), batch(`{"version":8}`)
+	seen, script := record(versioned("5", 7), bound, current, versioned("4", 8), bound, current)
+	err := gateways(t, "aaaaaa", script...).Transact(ctx, func(ctx context.Context, tx *transaction) error {
+		_, err := tx.Get(ctx, "n")
+		return errors.Join(err, tx.Add("n", -9, atoll.AtLeast(0)))
+	})
+	var failure *atoll.Error
+	expect(t, errors.As(err, &failure) && failure.Code == atoll.ErrOutOfBounds && failure.Key == "n", true)
+	expect(t, seen.bodies[`{"atomic":true,"operations":[{"by":-9,"if_version":"8","key_base64":"bg==","min":0,"op":"add"}]}`], 1)
+}

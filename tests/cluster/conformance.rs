@@ -122,6 +122,7 @@ impl Request {
             "batch" => self.batch(&keys).await,
             "atomic" => Box::pin(self.atomic(&keys)).await?,
             "transact" => Box::pin(self.transact(&keys)).await?,
+            "steps" => Box::pin(self.steps(&keys)).await?,
             "scan" | "page" => Box::pin(self.scan(&keys)).await?,
             "changes" => Box::pin(self.changes(&keys)).await?,
             _ => self.read(&keys).await?,
@@ -288,6 +289,37 @@ impl Request {
             return Err(Error::Aborted { cause: BoxError::from("aborted").into() });
         }
         Ok(texts([step, integer(tx.get(&sum_key).await?), round.into()]))
+    }
+
+    async fn steps(&self, keys: &Keyspace) -> Results {
+        let rounds = AtomicU32::new(0);
+        keys.transact(|tx| self.run_steps(keys, tx, rounds.fetch_add(1, Ordering::Relaxed) + 1))
+            .await
+    }
+
+    async fn run_steps(&self, keys: &Keyspace, tx: Transaction, round: u32) -> Results {
+        let mut results = Vec::new();
+        for text in self.operations.split(';') {
+            let parts: Vec<_> = text.split(',').map(str::to_owned).collect();
+            match parts[0].as_str() {
+                "get" => {
+                    for value in tx.get_many(parts[1..].to_vec()).await? {
+                        results.push(value.map_or_else(|| "missing".to_owned(), show));
+                    }
+                }
+                "set" => tx.set(&parts[1], parts[3].clone()),
+                "delete" => tx.delete(&parts[1]),
+                _ => {
+                    let min = parts[2].parse().unwrap_or(i64::MIN);
+                    tx.add_within(&parts[1], parts[3].parse().unwrap(), min..);
+                }
+            }
+        }
+        if round == 1 && !self.value.is_empty() {
+            keys.set(&self.key, self.value.clone()).await?;
+        }
+        results.push(round.to_string());
+        Ok(results)
     }
 
     async fn scan(&self, keys: &Keyspace) -> Results {

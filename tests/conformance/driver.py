@@ -125,6 +125,29 @@ def transact(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
     return keys.with_codec(atoll.JSON).transact(run)
 
 
+def steps(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+    rounds = 0
+
+    def run(tx: atoll.Transaction) -> list[object]:
+        nonlocal rounds
+        rounds += 1
+        found: list[object] = []
+        for op, key, *rest in (text.split(",") for text in r.operations.split(";")):
+            if op == "get":
+                found += [value or "missing" for value in tx.get_many([key, *rest])]
+            elif op == "set":
+                tx.set(key, rest[1])
+            elif op == "delete":
+                tx.delete(key)
+            else:
+                tx.add(key, int(rest[1]), at_least=number(rest[0]))
+        if r.value and rounds == 1:
+            keys.set(r.key, r.value)
+        return [*found, rounds]
+
+    return keys.transact(run)
+
+
 def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
     key, value, field = (text.encode("latin-1") for text in (r.key, r.value, r.field))
     match r.op:
@@ -176,6 +199,8 @@ def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
             return list(map(outcome, keys.batch(operations, atomic=True, once=r.once or None)))
         case "transact":
             return transact(keys, r)
+        case "steps":
+            return steps(keys, r)
         case "scan":
             return list(keys.keys(key, page_size=2, reverse=r.mode == "reverse"))
         case "page":

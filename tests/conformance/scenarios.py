@@ -332,6 +332,58 @@ def a_transaction_runs_again_if_a_key_that_it_read_has_changed(sdk: Sdk, key: st
         sdk.expect(sdk("get", "serial", key + "sum"), [total])
 
 
+def expect_refusal(sdk: Sdk, key: str, operations: str, kind: str, named: str) -> None:
+    """The transaction fails with an error that names a key, and its other write has no effect."""
+    try:
+        sdk.expect(sdk.steps(key, "set,@order,,x;" + operations), f"the error {kind}")
+    except Failure as failure:
+        sdk.expect((failure.kind, failure.may_have_applied), (kind, False))
+        assert named in failure.detail, failure
+    sdk.expect(sdk("get", "serial", key + "order"), [])
+
+
+@each
+def a_transaction_adds_without_reading(sdk: Sdk, key: str) -> None:
+    # Another writer changes the counter during the only round.
+    sdk.expect(sdk.steps(key, "add,@,0,-2;add,@,,1;set,@item,,tea", value=5), ["1"])
+    sdk.expect(sdk.steps(key, "get,@item,@none,@,@item"), ["tea", "missing", "4", "tea", "1"])
+    # Each bound applies at its own step.
+    for operations in ("add,@,0,-5", "add,@,0,-5;add,@,,9", "add,@,0,-5;delete,@"):
+        expect_refusal(sdk, key, operations, "condition", key)
+    expect_refusal(sdk, key, "add,@,0,-5;get,@", "condition", key)
+    expect_refusal(sdk, key, "set,@,,1;add,@,0,-2", "condition", key)
+    sdk.expect(sdk("get", "serial", key), ["4"])
+
+
+@each
+def a_transaction_applies_the_steps_of_a_key_in_order(sdk: Sdk, key: str) -> None:
+    for operations, seen, stored in [
+        (f"set,@,,{LARGE};add,@,,2;get,@", [str(LARGE + 2)], [str(LARGE + 2)]),
+        ("delete,@;add,@,,3;get,@", ["3"], ["3"]),
+        ("add,@,0,-1;set,@,,1", [], ["1"]),
+        ("add,@,0,-1;get,@;delete,@;get,@", ["0", "missing"], []),
+    ]:
+        sdk.expect(sdk.steps(key, operations), [*seen, "1"])
+        sdk.expect(sdk("get", "serial", key), stored)
+
+
+@each
+def a_counter_that_a_transaction_has_read_must_not_change(sdk: Sdk, key: str) -> None:
+    sdk.expect(sdk.steps(key, "get,@;add,@,,2;get,@", value=0), ["0", "2", "2"])
+    sdk.expect(sdk.steps(key, "add,@,,1;get,@", value=7), ["8", "2"])
+    sdk.expect(sdk("get", "serial", key), ["8"])
+
+
+@each
+def the_keys_of_get_many_count_like_gets(sdk: Sdk, key: str) -> None:
+    sdk.expect(sdk.steps(key, "get,@,@b;add,@sum,,1", value=1), ["1", "missing", "2"])
+    sdk.expect(sdk("get", "serial", key + "sum"), ["1"])
+    # With the order, these are 101 keys.
+    keys = [f"@-{number}" for number in range(100)]
+    expect_refusal(sdk, key, "get," + ",".join(keys), "invalid", key + "-99")
+    expect_refusal(sdk, key, ";".join(f"add,{name},,1" for name in keys), "invalid", key + "-99")
+
+
 @together
 def concurrent_transactions_lose_no_increment(_: Cluster, sdks: list[Sdk]) -> None:
     sums: list[int] = []

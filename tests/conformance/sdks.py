@@ -81,6 +81,10 @@ class Sdk:
     def atomic(self, keyspace: str, *operations: str, **arguments: object) -> list[str]:
         return self("atomic", keyspace, operations=";".join(operations), **arguments)
 
+    def steps(self, key: str, operations: str, **arguments: object) -> list[str]:
+        """Run a transaction. In its operations, @ stands for the key."""
+        return self("steps", "serial", key, operations=operations.replace("@", key), **arguments)
+
     def refused(self, keyspace: str, *operations: str, **arguments: object) -> Failure:
         """Return the error of an atomic batch that must be known to have written nothing."""
         try:

@@ -6,23 +6,26 @@ Invariants
 - A function's result is returned only if all its gets belonged to one state of the keyspace.
 - The function runs again only after a failed check, which has written nothing.
 - Nothing is committed if the function has left work unfinished.
+- The operations on a key take effect in their order.
 - One deadline covers all rounds, including the time in the function.
 """
 
 import random
 import time
-from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
+from collections.abc import AsyncGenerator, Coroutine, Generator, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from ._additions import HIGHEST, LOWEST, Addition
 from ._base import Call, Target
 from ._native import Request
 from ._update import TIME_SHARE_MIN
 from .arguments import Data, Duration, Level, to_bytes, to_seconds
-from .errors import ConditionFailedError, DeadlineError, InvalidError
-from .operations import Check, Delete, Expected, GetTyped, Operation, Set
+from .errors import AtollError, ConditionFailedError, DeadlineError, InvalidError
+from .operations import Add, Check, Delete, Expected, GetTyped, Operation, Set
 from .results import TypedVersions
 
+KEYS_MAX = 100
 # As in the Rust SDK: the default timeout, and the upper bounds of the pauses between rounds.
 TIMEOUT_SECONDS = 5.0
 PAUSE_SECONDS_MIN = 0.002
@@ -70,6 +73,11 @@ class Round:
         self._reads: dict[bytes, TypedVersions] = {}
         # The value, or None for a deletion, and the TTL.
         self._writes: dict[bytes, tuple[bytes | None, Duration | None]] = {}
+        # The additions before a key's first set or delete.
+        self._additions: dict[bytes, Addition] = {}
+        self._keys: set[bytes] = set()
+        # It fails the commit even if the function has caught it.
+        self._refusal: AtollError | None = None
         self._is_open = True
         self._is_used_late = False
         self._gets_in_flight: set[object] = set()
@@ -85,19 +93,25 @@ class Round:
         finally:
             self._gets_in_flight.remove(get)
 
-    def get(self, key: Data) -> Call[bytes | None]:
-        key = to_bytes(key)
+    def get_many(self, keys: Iterable[Data]) -> Call[list[bytes | None]]:
+        if isinstance(keys, str):
+            raise TypeError("get_many() takes a list of keys, not one string")
         self._check_open()
-        if key not in self._writes and key not in self._reads:
-            found = yield from self._rounds.in_time().read_typed(key)
-            self._reads.setdefault(key, found)
-        if key in self._writes:
-            return self._writes[key][0]
-        return self._reads[key]._strings().single()
+        used = [self._use(key) for key in keys]
+        yield from self._read(key for key in used if key not in self._writes)
+        return [self._writes[key][0] if key in self._writes else self._sum(key) for key in used]
 
     def write(self, key: Data, value: bytes | None, ttl: Duration | None = None) -> None:
-        self._check_open()
-        self._writes[to_bytes(key)] = value, ttl
+        self._writes[self._use(key)] = value, ttl
+
+    def add(self, key: Data, addition: Addition) -> None:
+        key = self._use(key)
+        with self._refusing(key):
+            if key in self._writes:
+                value, ttl = self._writes[key]
+                self._writes[key] = addition.sum(value), addition.ttl if value is None else ttl
+            else:
+                self._additions[key] = addition.after(self._additions.get(key))
 
     def close(self) -> None:
         self._is_open = False
@@ -119,43 +133,150 @@ class Round:
             )
 
     def commit(self) -> Call[None]:
-        """Raise ConditionFailedError if a key has changed since it was read."""
-        if not self._writes:
+        """Raise a conflict if a key has changed since it was read."""
+        if not (self._writes or self._additions or self._refusal):
             yield from self.verify()
             return
-        operations: list[Operation] = []
-        for key, (value, ttl) in self._writes.items():
-            version: Expected = self._reads[key].version if key in self._reads else ...
-            operations.append(
-                Delete(key, if_version=version)
-                if value is None
-                else Set(key, value, ttl=ttl, if_version=version)
-            )
-        operations += (
-            Check(key, if_version=found.version)
-            for key, found in self._reads.items()
-            if key not in self._writes
-        )
-        yield from self._rounds.in_time().atomic(operations, None)
+        try:
+            yield from self._send()
+        except AtollError as error:
+            if error.key is None or is_conflict(error):
+                raise
+            # An amount or a value may come from a key that has changed since.
+            try:
+                yield from self._read_again()
+            except AtollError as other:
+                if is_conflict(other):
+                    raise
+            raise error from None
 
     def verify(self) -> Call[None]:
         """Like commit(), without the writes. A single get needs no second look."""
+        if len(self._reads) > 1:
+            yield from self._read_again()
+
+    def _send(self) -> Call[None]:
+        if self._refusal:
+            raise self._refusal
+        # These additions are not sent, so their bounds are tested here.
+        replaced = [key for key in self._additions if key in self._writes]
+        yield from self._read(replaced)
+        for key in replaced:
+            self._sum(key)
+        keys = list(dict.fromkeys([*self._writes, *self._additions, *self._reads]))
+        try:
+            yield from self._rounds.in_time().atomic(map(self._operation, keys), None)
+        except AtollError as error:
+            if error.operation is not None:
+                _name(error, keys[error.operation])
+            raise
+
+    def _operation(self, key: bytes) -> Operation:
+        version: Expected = self._reads[key].version if key in self._reads else ...
+        if key in self._writes:
+            value, ttl = self._writes[key]
+            if value is None:
+                return Delete(key, if_version=version)
+            return Set(key, value, ttl=ttl, if_version=version)
+        if key in self._additions:
+            amount, low, high, ttl = self._additions[key]
+            return Add(key, amount, at_least=low, at_most=high, ttl=ttl, _if_version=version)
+        return Check(key, if_version=version)
+
+    def _read(self, keys: Iterable[bytes]) -> Call[None]:
+        unread = [key for key in dict.fromkeys(keys) if key not in self._reads]
+        results: list[TypedVersions | AtollError] = []
+        if len(unread) == 1:
+            results = [(yield from self._rounds.in_time().read_typed(unread[0]))]
+        elif unread:
+            gets = [GetTyped(key)._encoded for key in unread]
+            results = yield Request.batch(self._rounds.in_time(), gets)
+        for key, found in zip(unread, results, strict=True):
+            if isinstance(found, AtollError):
+                raise found
+            self._reads.setdefault(key, found)
+
+    def _read_again(self) -> Call[None]:
         reads = dict(self._reads)
-        if len(reads) <= 1:
-            return
         current: list[Any] = yield from self._rounds.in_time().atomic(map(GetTyped, reads), None)
         for index, (key, found) in enumerate(reads.items()):
             if current[index].version != found.version:
                 error = ConditionFailedError(
                     f"the transaction was not committed, because other writers changed {key!r}"
                 )
-                error.operation, error.version = index, current[index].version
+                error.operation, error.key, error.version = index, key, current[index].version
                 raise error
+
+    def _sum(self, key: bytes) -> bytes | None:
+        """Return the value that was read, after the additions."""
+        if key not in self._additions:
+            return self._reads[key]._strings().single()
+        with self._refusing(key):
+            return self._additions[key].sum(self._reads[key]._strings().single())
+
+    def _use(self, key: Data) -> bytes:
+        key = to_bytes(key)
+        self._check_open()
+        if key not in self._keys and len(self._keys) >= KEYS_MAX:
+            with self._refusing(key):
+                raise InvalidError(f"a transaction has at most {KEYS_MAX} keys; split it")
+        self._keys.add(key)
+        return key
+
+    @contextmanager
+    def _refusing(self, key: bytes) -> Iterator[None]:
+        """Name the key in an error, which then fails the commit."""
+        try:
+            yield
+        except AtollError as error:
+            _name(error, key)
+            self._refusal = self._refusal or error
+            raise
 
     def _check_open(self) -> None:
         if not self._is_open:
             self._is_used_late = True
             raise InvalidError("the transaction has ended; use it only inside its function")
+
+
+class BaseTransaction:
+    """What transactions with and without a codec share."""
+
+    _round: Round
+
+    def delete(self, key: Data) -> None:
+        """Delete the key when the transaction commits."""
+        self._round.write(key, None)
+
+    def add(
+        self,
+        key: Data,
+        amount: int = 1,
+        *,
+        at_least: int | None = None,
+        at_most: int | None = None,
+        ttl: Duration | None = None,
+    ) -> None:
+        """Add to a counter when the transaction commits. ttl applies to a new one.
+
+        This does not read the key, so it does not conflict with concurrent additions. If the sum is
+        out of bounds, transact() raises ConditionFailedError with .key, and does not run again.
+        """
+        # Refuses invalid arguments now.
+        Add(key, amount, at_least=at_least, at_most=at_most, ttl=ttl)
+        low = LOWEST if at_least is None else at_least
+        high = HIGHEST if at_most is None else at_most
+        self._round.add(key, Addition(amount, low, high, ttl))
+
+
+def is_conflict(error: AtollError) -> bool:
+    """Whether a key has changed since it was read. A failed bound has the counter's value."""
+    return isinstance(error, ConditionFailedError) and error.value is None
+
+
+def _name(error: AtollError, key: bytes) -> None:
+    error.key = key
+    error.args = (f"key {key!r}: {error}",)
 
 
 def begin(target: Target, timeout: Duration | None) -> Call[Rounds]:

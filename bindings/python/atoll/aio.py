@@ -12,7 +12,7 @@ from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
 from ._scans import Pager, Range
-from ._transact import Round, begin
+from ._transact import BaseTransaction, Round, begin, is_conflict
 from ._update import Resolver, Update
 from .arguments import Credentials, Data, Decision, Duration, RequestId, to_bytes
 from .errors import AtollError, ConditionFailedError, InvalidError
@@ -480,8 +480,10 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         current.close()
         try:
             await self._run(end)
-        except ConditionFailedError as conflict:
-            return conflict
+        except ConditionFailedError as error:
+            if not is_conflict(error):
+                raise
+            return error
         return None
 
     async def _run(self, call: Call[T]) -> T:
@@ -611,7 +613,7 @@ class AsyncCodecKeyspace(Generic[T]):
         return self._form.page(await self.raw._run(pager.next_page()))
 
 
-class AsyncTransaction:
+class AsyncTransaction(BaseTransaction):
     """What the function of transact() reads and writes through."""
 
     def __init__(self, keyspace: AsyncKeyspace, current: Round) -> None:
@@ -620,38 +622,39 @@ class AsyncTransaction:
 
     async def get(self, key: Data) -> bytes | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
+        return (await self.get_many([key]))[0]
+
+    async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Like get() for each key, concurrently."""
         with self._round.getting():
-            return await self._keyspace._run(self._round.get(key))
+            return await self._keyspace._run(self._round.get_many(keys))
 
     def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""
         self._round.write(key, to_bytes(value), ttl)
 
-    def delete(self, key: Data) -> None:
-        """Delete the key when the transaction commits."""
-        self._round.write(key, None)
 
-
-class AsyncCodecTransaction(Generic[T]):
+class AsyncCodecTransaction(BaseTransaction, Generic[T]):
     """A transaction whose values are of type T."""
 
     def __init__(self, raw: AsyncTransaction, form: Format[T]) -> None:
         self.raw = raw
         """The same transaction without the codec."""
-        self._form = form
+        self._form, self._round = form, raw._round
 
     async def get(self, key: Data) -> T | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
-        data = await self.raw.get(key)
-        return None if data is None else self._form.decode(key, data)
+        return (await self.get_many([key]))[0]
+
+    async def get_many(self, keys: Iterable[Data]) -> list[T | None]:
+        """Like get() for each key, concurrently."""
+        listed = keys if isinstance(keys, str) else list(keys)
+        found = zip(listed, await self.raw.get_many(listed), strict=True)
+        return [None if data is None else self._form.decode(key, data) for key, data in found]
 
     def set(self, key: Data, value: T, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""
         self.raw.set(key, self._form.encode(value), ttl=ttl)
-
-    def delete(self, key: Data) -> None:
-        """Delete the key when the transaction commits."""
-        self.raw.delete(key)
 
 
 class AsyncClient(BaseClient[AsyncKeyspace]):

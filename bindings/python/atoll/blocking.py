@@ -12,7 +12,7 @@ from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
 from ._scans import Pager, Range
-from ._transact import Round, begin
+from ._transact import BaseTransaction, Round, begin, is_conflict
 from ._update import Resolver, Update
 from .arguments import Credentials, Data, Decision, Duration, RequestId, to_bytes
 from .errors import AtollError, ConditionFailedError, InvalidError
@@ -475,8 +475,10 @@ class Keyspace(FeedSource[Feed]):
         current.close()
         try:
             self._run(end)
-        except ConditionFailedError as conflict:
-            return conflict
+        except ConditionFailedError as error:
+            if not is_conflict(error):
+                raise
+            return error
         return None
 
     def _run(self, call: Call[T]) -> T:
@@ -606,7 +608,7 @@ class CodecKeyspace(Generic[T]):
         return self._form.page(self.raw._run(pager.next_page()))
 
 
-class Transaction:
+class Transaction(BaseTransaction):
     """What the function of transact() reads and writes through."""
 
     def __init__(self, keyspace: Keyspace, current: Round) -> None:
@@ -615,38 +617,39 @@ class Transaction:
 
     def get(self, key: Data) -> bytes | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
+        return (self.get_many([key]))[0]
+
+    def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Like get() for each key, concurrently."""
         with self._round.getting():
-            return self._keyspace._run(self._round.get(key))
+            return self._keyspace._run(self._round.get_many(keys))
 
     def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""
         self._round.write(key, to_bytes(value), ttl)
 
-    def delete(self, key: Data) -> None:
-        """Delete the key when the transaction commits."""
-        self._round.write(key, None)
 
-
-class CodecTransaction(Generic[T]):
+class CodecTransaction(BaseTransaction, Generic[T]):
     """A transaction whose values are of type T."""
 
     def __init__(self, raw: Transaction, form: Format[T]) -> None:
         self.raw = raw
         """The same transaction without the codec."""
-        self._form = form
+        self._form, self._round = form, raw._round
 
     def get(self, key: Data) -> T | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
-        data = self.raw.get(key)
-        return None if data is None else self._form.decode(key, data)
+        return (self.get_many([key]))[0]
+
+    def get_many(self, keys: Iterable[Data]) -> list[T | None]:
+        """Like get() for each key, concurrently."""
+        listed = keys if isinstance(keys, str) else list(keys)
+        found = zip(listed, self.raw.get_many(listed), strict=True)
+        return [None if data is None else self._form.decode(key, data) for key, data in found]
 
     def set(self, key: Data, value: T, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""
         self.raw.set(key, self._form.encode(value), ttl=ttl)
-
-    def delete(self, key: Data) -> None:
-        """Delete the key when the transaction commits."""
-        self.raw.delete(key)
 
 
 class Client(BaseClient[Keyspace]):

@@ -13,6 +13,8 @@ class AtollError(Exception):
 
     operation: int | None = None
     """After an atomic batch: the index of the operation whose condition, bound or limit failed."""
+    key: bytes | None = None
+    """After transact(): the key whose condition, bound or limit failed."""
 
     def __init__(
         self,

@@ -215,12 +215,14 @@ class Add(Change[Added]):
         ttl: Duration | None = None,
         renew_ttl: Duration | None = None,
         once: RequestId | None = None,
+        _if_version: Expected = ...,
     ) -> None:
         if amount is None:
             raise TypeError("amount is an int, not None; omit it to add 1")
         for name, number in (("amount", amount), ("at_least", at_least), ("at_most", at_most)):
             check_range(name, number, -(2**63), 2**63 - 1)
-        super().__init__("add", key, (amount, at_least, at_most), ttl, renew_ttl, once)
+        version = None if _if_version is ... else _if_version or 0
+        super().__init__("add", key, (amount, at_least, at_most, version), ttl, renew_ttl, once)
 
 
 class Edit(Change[Edited]):

@@ -49,8 +49,8 @@ pub(crate) struct Change {
     once: Option<RequestId>,
 }
 
-/// Amount, lower bound, upper bound.
-type Addition = (i64, Option<i64>, Option<i64>);
+/// Amount, lower bound, upper bound, and the version that the key must have, with 0 for none.
+type Addition = (i64, Option<i64>, Option<i64>, Option<u64>);
 
 /// Verb, key, value, flags, TTL, expiry in Unix microseconds, context, if absent, if present, if version.
 type RawPlain = (
@@ -88,8 +88,13 @@ impl Operation {
     pub(crate) fn build(&self, keyspace: &Keyspace, options: &Options) -> BatchRequest {
         match self {
             Self::Plain(plain) => plain.build(keyspace, options),
-            Self::Add(Change { key, ttl, renew_ttl, once }, (amount, min, max)) => {
+            Self::Add(Change { key, ttl, renew_ttl, once }, (amount, min, max, version)) => {
+                let condition = version.map(|version| match version {
+                    0 => Precondition::Absent,
+                    version => Precondition::Version(Version(version)),
+                });
                 let add = with!(keyspace.add(key, *amount), at_least(*min), at_most(*max));
+                let add = with!(add, only_if(condition));
                 let add = with!(add, ttl(*ttl), renew_ttl(*renew_ttl), once(*once));
                 configured!(add, options).into()
             }

@@ -199,3 +199,27 @@ def test_a_function_that_ends_before_its_task_is_refused(
 
     asyncio.run(run())
     assert keys.get(key) == b"x"
+
+
+def test_a_failed_bound_names_its_key_and_is_not_retried(keys: atoll.Keyspace, key: bytes) -> None:
+    calls = []
+
+    def buy(tx: atoll.Transaction) -> None:
+        calls.append(tx.get_many([key + b"a", key + b"b"]))
+        tx.add(key, -1, at_least=0)
+
+    with pytest.raises(atoll.ConditionFailedError) as failed:
+        keys.transact(buy)
+    assert (failed.value.key, failed.value.value, calls) == (key, 0, [[None, None]])
+
+
+def test_the_limit_of_keys_fails_the_call_that_exceeds_it(keys: atoll.Keyspace, key: bytes) -> None:
+    def fill(tx: atoll.Transaction) -> None:
+        for number in range(100):
+            tx.set(key + b"%d" % number, "x")
+        with pytest.raises(atoll.InvalidError):
+            tx.get(key)
+
+    with pytest.raises(atoll.InvalidError, match="at most 100 keys"):
+        keys.transact(fill)
+    assert keys.get(key + b"0") is None

@@ -28,6 +28,8 @@ export class AtollError extends Error {
   readonly version: bigint | null;
   /** After an atomic batch: the index of the operation that has failed, if the error is that of one. */
   readonly operation: number | undefined;
+  /** After `transact`: the key whose condition, bound or limit has failed. */
+  key: Buffer | undefined;
 
   constructor(problem: Problem, cause?: unknown) {
     super(problem.detail, cause === undefined ? {} : { cause });

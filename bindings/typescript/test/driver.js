@@ -88,6 +88,23 @@ function transact(numbers, r) {
   });
 }
 
+/** @type {(texts: import("atoll").Keyspace<string>, r: Request) => Promise<unknown[]>} */
+function steps(texts, r) {
+  let rounds = 0;
+  return texts.transact(async (tx) => {
+    const found = [];
+    for (const [op, key = "", ...rest] of r.operations.split(";").map((step) => step.split(","))) {
+      const [min, value = ""] = rest;
+      if (op === "get") found.push(...(await tx.getMany([key, ...rest])).map((read) => read ?? "missing"));
+      else if (op === "set") tx.set(key, value);
+      else if (op === "delete") tx.delete(key);
+      else tx.add(key, BigInt(value), { min: min ? BigInt(min) : undefined });
+    }
+    if (++rounds === 1 && r.value) await texts.set(r.key, r.value);
+    return [...found, rounds];
+  });
+}
+
 /** @type {(client: Client, r: Request, options: object) => Record<string, () => Promise<unknown>>} */
 function calls(client, r, options) {
   const keys = client.keyspace(r.keyspace, options);
@@ -122,6 +139,7 @@ function calls(client, r, options) {
     check: () => keys.check(key, condition),
     atomic: () => atomic(keys, r),
     transact: () => transact(client.keyspace(r.keyspace, { ...options, codec: json() }), r),
+    steps: () => steps(client.keyspace(r.keyspace, { ...options, codec: text }), r),
     async "edit-map"() {
       const edited = await keys.edit(key, { type: "map", add: new Map([[field, BigInt(r.value)]]) }, { renewTtlMs });
       return [edited.sum(field)];

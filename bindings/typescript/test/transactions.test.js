@@ -197,3 +197,15 @@ test("an atomic batch leaves a silent gateway after one probe", async (t) => {
   await keys.batch(ORDER, { atomic: true, timeoutMs: 4000 });
   assert.deepEqual([asked(), probes.asked], ["ab", "a"]);
 });
+
+test("a failed bound counts only if the gets still hold", async (t) => {
+  const [bound, current] = [final(409, "out-of-bounds", { operation: 0 }), batch({ version: "8" })];
+  const { keys, received } = await gateways(t, found("5", 7), bound, current, found("4", 8), bound, current);
+  const buying = keys.transact(async (tx) => {
+    await tx.get("n");
+    tx.add("n", -9, { min: 0 });
+  });
+  await assert.rejects(buying, { code: "out-of-bounds", key: Buffer.from("n") });
+  const addition = { op: "add", key_base64: "bg==", by: "-9", min: "0", if_version: "8" };
+  assert.deepEqual(JSON.parse(received[4]?.body ?? "").operations, [addition]);
+});

@@ -183,11 +183,16 @@ pub enum Error {
     NotSent,
     /// An [atomic batch](crate::AtomicBatch) wrote nothing, because one of its requests failed. The
     /// error has the kind and code of its cause.
-    #[error("the transaction was not committed, because of operation {index}: {cause}")]
+    #[error(
+        "the transaction was not committed, because of {}: {cause}",
+        key.as_ref().map_or_else(|| format!("operation {index}"), |key| format!("key `{}`", key.escape_ascii()))
+    )]
     #[non_exhaustive]
     NotCommitted {
         /// The index of the request in the batch.
         index: usize,
+        /// After [`transact`](crate::Keyspace::transact), where the index means nothing: the key.
+        key: Option<Box<[u8]>>,
         /// Its failed condition, bound or limit.
         cause: Box<Error>,
     },
@@ -428,6 +433,10 @@ impl Error {
     /// An error for an invalid name or a request that cannot be encoded.
     pub(crate) fn message(problem: &impl fmt::Display) -> Self {
         Self::Invalid(Invalid::Message { detail: problem.to_string() })
+    }
+
+    pub(crate) fn not_committed(index: usize, cause: Self) -> Self {
+        Self::NotCommitted { index, key: None, cause: Box::new(cause) }
     }
 
     pub(crate) fn aborted(cause: BoxError) -> Self {

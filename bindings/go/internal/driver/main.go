@@ -42,6 +42,8 @@ func main() {
 			results, err = one(lists.Update(ctx, r.bytes("key"), r.decide, r.options()...))
 		case "transact":
 			results, err = r.transact(open(client, session, r, atoll.JSON[int64]()))
+		case "steps":
+			results, err = r.steps(open(client, session, r, atoll.Text()))
 		default:
 			results, err = r.write(open(client, session, r, atoll.Text()))
 		}
@@ -159,6 +161,38 @@ func (r request) transact(numbers atoll.Keyspace[int64]) (results []any, err err
 		return err
 	})
 	return results, err
+}
+
+func (r request) steps(texts atoll.Keyspace[string]) (results []any, err error) {
+	rounds := 0
+	err = texts.Transact(ctx, func(ctx context.Context, tx *atoll.Transaction[string]) (err error) {
+		results = nil
+		for _, text := range strings.Split(r["operations"], ";") {
+			switch parts := strings.Split(text, ","); parts[0] {
+			case "get":
+				var values map[string]string
+				values, err = tx.GetMany(ctx, parts[1:]...)
+				for _, key := range parts[1:] {
+					results = append(results, cmp.Or(values[key], "missing"))
+				}
+			case "set":
+				err = tx.Set(parts[1], parts[3])
+			case "delete":
+				err = tx.Delete(parts[1])
+			default:
+				o := request{"min": parts[2], "amount": parts[3]}
+				err = tx.Add(parts[1], o.number("amount"), o.options()...)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if rounds++; rounds == 1 && r["value"] != "" {
+			_, err = texts.Set(ctx, r["key"], r["value"])
+		}
+		return err
+	})
+	return append(results, rounds), err
 }
 
 func (r request) read(keys atoll.Keyspace[string], key, field string) (results []any, err error) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::serial::{Action, Addition, Change};
+use atoll_protocol::serial::{Action, Addition, Change, Precondition};
 use atoll_protocol::types::{EditAction, KeyEdit};
 use atoll_protocol::wire::ErrorCode;
 use bytes::Bytes;
@@ -38,7 +38,8 @@ use crate::versions::Written;
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Add {
     pub(super) target: Target,
-    addition: Addition,
+    pub(super) addition: Addition,
+    condition: Precondition,
     renewal: Option<Duration>,
     pub(super) once: Option<RequestId>,
 }
@@ -53,7 +54,8 @@ pub struct Added {
 
 impl Add {
     pub(super) fn new(target: Target, amount: i64) -> Self {
-        Self { target, addition: Addition::of(amount), renewal: None, once: None }
+        let (addition, condition) = (Addition::of(amount), Precondition::Always);
+        Self { target, addition, condition, renewal: None, once: None }
     }
 
     /// Sets an inclusive lower bound for the sum. Defaults to `i64::MIN`.
@@ -72,6 +74,12 @@ impl Add {
     /// counter keeps its expiry time.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.addition.ttl = Some(ttl);
+        self
+    }
+
+    /// Adds only if `condition` holds. This requires an [atomic batch](crate::AtomicBatch).
+    pub fn only_if(mut self, condition: Precondition) -> Self {
+        self.condition = condition;
         self
     }
 
@@ -104,12 +112,12 @@ impl Add {
     /// Its change of a serial key; `None` if it needs an edit.
     pub(super) fn change(&self) -> Option<Change> {
         (self.once.is_none() && self.renewal.is_none())
-            .then(|| Change::always(Action::Add(self.addition)))
+            .then_some(Change { condition: self.condition, action: Action::Add(self.addition) })
     }
 
     /// Sends the addition as an edit, because a serial request cannot carry an ID or a renewal.
     async fn run_as_edit(self) -> Result<Added, Error> {
-        let Self { target, addition: Addition { amount, min, max, ttl }, renewal, once } = self;
+        let Self { target, addition: Addition { amount, min, max, ttl }, renewal, once, .. } = self;
         if once.is_some() && (min, max) != (i64::MIN, i64::MAX) {
             return Err(Error::message(
                 &"bounds need a serial keyspace, where only transactions have request IDs; give the ID to an atomic batch with this addition",
@@ -162,6 +170,11 @@ impl IntoFuture for Add {
     type IntoFuture = RequestFuture<Added>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.condition != Precondition::Always {
+            let problem =
+                "an addition takes a condition only in an atomic batch; use one, or use bounds";
+            return Box::pin(std::future::ready(Err(Error::message(&problem))));
+        }
         let Some(change) = self.change() else { return Box::pin(self.run_as_edit()) };
         Box::pin(async move {
             let (written, sum) =

@@ -125,9 +125,8 @@ impl AtomicBatch {
                 .zip(cells)
                 .enumerate()
                 .map(|(index, (request, cell))| {
-                    found(request, keyspace, &cell).map_err(|cause| Error::NotCommitted {
-                        index,
-                        cause: Box::new(error_of(Cause::Refused(cause), &answer)),
+                    found(request, keyspace, &cell).map_err(|cause| {
+                        Error::not_committed(index, error_of(Cause::Refused(cause), &answer))
                     })
                 })
                 .collect::<Result<_, _>>()?,
@@ -140,8 +139,7 @@ impl AtomicBatch {
                     }
                     cause => cause,
                 };
-                let cause = Box::new(error_of(cause, &answer));
-                return Err(Error::NotCommitted { index, cause });
+                return Err(Error::not_committed(index, error_of(cause, &answer)));
             }
             _ => Vec::new(),
         };
@@ -172,8 +170,7 @@ impl AtomicBatch {
             }
             if is_foreign().await {
                 let detail = version::ContextError::OtherKey.to_string();
-                let cause = Box::new(Error::Invalid(Invalid::Context { detail }));
-                return Err(Error::NotCommitted { index, cause });
+                return Err(Error::not_committed(index, Invalid::Context { detail }.into()));
             }
         }
         Ok(())
@@ -182,9 +179,8 @@ impl AtomicBatch {
     fn program(&mut self) -> Result<Program, Error> {
         let (mut reads, mut writes, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (index, request) in self.requests.iter_mut().enumerate() {
-            let invalid = |what: &str| Error::NotCommitted {
-                index,
-                cause: Box::new(Error::message(&format!("the operation {what}"))),
+            let invalid = |what: &str| {
+                Error::not_committed(index, Error::message(&format!("the operation {what}")))
             };
             let target = request.target().clone();
             if target.name()?.as_str() != self.keyspace.name() {

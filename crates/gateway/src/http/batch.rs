@@ -85,7 +85,7 @@ pub(super) struct BatchOperation {
     renew_ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
     context: Option<String>,
-    /// For a put, delete or check in a serial keyspace: succeed only if the key has this version.
+    /// For a put, delete or check in a serial keyspace, or an add in an atomic batch: succeed only if the key has this version.
     #[serde(default, deserialize_with = "not_null")]
     #[schemars(with = "Integer")]
     if_version: Option<Integer>,
@@ -380,7 +380,7 @@ impl BatchOperation {
             Verb::Add => Operation::Add,
             Verb::Edit => Operation::Edit,
         };
-        self.check_members(operation)?;
+        self.check_members(operation, options.atomicity)?;
         options.condition = self.condition()?;
         if matches!(self.op, Verb::Check) && options.condition == Precondition::Always {
             return Err(Problem::invalid(
@@ -429,9 +429,10 @@ impl BatchOperation {
     }
 
     /// Refuses the members of other operations, except those that are parameters.
-    fn check_members(&self, operation: Operation) -> Result<(), Problem> {
+    fn check_members(&self, operation: Operation, atomicity: Atomicity) -> Result<(), Problem> {
         let has_value = self.value.is_some() || self.value_base64.is_some();
-        let takes_condition = matches!(self.op, Verb::Put | Verb::Set | Verb::Delete | Verb::Check);
+        let takes_condition = matches!(self.op, Verb::Put | Verb::Set | Verb::Delete | Verb::Check)
+            || operation == Operation::Add && atomicity == Atomicity::Transaction;
         for (member, is_given, is_taken) in [
             ("value", has_value, operation == Operation::Put),
             ("edit", self.edit.is_some(), operation == Operation::Edit),

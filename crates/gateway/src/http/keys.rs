@@ -146,7 +146,7 @@ pub(super) fn prepare(
             ));
         }
         (Operation::Add, _) => {
-            let add = keyspace.add(key, options.amount.unwrap_or(1));
+            let add = keyspace.add(key, options.amount.unwrap_or(1)).only_if(options.condition);
             configured!(add, options, ttl, renew_ttl, at_least, at_most, once).into()
         }
         (Operation::Edit, _) => {
