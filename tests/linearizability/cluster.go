@@ -12,7 +12,10 @@ import (
 	"time"
 )
 
-const keyspace = "serial"
+const (
+	clusterName = "check"
+	keyspace    = "serial"
+)
 
 // Each has one node at first, and one replica of each key. Clients in different datacenters use different proposers.
 var datacenters = []string{"ap", "eu", "us"}
@@ -35,6 +38,8 @@ type cluster struct {
 	// Further entries of the topology file.
 	moreNodes  string
 	supervisor *exec.Cmd
+	// Only in an upgrade.
+	releases *releases
 	// A gateway of each datacenter, in their order.
 	urls     []string
 	password string
@@ -48,7 +53,7 @@ type node struct {
 
 // start must be followed by stop, also after an error.
 func (c *cluster) start(ctx context.Context, mutant string) error {
-	topology := "cluster = 'check'\npartitions = 16\n"
+	topology := "cluster = '" + clusterName + "'\npartitions = 16\n"
 	for _, dc := range datacenters {
 		topology += fmt.Sprintf("[[dc]]\nname = '%s'\nreplication_factor = 1\n[[node]]\nid = '%[1]s-1'\ndc = '%[1]s'\nrack = 'a'\n", dc)
 	}
@@ -61,6 +66,9 @@ func (c *cluster) start(ctx context.Context, mutant string) error {
 		return err
 	}
 	supervisor := c.command(context.Background(), start)
+	if c.releases != nil {
+		supervisor.Path = c.releases.supervisor
+	}
 	if mutant != "" {
 		supervisor.Env = append(supervisor.Env, "ATOLL_MUTANT="+mutant)
 	}
@@ -100,7 +108,12 @@ func (c *cluster) stop() {
 
 // command inherits no environment, which could name another cluster.
 func (c *cluster) command(ctx context.Context, line string) *exec.Cmd {
-	command := exec.CommandContext(ctx, c.atoll, strings.Fields(line)...)
+	program := c.atoll
+	if c.releases != nil && strings.HasPrefix(line, "dev ") {
+		// The supervisor is never upgraded.
+		program = c.releases.old
+	}
+	command := exec.CommandContext(ctx, program, strings.Fields(line)...)
 	command.Dir = c.dir
 	command.Env = []string{"ATOLL_PROFILE=" + filepath.Join(c.dir, ".atoll", "client.toml")}
 	return command

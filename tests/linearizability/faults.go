@@ -12,10 +12,10 @@ import (
 
 var faults = []string{"partition", "kill", "pause", "add a node", "empty a disk", "kill all", "remove the node"}
 
-// injectFaults runs whole cycles of the faults for at least span. The cluster recovers between two faults. A partition also asks
-// stale proposers for the keys of w, unless that is nil.
+// injectFaults runs whole cycles of the faults for at least span, and at least one. The cluster recovers between two faults. A partition
+// also asks stale proposers for the keys of w, unless that is nil.
 func (c *cluster) injectFaults(ctx context.Context, faults []string, w *workload, span time.Duration, random *rand.Rand) error {
-	for began, cycle := time.Now(), 2; time.Since(began) < span; cycle++ {
+	for began, cycle := time.Now(), 2; cycle == 2 || time.Since(began) < span; cycle++ {
 		extra := fmt.Sprintf("%s-%d", datacenters[random.Intn(len(datacenters))], cycle)
 		for _, fault := range faults {
 			pause(ctx, 2*time.Second)
@@ -39,6 +39,11 @@ func (c *cluster) injectFaults(ctx context.Context, faults []string, w *workload
 func (c *cluster) inject(ctx context.Context, w *workload, fault string, victim node, extra string, lasts time.Duration) error {
 	if victim.Pid <= 0 {
 		return fmt.Errorf("%s has ended unexpectedly", victim.ID)
+	}
+	if c.releases != nil {
+		if err := c.releases.prepareStart(victim.ID); err != nil {
+			return err
+		}
 	}
 	begin, end := []string{"dev kill " + victim.ID}, []string{"dev start " + victim.ID}
 	switch fault {

@@ -35,25 +35,56 @@ type verdict struct {
 	cause int
 }
 
+// queued is a command of a pipeline. Those of one pipeline overlap in time, so the model itself enforces their order.
+type queued struct {
+	part
+	client int
+	// How many pipelined commands of this client on this group were answered before it.
+	position int
+}
+
+type groupState struct {
+	values [groupKeys]string
+	// How many answered commands of each client's pipelines have taken effect.
+	done [bankClients]int
+}
+
 // groupModel is the sequential specification of a group. A linearizable history of it is strictly serializable.
+// An input is a transaction, as its parts, or a queued command.
 var groupModel = porcupine.Model{
-	Init: func() any { return [groupKeys]string{} },
+	Init: func() any { return groupState{} },
 	Step: func(state, input, output any) (bool, any) {
-		next, got := state.([groupKeys]string), output.(verdict)
-		var values [groupKeys]string
-		var fails [groupKeys]bool
-		for index, p := range input.([]part) {
-			var reply response
-			reply, next[p.key] = p.applyTo(next[p.key])
-			values[index], fails[index] = reply.value, reply.outcome == failed
+		s, got := state.(groupState), output.(verdict)
+		command, isQueued := input.(queued)
+		if !isQueued {
+			return s.run(input.([]part), got)
 		}
-		if fails != [groupKeys]bool{} {
-			// Of several causes, any may be named.
-			return got.outcome == unknown || got.outcome == failed && fails[got.cause], state
+		if s.done[command.client] < command.position {
+			return false, s
 		}
-		return got.outcome == unknown || got.outcome == applied && got.values == values, next
+		if got.outcome != unknown {
+			s.done[command.client]++
+		}
+		return s.run([]part{command.part}, got)
 	},
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %v", input, output) },
+}
+
+// run returns whether a transaction can have this verdict, and the state after it.
+func (s groupState) run(parts []part, got verdict) (bool, groupState) {
+	next := s
+	var values [groupKeys]string
+	var fails [groupKeys]bool
+	for index, p := range parts {
+		var reply response
+		reply, next.values[p.key] = p.applyTo(next.values[p.key])
+		values[index], fails[index] = reply.value, reply.outcome == failed
+	}
+	if fails != [groupKeys]bool{} {
+		// Of several causes, any may be named.
+		return got.outcome == unknown || got.outcome == failed && fails[got.cause], s
+	}
+	return got.outcome == unknown || got.outcome == applied && got.values == values, next
 }
 
 func (p part) applyTo(state string) (response, string) {

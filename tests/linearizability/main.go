@@ -28,7 +28,8 @@ var (
 
 	reads        = flag.Bool("reads", false, "check ordered pipelines of reads against writers in other datacenters")
 	readSeconds  = flag.Int("read-seconds", 5, "minimum duration of -reads")
-	transactions = flag.Bool("transactions", false, "check transfers, atomic reads and operations on single keys")
+	transactions = flag.Bool("transactions", false, "check transfers, pipelines, atomic reads and operations on single keys")
+	upgradeFrom  = flag.String("upgrade-from", "", "absolute path of the previous release: check -transactions through a rolling upgrade")
 	orders       = flag.Bool("orders", false, "check that orders keep the stock exact through ten kills")
 	unusableMax  = flag.Duration("unusable-max", 3*time.Second, "with -orders, the longest time for which a kill may block a key")
 )
@@ -51,11 +52,13 @@ func run(ctx context.Context, dir string) error {
 	switch {
 	case (*transactions || *orders) && *viaRedis, *orders && *mutant != "":
 		return errors.New("-transactions and -orders do not take -redis, and -orders does not take -mutant")
+	case *upgradeFrom != "" && (*viaRedis || *reads || *pipelines || *orders || *mutant != ""):
+		return errors.New("-upgrade-from takes only -seconds, -seed and -wan")
 	case *reads:
 		return checkReads(ctx, dir)
 	case *pipelines:
 		return checkPipelines(ctx, dir)
-	case *transactions:
+	case *transactions || *upgradeFrom != "":
 		return checkTransactions(ctx, dir)
 	case *orders:
 		return checkOrders(ctx, dir)

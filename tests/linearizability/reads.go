@@ -100,23 +100,12 @@ func (r *readCheck) prepare(ctx context.Context, c *cluster) error {
 	if err := c.start(ctx, *mutant); err != nil {
 		return err
 	}
-	// The database of `atoll dev env` would run MSET key by key.
 	if err := c.run(ctx, fmt.Sprintf("redis create %d reads --pipelines ordered", readsDatabase)); err != nil {
 		return err
 	}
-	defaults, err := connectRedis(ctx, c)
-	defer defaults.close()
-	if err != nil {
+	var err error
+	if r.gateways, err = connectDatabase(ctx, c, readsDatabase); err != nil {
 		return err
-	}
-	for _, gateway := range defaults {
-		options := *gateway.Options()
-		options.DB = readsDatabase
-		client := redis.NewClient(&options)
-		r.gateways = append(r.gateways, client)
-		if err := retry(ctx, func() error { return client.Set(ctx, "ready", 1, 0).Err() }); err != nil {
-			return err
-		}
 	}
 	far := fmt.Sprintf("fault delay %v ", farDelay)
 	return c.run(ctx, far+"eu ap", far+"eu-1 eu-2", "fault delay 1ms eu us")

@@ -15,8 +15,23 @@ import (
 // redisGateways has a client of the serial database in each datacenter.
 type redisGateways []*redis.Client
 
-// connectRedis must be followed by close, also after an error.
-func connectRedis(ctx context.Context, c *cluster) (gateways redisGateways, err error) {
+// connectRedis uses the database of `atoll dev env`. It must be followed by close, also after an error.
+func connectRedis(ctx context.Context, c *cluster) (redisGateways, error) {
+	return connectWith(ctx, c, func(*redis.Options) {})
+}
+
+// connectDatabase is like connectRedis, and waits until every gateway serves this database.
+func connectDatabase(ctx context.Context, c *cluster, number int) (redisGateways, error) {
+	gateways, err := connectWith(ctx, c, func(options *redis.Options) { options.DB = number })
+	for _, client := range gateways {
+		if err == nil {
+			err = retry(ctx, func() error { return client.Set(ctx, "ready", 1, 0).Err() })
+		}
+	}
+	return gateways, err
+}
+
+func connectWith(ctx context.Context, c *cluster, adjust func(*redis.Options)) (gateways redisGateways, err error) {
 	logging.Disable()
 	for _, dc := range datacenters {
 		exports, err := c.exports(ctx, "dev env --dc "+dc)
@@ -29,6 +44,7 @@ func connectRedis(ctx context.Context, c *cluster) (gateways redisGateways, err 
 		}
 		// A retry after a lost reply would apply an INCR twice.
 		options.MaxRetries, options.ReadTimeout = -1, 5*time.Second
+		adjust(options)
 		gateways = append(gateways, redis.NewClient(options))
 	}
 	return gateways, nil
@@ -78,8 +94,8 @@ func redisResponse(r request, command *redis.Cmd) response {
 		return response{failed, ""}
 	case err == nil || errors.Is(err, redis.Nil):
 		return response{applied, ""}
-	// TRYAGAIN promises that nothing was written.
-	case r.verb == get || redis.HasErrorPrefix(err, "TRYAGAIN") || errors.Is(err, syscall.ECONNREFUSED):
+	// Only these two codes promise that nothing was written.
+	case r.verb == get || redis.HasErrorPrefix(err, "TRYAGAIN ") || redis.HasErrorPrefix(err, "BUSY ") || errors.Is(err, syscall.ECONNREFUSED):
 		return response{refused, ""}
 	default:
 		return response{unknown, ""}

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -29,19 +30,26 @@ const (
 	answersMin = 10
 )
 
-var requiredAnswers = []string{"transfer: ok", "transfer: condition failed", "atomic read: ok", "single key: ok", "retried"}
+var requiredAnswers = []string{
+	"transfer: ok", "transfer: condition failed", "atomic read: ok", "MGET: ok", "whole pipeline", "single key: ok", "retried",
+}
 
-// bank runs transfers, atomic reads and operations on single keys, and records the history of each group.
+// bank runs transfers, pipelines, atomic reads and operations on single keys, and records the history of each group.
 type bank struct {
 	cluster *cluster
 	// It sends the operations on single keys.
-	single *workload
+	single   *workload
+	gateways redisGateways
+	// Until the finalization of -upgrade-from.
+	isUpgrading atomic.Bool
 
 	mutex      sync.Mutex
 	generation [groupSlots]int
 	unknowns   map[string]int
-	counts     map[string]int
-	histories  map[string][]porcupine.Operation
+	// The pipelines in flight on each group.
+	pipelines map[string]int
+	counts    map[string]int
+	histories map[string][]porcupine.Operation
 }
 
 // teller is one client. Its home gateway has the index id.
@@ -51,17 +59,24 @@ type teller struct {
 	random *rand.Rand
 	writes int
 	seen   map[string]sighting
+	// The pipelined commands on each group that had a definite result.
+	answered map[string]int
+}
+
+func (b *bank) newTeller(id int, random *rand.Rand) *teller {
+	return &teller{bank: b, id: id, random: random, seen: map[string]sighting{}, answered: map[string]int{}}
 }
 
 // checkTransactions requires that transactions and operations on single keys are strictly serializable (I77), that a request ID
 // has one result and one effect (I78), and that every region commits and all keys are usable after the faults (I79).
 func checkTransactions(ctx context.Context, dir string) error {
 	c := &cluster{atoll: *atoll, dir: dir}
-	b := &bank{cluster: c, single: newWorkload(c), unknowns: map[string]int{}, counts: map[string]int{}, histories: map[string][]porcupine.Operation{}}
+	b := &bank{cluster: c, single: newWorkload(c), histories: map[string][]porcupine.Operation{}}
+	b.unknowns, b.pipelines, b.counts = map[string]int{}, map[string]int{}, map[string]int{}
 	if err := b.recordAll(ctx); err != nil {
 		return err
 	}
-	results := map[porcupine.CheckResult]int{}
+	results, began := map[porcupine.CheckResult]int{}, time.Now()
 	for group, history := range b.histories {
 		result, info := porcupine.CheckOperationsVerbose(groupModel, history, time.Minute)
 		results[result]++
@@ -71,7 +86,7 @@ func checkTransactions(ctx context.Context, dir string) error {
 			}
 		}
 	}
-	fmt.Printf("requests: %v\ngroups: %v\n", b.counts, results)
+	fmt.Printf("requests: %v\ngroups: %v, checked in %.1f s\n", b.counts, results, time.Since(began).Seconds())
 	switch {
 	case *mutant != "" && results[porcupine.Illegal] > 0:
 		return os.RemoveAll(dir)
@@ -94,21 +109,35 @@ func checkTransactions(ctx context.Context, dir string) error {
 
 func (b *bank) recordAll(ctx context.Context) error {
 	defer b.cluster.stop()
+	defer func() { b.gateways.close() }()
+	if *upgradeFrom != "" {
+		b.isUpgrading.Store(true)
+		if err := b.cluster.useOldRelease(*upgradeFrom); err != nil {
+			return err
+		}
+	}
 	if err := b.cluster.start(ctx, *mutant); err != nil {
+		return err
+	}
+	if err := b.connectDatabase(ctx); err != nil {
 		return err
 	}
 	random := rand.New(rand.NewSource(*seed))
 	var steps []func(context.Context) error
 	for id := range bankClients {
-		steps = append(steps, (&teller{b, id, rand.New(rand.NewSource(random.Int63())), 0, map[string]sighting{}}).step)
+		steps = append(steps, b.newTeller(id, rand.New(rand.NewSource(random.Int63()))).step)
 	}
 	if err := repeatDuring(ctx, steps, func(ctx context.Context) error {
-		return b.cluster.injectFaults(ctx, append([]string{"cut a link"}, faults...), nil, time.Duration(*seconds)*time.Second, random)
+		span := time.Duration(*seconds) * time.Second
+		if *upgradeFrom != "" {
+			return b.cluster.upgrade(ctx, span, random, func() { b.isUpgrading.Store(false) })
+		}
+		return b.cluster.injectFaults(ctx, append([]string{"cut a link"}, faults...), nil, span, random)
 	}); err != nil {
 		return err
 	}
 	// The last read shows lost writes, and the last write a lock that was never removed.
-	last := &teller{b, 0, random, 0, map[string]sighting{}}
+	last := b.newTeller(0, random)
 	for group := range b.histories {
 		var reads, writes []part
 		for key := range groupKeys {
@@ -169,7 +198,7 @@ func (t *teller) step(ctx context.Context) error {
 	pause(ctx, time.Duration(t.random.Intn(40))*time.Millisecond)
 	group := t.group(t.random.Intn(groupSlots))
 	var parts []part
-	switch draw := t.random.Intn(10); {
+	switch draw := t.random.Intn(13); {
 	case draw < 4:
 		pair, amount := t.random.Perm(accounts), 1+t.random.Intn(-balanceMin)
 		parts = []part{{request{verb: add}, pair[0], -amount}, {request{verb: add}, pair[1], amount}}
@@ -179,10 +208,17 @@ func (t *teller) step(ctx context.Context) error {
 			}
 		}
 		t.random.Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
-	case draw < 7:
+	case draw < 8:
 		for _, key := range t.random.Perm(groupKeys)[:2+t.random.Intn(groupKeys-1)] {
 			parts = append(parts, part{request{verb: get}, key, 0})
 		}
+		if draw < 6 {
+			t.mget(ctx, group, parts)
+			return nil
+		}
+	case draw < 10:
+		t.pipeline(ctx, group)
+		return nil
 	default:
 		t.useOneKey(group)
 		return nil
@@ -275,8 +311,8 @@ func (t *teller) operations(group string, parts []part) (operations []operation)
 	return operations
 }
 
-func (t *teller) record(kind, group string, call int64, parts []part, v verdict) {
-	operation := porcupine.Operation{ClientId: t.id, Input: parts, Output: v, Call: call, Return: t.now()}
+func (t *teller) record(kind, group string, call int64, input any, v verdict) {
+	operation := porcupine.Operation{ClientId: t.id, Input: input, Output: v, Call: call, Return: t.now()}
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	t.counts[kind+": "+string(v.outcome)]++
