@@ -15,11 +15,13 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
 LOOPBACK = "127.0.0.1"
 PROGRESS_SECONDS = 15
+REGIONS = ["ap", "eu", "us"]
 
 Command = Sequence[str | Path]
 
@@ -74,6 +76,17 @@ def one_datacenter(nodes: int) -> str:
     return f'cluster = "bench"\n[[dc]]\nname = "eu"\nreplication_factor = {nodes}\n' + "".join(
         f'[[node]]\nid = "eu-{n}"\ndc = "eu"\nrack = "r{n}"\n' for n in range(1, nodes + 1)
     )
+
+
+def three_regions(rtt_ms: int) -> str:
+    """A topology for `DevCluster` with one node in each of `REGIONS`, and equal distances."""
+    lines = ['cluster = "bench"']
+    for dc in REGIONS:
+        lines += ["[[dc]]", f'name = "{dc}"', "replication_factor = 1"]
+        lines += ["[[node]]", f'id = "{dc}-1"', f'dc = "{dc}"', 'rack = "a"']
+    for pair in combinations(REGIONS, 2):
+        lines += ["[[link]]", f"between = {json.dumps(pair)}", f'rtt = "{rtt_ms}ms"']
+    return "\n".join(lines)
 
 
 class Cluster:

@@ -11,7 +11,6 @@ import sys
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
-from itertools import combinations
 from math import inf, nan
 from pathlib import Path
 from statistics import median
@@ -20,7 +19,7 @@ from typing import Any
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 sys.path.append(str(Path(__file__).resolve().parents[1] / "performance"))
 
-from clusters import note, one_datacenter
+from clusters import REGIONS, note, one_datacenter, three_regions
 from harness import CORES, Sample, Shapes, alternate, fastest, run, scratch
 from store_atoll import EXIT_MISSED, Atoll
 from store_etcd import Members
@@ -34,7 +33,6 @@ WARMUP_SHARE = 0.2
 FAILED_SHARE_MAX = 0.001
 # Each connection of loadgen's HTTP client needs a file, and carries one request at a time.
 HTTP_CALLERS_MAX = 512
-REGIONS = ["ap", "eu", "us"]
 RTT_MS = 85
 # A transfer across regions takes this much longer to measure than one on loopback.
 REGION_SECONDS_FACTOR = 6
@@ -176,24 +174,13 @@ def compare(build: Path, callers: list[int], rounds: int, seconds: float) -> flo
     return ratios[NATIVE]
 
 
-def three_regions() -> str:
-    """A topology with one node in each region, and equal distances."""
-    lines = ['cluster = "bench"']
-    for dc in REGIONS:
-        lines += ["[[dc]]", f'name = "{dc}"', "replication_factor = 1"]
-        lines += ["[[node]]", f'id = "{dc}-1"', f'dc = "{dc}"', 'rack = "a"']
-    for pair in combinations(REGIONS, 2):
-        lines += ["[[link]]", f"between = {json.dumps(pair)}", f'rtt = "{RTT_MS}ms"']
-    return "\n".join(lines)
-
-
 def across_regions(build: Path, seconds: float) -> None:
     """Prints the table for three regions."""
     print(f"Three regions, {RTT_MS} ms apart\n")
     print("| case | regions | callers | transfers/s | p50 ms (round trips) | p99 | failed |")
     print("|---|---|---|---|---|---|---|")
     with ExitStack() as stack:
-        bank = Bank(stack, build, three_regions(), "--wan")
+        bank = Bank(stack, build, three_regions(RTT_MS), "--wan")
         for number, case in enumerate(CASES):
             options = f"{case.accounts} --key-prefix case{number}: --closed {case.callers}"
             options += f" --client-dc {','.join(REGIONS[: case.regions])}"

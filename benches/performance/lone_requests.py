@@ -46,11 +46,18 @@ class LoneRedis:
             "INCR": ["INCR counter:{}"],
             "WAIT": [f"SET other:{{}} {VALUE}", "WAIT 1 0"],
         }[command]
-        pipeline = [line.format(n) for n in range(keys) for line in lines]
-        return _median_ms(lambda: self._send(pipeline), repeats)
+        return self.median_ms([line.format(n) for n in range(keys) for line in lines], repeats)
+
+    def median_ms(self, lines: list[str], repeats: int) -> float:
+        """The median ms of a pipeline of these commands."""
+        encoded = _encode(lines)
+        return _median_ms(lambda: self._exchange(lines, encoded), repeats)
 
     def _send(self, lines: list[str]) -> None:
-        self.socket.sendall("".join(f"{line}\r\n" for line in lines).encode())
+        self._exchange(lines, _encode(lines))
+
+    def _exchange(self, lines: list[str], encoded: bytes) -> None:
+        self.socket.sendall(encoded)
         for line in lines:
             reply = self.replies.readline()
             if not reply or reply.startswith((b"-", b"$-1")):
@@ -115,6 +122,15 @@ def _relay(source: socket.socket, sink: socket.socket, seconds: float) -> None:
         while data := source.recv(READ_BYTES):
             in_flight.put((time.monotonic() + seconds, data))
     in_flight.put((0, b""))
+
+
+def _encode(lines: list[str]) -> bytes:
+    """As arrays, because an inline command has at most 64 KiB."""
+    arrays = (
+        f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+        for words in map(str.split, lines)
+    )
+    return "".join(arrays).encode()
 
 
 def _median_ms(send: Callable[[], None], repeats: int) -> float:

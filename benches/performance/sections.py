@@ -16,6 +16,7 @@ from pathlib import Path
 import bulk_latency
 import engines
 from clusters import note, one_datacenter
+from databases import set_pipelines
 from harness import (
     IN_FLIGHT,
     KEYS_AT_ONE,
@@ -27,13 +28,11 @@ from harness import (
     Sample,
     Shapes,
     alternate,
-    attempts,
     fastest,
     figure,
     in_turn,
     note_burst,
     note_round,
-    run,
     scratch,
     wait_for_others,
 )
@@ -192,7 +191,7 @@ def redis(bench: Bench) -> Iterator[Table]:
         measure(16, ", concurrent pipelines", 2 / 3)
         clients.pop(BASELINE, None)  # An older release may have no ordered pipelines.
         for name in ours.keys() & clients.keys():
-            order_pipelines(ours[name], clients[name])
+            set_pipelines(ours[name], clients[name], "redis", "ordered")
         measure(16, ", ordered pipelines", 1 / 2)
         measure(1, ", no pipelines", 1 / 3)
         background = meter()
@@ -413,14 +412,6 @@ SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
 }
 
 
-def order_pipelines(cluster: Atoll, client: RedisClient) -> None:
-    """Makes the pipelines of the serial database ordered."""
-    cluster.atoll("keyspace", "alter", "redis", "--pipelines", "ordered")
-    for _ in attempts("ordered pipelines"):
-        if "pipelines=ordered" in run("redis-cli", *client.connection, "info", "atoll"):
-            return
-
-
 def _label(work: Workload) -> str:
     return f"{work.operation} at `{work.level}`"
 
@@ -432,10 +423,11 @@ def _filled(clusters: dict[str, Atoll], work: Workload) -> dict[str, Atoll]:
 
 
 def _redis_clients(clusters: dict[str, Atoll]) -> dict[str, RedisClient]:
-    """A client of each cluster's serial database, in which all keys exist."""
+    """A client of each cluster's serial database, with concurrent pipelines and all keys."""
     clients = {}
     for name, cluster in clusters.items():
         clients[name] = RedisClient(["-u", cluster.exports()["ATOLL_REDIS"]], cluster.pids())
+        set_pipelines(cluster, clients[name], "redis", "concurrent")
         clients[name].fill()
     return clients
 

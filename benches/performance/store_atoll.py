@@ -150,13 +150,16 @@ class Atoll(DevCluster):
             for count in sorted({1, CORES})
         }
 
-    def loadgen_command(self, options: str, threads: int = CORES) -> list[str]:
+    def loadgen_command(
+        self, options: str, threads: int = CORES, deadline: str = "10s"
+    ) -> list[str]:
         """The command of the next run, which has its own seed and prints a JSON report."""
         self.runs += 1
         command = ["env", f"ATOLL_PROFILE={self.profile}", f"TOKIO_WORKER_THREADS={threads}"]
         command += [str(self.build / "loadgen"), *options.split()]
         command += ["--out", str(self.folder / f"run-{self.runs}")]
-        return command + f"--seed {self.runs} --deadline 10s -o json".split()
+        command += ["--deadline", deadline] if deadline else []
+        return command + f"--seed {self.runs} -o json".split()
 
     def loadgen(self, options: str, threads: int = CORES) -> Sample:
         """Runs loadgen. CPU time is that of the measured phase, without the warm-up."""

@@ -1,0 +1,148 @@
+"""The turns of the `serial` benchmark in three equally distant regions."""
+
+import json
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from clusters import REGIONS, three_regions
+from databases import database, http_url
+from harness import run
+from lone_requests import LoneRedis
+from serial_figures import Bound, Figure, Readings, failures, not_longer
+from store_atoll import EXIT_MISSED, Atoll
+from transfers import HOT, KEYS, RTT_MS, failed, percentile
+
+VALUE_BYTES = 100
+# About six round trips: up to three for a transaction, one for its unlocks, and two to spare.
+WARM_INTERVAL_SECONDS = 0.5
+# Enough for a lone caller to warm its keys, and for contended keys to reach their common driver.
+WARMUP_SECONDS = 1
+PIPELINE = 100
+HOT_CALLERS = 30
+BUYERS = 9
+GETS_PER_SECOND = 30
+COLD = "--keys 100M --closed 2"
+WARM = f"--rate {1 / WARM_INTERVAL_SECONDS:.0f}"
+# Otherwise the loadgen of 0.1.4 reads each key before its first write through the SDK.
+BLIND = "--blind"
+EVERYWHERE = f"--client-dc {','.join(REGIONS)}"
+
+
+class Regions(Atoll):
+    """One node in each region, and a serial keyspace with a default Redis database."""
+
+    def __init__(self, stack: ExitStack, build: Path, seconds: float) -> None:
+        super().__init__(stack, build, three_regions(RTT_MS), "--wan")
+        self.seconds = seconds
+        self.redis_url = database(self, "serial").connection[1]
+        self.http = f"--target {http_url(self)}"
+
+    def latency(self) -> Readings:
+        """Uncontended requests from one region. They mostly wait, so they run side by side."""
+        warm, cold = f"{WARM} --client-dc eu", f"{COLD} --client-dc eu"
+        loads = {
+            _trips("transaction of two cold keys", 3.5): f"--mix transfer=1 {cold}",
+            _trips("transaction of two warm keys", 2.5): f"--mix transfer=1 --keys 2 {warm}",
+            _trips("write of a cold key", 2.4): f"--mix put=1 {BLIND} {cold}",
+            not_longer("write of a warm key, round trips"): f"--mix put=1 {BLIND} --keys 1 {warm}",
+            not_longer("get, round trips"): f"--mix get=1 --keys 1 {warm}",
+            not_longer("HTTP transaction of two cold keys, round trips"): (
+                f"--mix transfer=1 {COLD} {self.http}"
+            ),
+            not_longer("HTTP transaction of two warm keys, round trips"): (
+                f"--mix transfer=1 --keys 2 {WARM} {self.http}"
+            ),
+        }
+        prefix = self._new_prefix()
+        own = (f"{load} --key-prefix {prefix}{n}:" for n, load in enumerate(loads.values()))
+        reports = self._together(self.seconds / 2, *own)
+        return {
+            figure: percentile(report, 50) / RTT_MS
+            for figure, report in zip(loads, reports, strict=True)
+        }
+
+    def pipelines(self) -> Readings:
+        """The same pipeline of SETs twice."""
+        prefix, readings = self._new_prefix(), {}
+        lines = [f"SET {prefix}{n} {'x' * VALUE_BYTES}" for n in range(PIPELINE)]
+        with ExitStack() as stack:
+            redis = LoneRedis(stack, self.redis_url)
+            for state, limit in (("new", 3.6), ("warm", 2.6)):
+                figure = _trips(f"ordered pipeline that writes {PIPELINE} {state} keys", limit)
+                readings[figure] = redis.median_ms(lines, 1) / RTT_MS
+                time.sleep(WARM_INTERVAL_SECONDS)
+        return readings
+
+    def gets_beside_buyer(self) -> Readings:
+        """One caller in eu keeps buying a product, whose stock all regions read."""
+        prefix = self._new_prefix()
+        buyer = f"--mix transfer=1 {HOT} --closed 1 --client-dc eu --key-prefix {prefix}"
+        # loadgen marks the keys of accounts with an `a`.
+        stock = f"--key-prefix {prefix}a --key-size {len(prefix) + 12}"
+        stock += f" --keys {KEYS} --dist hotspot:{1 / KEYS:f}:1"
+        reader = f"--mix get=1 {stock} --rate {GETS_PER_SECOND} --arrivals poisson {EVERYWHERE}"
+        orders, gets = self._together(self.seconds, buyer, reader)
+        if 2 * sum(series["facts"]["missing"] for series in gets["series"]) > _succeeded(gets):
+            raise SystemExit("most gets did not find the buyer's product")
+        return {
+            _trips("get beside a buyer, p90", 3.5): percentile(gets, 90) / RTT_MS,
+            failures("gets beside a buyer"): _percent_failed(gets),
+            Figure("that buyer's orders per second"): self._per_second(orders),
+        }
+
+    def hot_key(self) -> Readings:
+        report = self._buy(HOT_CALLERS)
+        what = f"{HOT_CALLERS} callers on a hot key"
+        commits = Figure(f"{what}: commits per round trip", Bound.AT_LEAST, 4)
+        return {
+            commits: self._per_second(report) * RTT_MS / 1000,
+            failures(what): _percent_failed(report),
+        }
+
+    def buyers(self) -> Readings:
+        report = self._buy(BUYERS)
+        what = f"{BUYERS} buyers of one product"
+        return {
+            Figure(f"{what}: orders per second"): self._per_second(report),
+            failures(what): _percent_failed(report),
+        }
+
+    def _buy(self, callers: int) -> Any:
+        """Transactions from all regions, each with the same key and a cold one."""
+        load = f"--mix transfer=1 {HOT} --closed {callers} {EVERYWHERE}"
+        return self._together(self.seconds, f"{load} --key-prefix {self._new_prefix()}")[0]
+
+    def _per_second(self, report: Any) -> float:
+        """Of the requests that began in a turn. loadgen's rate also counts the wait for the last."""
+        return _succeeded(report) / self.seconds
+
+    def _new_prefix(self) -> str:
+        self.runs += 1
+        return f"turn{self.runs}:"
+
+    def _together(self, seconds: float, *loads: str) -> list[Any]:
+        """The reports of simultaneous runs. Requests have the SDK's default deadlines."""
+        common = f"run --keyspace serial --value fixed:{VALUE_BYTES} --force"
+        common += f" --warmup {WARMUP_SECONDS}s --duration {seconds * 1000:.0f}ms"
+        commands = [self.loadgen_command(f"{common} {load}", 1, deadline="") for load in loads]
+        with ThreadPoolExecutor(len(commands)) as pool:
+            outputs = pool.map(lambda command: run(*command, allowed=(0, EXIT_MISSED)), commands)
+            reports = [json.loads(output) for output in outputs]
+        if not all(report["series"] for report in reports):
+            raise SystemExit("a run has measured no request: raise --seconds")
+        return reports
+
+
+def _trips(what: str, limit: float) -> Figure:
+    return Figure(f"{what}, round trips", Bound.AT_MOST, limit)
+
+
+def _succeeded(report: Any) -> int:
+    return sum(series["ok"] for series in report["series"])
+
+
+def _percent_failed(report: Any) -> float:
+    return 100 * failed(report) / max(1, failed(report) + _succeeded(report))
