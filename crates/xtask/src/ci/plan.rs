@@ -117,9 +117,15 @@ fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
     for part in [Part::BlackBox, Part::Exclusive, Part::Components] {
         steps.push(slow_tests(part, SLOW_PROGRAMS).needs(OPTIMIZED).after("terraform"));
     }
+    let libraries = r#"tests/redis-clients/run "$TARGET_DIR/debug/atoll""#;
+    steps.push(Step::new("redis-clients", libraries).needs(OPTIMIZED));
     if scope == Scope::All {
         let porcupine = r#"tests/linearizability/run "$TARGET_DIR/debug/atoll""#;
         steps.push(Step::new("porcupine", porcupine).needs(OPTIMIZED));
+        // The upgrade test has built the last release.
+        let upgrade =
+            format!(r#"{porcupine} -wan -upgrade-from "$TARGET_DIR"/released/f64c48b9*/atoll"#);
+        steps.push(Step::new("porcupine-upgrade", upgrade).needs(OPTIMIZED));
         // This could starve the idle seeds for longer than their deadlock timeout.
         steps.push(simulator("mutants", "mutants").after("seeds").after("cargo-deny"));
         steps.extend(BATCHES.map(|(name, arguments)| simulator(name, arguments)));

@@ -75,7 +75,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     assert_eq!(
         added(Scope::Full, Scope::WithoutTests),
         "black-box build client-tests components crash-images exclusive models mutants optimized-build \
-         python-package quic-seeds quick-tier scenarios seeds terraform tools"
+         python-package quic-seeds quick-tier redis-clients scenarios seeds terraform tools"
     );
 }
 
@@ -86,7 +86,8 @@ fn slow_checks_run_only_if_asked_for() {
         added(Scope::All, Scope::Full),
         "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
          git-dependency live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
-         porcupine redis-seeds redis-suite release serial-seeds sick-seeds ten-steps upgrade-test"
+         porcupine porcupine-upgrade redis-seeds redis-suite release serial-seeds sick-seeds ten-steps \
+         upgrade-test"
     );
 }
 
@@ -106,6 +107,7 @@ fn every_step_says_what_it_runs() {
         "cargo test --workspace --no-fail-fast",
         "monitoring/tests/run quick",
         "tests/linearizability/run quick",
+        "tests/redis-clients/run",
         "terraform/tests/run quick",
         "run --from 2100 --seeds 300",
         "run --tier quic --seeds 40",
