@@ -333,7 +333,7 @@ atoll_seeded_bug::mutants! {
         "an emptied node answers that a keyspace does not exist, which no client retries";
 
     /// A put is forwarded to a replica that has not been heard from recently, without probing it first
-    /// (`request/service/put/forward`).
+    /// (`request/coordinator/candidates`).
     /// Circumstance: a replica dies, and is not marked down yet.
     ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::forwarded_puts"),
         "a forwarded put waits for a dead replica although another one could coordinate it";

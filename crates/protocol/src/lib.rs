@@ -10,6 +10,7 @@
 
 pub mod report;
 pub mod dispatch;
+pub mod forward;
 pub mod health;
 pub mod get;
 pub mod put;

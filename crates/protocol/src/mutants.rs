@@ -33,6 +33,11 @@ atoll_seeded_bug::mutants! {
     SdkRepeatsUnknownWrite = "sdk-repeats-unknown-write", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
         "an increment is applied twice";
 
+    /// A forwarder reports a refusal although an earlier sending got no reply (`protocol/forward`).
+    /// Circumstance: the driver of a transaction dies after its commit, and the next one declines.
+    ResendDeniesEffect = "resend-denies-effect", "Atoll 2027-01", "P2", Tests("atoll_protocol", "forward::"),
+        "a committed transaction is reported as not applied";
+
     /// A node trusts its own clock although the only peer that it reaches disagrees (`protocol/clocks`).
     /// Circumstance: a start with a wrong clock while another node is unreachable.
     OwnClockBreaksTie = "own-clock-breaks-tie", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),

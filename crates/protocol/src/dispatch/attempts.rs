@@ -12,6 +12,7 @@ use super::{
     Access, AttemptError, Condition, NodeHealth, Nodes, Preference, RetryBudget, Silence, routing,
 };
 use crate::backoff::Backoff;
+use crate::forward::PROBED_RTT_MAX;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
@@ -22,9 +23,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_
 
 /// The maximum number of liveness probes per request. Each takes at most a quarter of the remaining time.
 const PROBES_MAX: u32 = 2;
-
-/// Nodes that are farther away are not probed: an extra round trip to another region would slow every occasional write.
-const PROBED_RTT_MAX: Duration = Duration::from_millis(25);
 
 /// The retry state of one request.
 #[derive(Debug)]

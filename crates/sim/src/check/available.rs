@@ -6,13 +6,15 @@
 //! Not judged:
 //! - Requests of a session, which may need one particular replica.
 //! - A put at a node that has no replica of its key, unless all replicas serve or have been dead for a moment. It is forwarded to one
-//!   of them, and cannot be sent twice.
+//!   of them, and cannot be sent twice. If it must go to a distant replica, that moment lasts until the replica counts as quiet.
 //! - `Unavailable` for a touch. A replica refuses to extend a value that has expired by its own clock.
 //!   If the replica that is asked in its place is silent, a touch ends with `Deadline` instead.
 //! - Runs whose deadline is shorter than [`ROUND_TRIPS`], and refusals for a reason of their own, such as a limit.
 
 use std::time::Duration;
 
+use atoll_node::cluster::net::QUIET_AFTER;
+use atoll_protocol::forward::PROBED_RTT_MAX;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Invalid};
@@ -63,7 +65,7 @@ pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
             (has_time(params.deadline, params.round_trip)
                 && has_failed(op)
                 && !may_be_late_touch(history, id, op)
-                && could_succeed(history, op, key, &replicas))
+                && could_succeed(history, params, op, key, &replicas))
             .then_some(promise::UNAVAILABLE)?
         };
         let (what, node) = (id.map_or("a page of a scan", |_| "a request"), op.node.0);
@@ -115,7 +117,13 @@ fn is_wrongly_denied(history: &History, params: &RunParams, op: &Op) -> bool {
 }
 
 /// Whether the serving `replicas` satisfy the level, at every replication factor that the key has had.
-fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, DcIndex)]) -> bool {
+fn could_succeed(
+    history: &History,
+    params: &RunParams,
+    op: &Op,
+    key: &Key,
+    replicas: &[(NodeIndex, DcIndex)],
+) -> bool {
     let Some(end) = op.end else { return false };
     let recent = || {
         history
@@ -143,8 +151,16 @@ fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, 
         && replicas.iter().any(|(node, _)| *node == op.node);
     let is_forwarded = !matches!(op.kind, OpKind::Get)
         && (!is_replica || key.all_owners().all(|(node, _)| node != op.node));
+    let founder = params.founders.iter().find(|(node, _)| *node == op.node);
+    let has_local = replicas.iter().any(|(node, dc)| *dc == op.local && serves(*node));
+    // A distant replica gets the put without a probe.
+    let unnoticed_for = |dc: DcIndex| {
+        let is_far =
+            params.round_trip > PROBED_RTT_MAX && dc != founder.map_or(op.local, |own| own.1);
+        if is_far && (dc == op.local || !has_local) { JUST_HEARD + QUIET_AFTER } else { JUST_HEARD }
+    };
     let can_forward = || {
-        missing.iter().all(|(node, _)| is_dead(history, *node, op.start, end))
+        missing.iter().all(|(node, dc)| is_dead(history, *node, unnoticed_for(*dc), op.start, end))
             && replicas.iter().all(|(a, _)| replicas.iter().all(|(b, _)| !is_cut(*a, *b)))
     };
     let is_met = |counts: &Vec<u8>| {
@@ -162,13 +178,17 @@ fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, 
     serves(op.node) && (!is_forwarded || can_forward()) && key.all_counts().all(is_met)
 }
 
-/// Whether `node` had no process from shortly before `start` until `end`.
-fn is_dead(history: &History, node: NodeIndex, start: MonoTime, end: MonoTime) -> bool {
+/// Whether `node` had no process from `margin` before `start` until `end`.
+fn is_dead(
+    history: &History,
+    node: NodeIndex,
+    margin: Duration,
+    start: MonoTime,
+    end: MonoTime,
+) -> bool {
     let outages = || history.outages.iter();
     let Some(death) = outages().find(|outage| {
-        outage.of == Affected::Dead(node)
-            && outage.from.after(JUST_HEARD) <= start
-            && outage.to >= end
+        outage.of == Affected::Dead(node) && outage.from.after(margin) <= start && outage.to >= end
     }) else {
         return false;
     };

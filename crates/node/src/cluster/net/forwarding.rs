@@ -6,13 +6,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use atoll_protocol::forward::{Miss, is_of_one_node};
 use atoll_protocol::health::Avoidance;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Extensions, Failure, PeerReply};
-use bytes::Bytes;
+use atoll_protocol::wire::Extensions;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
 use super::peers::Peers;
 use super::requests::{Answered, Invocation};
@@ -32,6 +32,8 @@ struct State {
     in_flight: usize,
     is_stopping: bool,
     avoidance: Avoidance,
+    /// When it was last found silent.
+    silent_at: Option<MonoTime>,
 }
 
 /// A forwarded write in flight. Dropping it abandons the call; the peer may still carry it out.
@@ -41,8 +43,8 @@ pub(crate) struct ForwardCall {
     id: u64,
 }
 
-/// The reply to a forwarded write, and its payload.
-pub(crate) type ForwardAnswer = Result<(PeerReply, Bytes), CallError>;
+/// The reply to a forwarded write.
+pub(crate) type ForwardAnswer = Result<Answered, CallError>;
 
 impl Forwarding {
     /// Resets the peer's state after a reconnect, except for the number of forwarded writes in flight.
@@ -63,21 +65,14 @@ impl Forwarding {
 }
 
 impl ForwardCall {
-    /// Ends the call, and records its result for outlier detection.
-    pub(crate) fn finish(self, answer: &ForwardAnswer) {
+    /// Ends the call, and records its result for outlier detection. `miss` is `None` after a success.
+    pub(crate) fn finish(self, miss: Option<&Miss>) {
         let avoidance = &mut self.peers.slots[self.to].forwarding.state.lock().avoidance;
-        match answer {
-            Ok((
-                PeerReply::Failed(
-                    Failure::Storage { .. }
-                    | Failure::NotServing { .. }
-                    | Failure::Unavailable { .. },
-                ),
-                _,
-            ))
-            | Err(CallError::Deadline) => avoidance.on_failure(self.peers.env.mono()),
-            Ok((PeerReply::Failed(_), _)) | Err(_) => {}
-            Ok(_) => avoidance.on_success(),
+        match miss {
+            None => avoidance.on_success(),
+            Some(Miss::Failed(failure)) if !is_of_one_node(failure) => {}
+            Some(Miss::Failed(_) | Miss::Late) => avoidance.on_failure(self.peers.env.mono()),
+            Some(_) => {}
         }
     }
 }
@@ -105,23 +100,18 @@ impl Peers {
         self.slots[peer].forwarding.is_impaired.load(Ordering::Relaxed) || self.is_quiet(peer, now)
     }
 
-    /// Whether `peer` is impaired or has failed recent writes. It is then the last choice as a coordinator.
+    /// Whether `peer` is impaired, or has failed or ignored recent writes. It is then the last choice as a coordinator.
     pub(crate) fn is_avoided(&self, peer: NodeIndex, now: MonoTime) -> bool {
-        self.is_impaired(peer, now)
-            || self.slots[peer].forwarding.state.lock().avoidance.is_active(now)
+        self.is_impaired(peer, now) || {
+            let state = self.slots[peer].forwarding.state.lock();
+            state.avoidance.is_active(now)
+                || state.silent_at.is_some_and(|at| self.last_heard(peer) < at)
+        }
     }
 
-    /// Forwards a write, and waits for its reply.
-    pub(crate) async fn forward(self: &Arc<Self>, request: Invocation<'_>) -> ForwardAnswer {
-        let (sender, reply) = oneshot::channel();
-        let deadline = request.deadline;
-        let call = self.begin_forward(request, move |answer| drop(sender.send(answer)))?;
-        let answer = match self.env.until(deadline, reply).await {
-            Some(reply) => reply.unwrap_or(Err(CallError::Lost)),
-            None => Err(CallError::Deadline),
-        };
-        call.finish(&answer);
-        answer
+    /// Records that `peer` has answered neither a forwarded request nor a probe. It is avoided until it is heard again.
+    pub(crate) fn note_silent(&self, peer: NodeIndex, now: MonoTime) {
+        self.slots[peer].forwarding.state.lock().silent_at = Some(now);
     }
 
     /// Forwards a write, or fails with [`CallError::NotSent`]. `then` runs on the task that receives the reply, and must not block.
@@ -133,9 +123,7 @@ impl Peers {
     ) -> Result<ForwardCall, CallError> {
         let to = request.link().ok_or(CallError::NotSent)?;
         self.slots[to.peer].forwarding.begin()?;
-        let then = move |frame| {
-            then(Answered::decode(frame, 0).map(|answered| (answered.reply, answered.payload)))
-        };
+        let then = move |frame| then(Answered::decode(frame, 0));
         let id = self.calls.register(to.id, Box::new(then));
         let call = ForwardCall { peers: self.clone(), to: to.peer, id };
         request.send(&to, id, self.env.mono()).map_err(|_| CallError::NotSent)?;

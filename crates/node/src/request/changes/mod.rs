@@ -7,7 +7,7 @@
 //!
 //! Invariants
 //! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
-//! - A change goes to a second proposer only after the first has answered that it had no effect.
+//! - A change goes to a second proposer only if the first has certainly not run it, or if it is safe to repeat.
 
 mod edit;
 mod redis;
@@ -49,7 +49,6 @@ use crate::telemetry::conditions::Conditions;
 use crate::telemetry::counters::Counters;
 
 pub(crate) use edit::EditCall;
-use forward::is_of_one_node;
 use locks::Blocked;
 use queue::EditQueues;
 pub use redis::{RedisCall, RedisScan};
@@ -115,7 +114,7 @@ pub(crate) enum Preparation {
     Session(Box<[u8]>),
     /// Copy the value to this key, and then remove it.
     Rename(Box<[u8]>),
-    /// Decode the change's value, which is a [`Step`] of a transaction, and run that instead.
+    /// Run a [`Step`] of a transaction instead. Between nodes, the step is the change's value.
     Step,
 }
 

@@ -6,21 +6,23 @@ use std::sync::Arc;
 use atoll_protocol::codec::decode_payload;
 use atoll_protocol::collections::sort;
 use atoll_protocol::directory::ServingState;
+use atoll_protocol::forward::is_of_one_node;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::serial::{Step, write_level};
+use atoll_protocol::serial::{Action, Change, Step, write_level};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid};
+use bytes::Bytes;
 
-use super::forward::is_of_one_node;
 use super::{Blocked, Decided, KeyChange, KeyChanges, Pending, Preparation, Shared};
 use crate::cluster::state::PerReplica;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Answer, Source, Target};
+use crate::request::coordinator::{Answer, OperationSlot, Source, Target};
+use crate::telemetry::Arrival;
 
 /// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
 pub(super) const HOPS_MAX: u8 = 2;
@@ -29,14 +31,48 @@ impl KeyChanges {
     /// Begins a change, here or at another replica. Returns at once.
     pub(crate) fn route(
         &self,
-        mut request: KeyChange,
-        mut preparation: Option<Preparation>,
+        request: KeyChange,
+        preparation: Option<Preparation>,
         answer: Answer<Decided>,
     ) {
-        let step = match step_of(&request, preparation.as_ref()) {
-            Ok(step) => step,
-            Err(invalid) => return answer(Err(invalid.into())),
-        };
+        match step_of(&request, preparation.as_ref()) {
+            Ok(step) => self.admit(request, preparation, step, answer),
+            Err(invalid) => answer(Err(invalid.into())),
+        }
+    }
+
+    /// Begins a step of a transaction on the serial key `target`. It is encoded only if it is forwarded. With `hops` above zero,
+    /// this replica proposes it unless the key is contended. Returns at once.
+    pub(super) fn send_step(
+        &self,
+        target: Target,
+        step: Arc<Step>,
+        hops: u8,
+        deadline: MonoTime,
+        arrival: Arrival,
+        answer: Answer<Decided>,
+    ) {
+        let (level, change, value) = (Level::Quorum, Change::always(Action::Read), Bytes::new());
+        let request = KeyChange { target, level, change, value, hops, deadline, arrival };
+        self.admit(request, Some(Preparation::Step), Some(step), answer);
+    }
+
+    /// Takes an operation slot. A step that ends a transaction may use the reserved ones.
+    pub(super) fn enter(&self, step: Option<&Step>) -> Result<OperationSlot, Failure> {
+        if step.is_some_and(|step| step.taken_lock().is_none()) {
+            self.coordinator.enter_reserved()
+        } else {
+            self.coordinator.enter()
+        }
+    }
+
+    fn admit(
+        &self,
+        mut request: KeyChange,
+        mut preparation: Option<Preparation>,
+        step: Option<Arc<Step>>,
+        answer: Answer<Decided>,
+    ) {
         if let Err(failure) =
             self.coordinator.check_doubts(&request.target.keyspace, Some(request.target.partition))
         {
@@ -47,12 +83,7 @@ impl KeyChanges {
             preparation = preparation.filter(|_| step.is_some());
         }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
-        let is_ending = step.as_ref().is_some_and(|step| step.taken_lock().is_none());
-        let pending = match if is_ending {
-            self.coordinator.enter_reserved()
-        } else {
-            self.coordinator.enter()
-        } {
+        let pending = match self.enter(step.as_deref()) {
             Ok(slot) => Pending { request, answer, preparation, fetched: None, step, _slot: slot },
             Err(failure) => return answer(Err(failure)),
         };

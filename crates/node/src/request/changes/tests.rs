@@ -1,18 +1,20 @@
 //! KeyChanges, puts and touches of a merged key, on one replica, and the forwarding of changes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::codec::decode_payload;
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::record::{Cell, CellBody, Record, Term};
 use atoll_protocol::redis::{NoScripts, Operation, Step};
-use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::serial::{self, Action, Change};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{Edit, IfAbsent, KeyspaceSettings};
 use atoll_protocol::types::{EditAction, KeyEdit, Reply, RequestId, Round, Update, portable};
 use atoll_protocol::version::{Context, Dot, Timestamp};
-use atoll_protocol::wire::{self, Envelope, ErrorCode, Failure, PeerReply};
+use atoll_protocol::wire::{self, Envelope, ErrorCode, Failure, PeerReply, PeerRequest};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
@@ -272,4 +274,50 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
     assert!(forward(bench.deps.env.mono()).await.unwrap().may_have_applied());
     assert_eq!(bench.node.coordinator.operations().running(), 0);
     assert!(peers.end_forwarding(PEER).now_or_never().is_some(), "no write is in flight");
+}
+
+#[tokio::test]
+async fn a_step_that_ends_a_transaction_leaves_a_silent_proposer_without_denying_its_effect() {
+    let bench = Bench::in_dcs(&["eu", "us", "ap"]);
+    let (peers, silent, next) = (&bench.deps.peers, FakeLink::create(), FakeLink::create());
+    peers.adopt(NodeIndex(1), silent.clone());
+    peers.adopt(NodeIndex(2), next.clone());
+    let proposal_on = |link: &FakeLink| {
+        let sent = link.sent.lock();
+        let mut frames = sent.iter().rev();
+        frames
+            .find(|frame| {
+                wire::from_extended_frame::<PeerRequest>(frame)
+                    .is_ok_and(|request| matches!(request.message, PeerRequest::Propose { .. }))
+            })
+            .cloned()
+    };
+    let Get { target, level, arrival, .. } = bench.get.clone();
+    let (change, deadline) = (Change::always(Action::Read), arrival.at.after(HOUR));
+    let request =
+        KeyChange { target, level, change, value: Bytes::new(), hops: 0, deadline, arrival };
+    let step = serial::Step::Forget(Term { time: Timestamp(1), incarnation: Incarnation(1) });
+    let answered = answer_of(|answer| {
+        let pending = Pending {
+            request,
+            answer,
+            preparation: Some(Preparation::Step),
+            fetched: None,
+            step: Some(Arc::new(step.clone())),
+            _slot: bench.node.coordinator.enter().unwrap(),
+        };
+        bench.node.forward(pending, vec![NodeIndex(1), NodeIndex(2)], None);
+    });
+    let first = proposal_on(&silent).expect("it needs no probe");
+    assert_eq!(decode_payload::<serial::Step>(&first.payload).unwrap(), step);
+
+    // bounded poll: the runner ends a test that hangs.
+    while proposal_on(&next).is_none() {
+        bench.deps.env.sleep(Duration::from_millis(10)).await;
+    }
+    let request = proposal_on(&next).unwrap().request;
+    let refusal = PeerReply::Failed(Failure::Storage { detail: "the disk is full".to_owned() });
+    let envelope = Envelope { request, epoch: bench.get.target.planned(), budget: None };
+    peers.complete(wire::to_frame(&refusal, Bytes::new(), envelope).unwrap());
+    assert!(answered.await.unwrap().err().unwrap().may_have_applied());
 }

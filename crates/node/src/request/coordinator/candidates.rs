@@ -1,7 +1,9 @@
-//! Chooses the node that a write is forwarded to. A write cannot be sent twice, so that node must first show that it is alive.
+//! Chooses the node that a request is forwarded to. A write cannot be sent twice, so a nearby node must first show that it is
+//! alive. A distant one need not while it seems healthy, because the probe would double the latency.
 
 use std::time::Duration;
 
+use atoll_protocol::forward::{PROBED_RTT_MAX, Resend};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::PeerRequest;
@@ -16,34 +18,25 @@ use crate::mutants::{Mutant, seeded_bug};
 const HEARD_WITHIN: Duration = Duration::from_millis(10);
 
 impl Coordinator {
-    /// Takes the next candidate off the list: the first one if it shows that it is alive, otherwise the first to answer a probe.
-    pub(crate) async fn next_candidate(
-        &self,
-        candidates: &mut Vec<NodeIndex>,
-        deadline: MonoTime,
-    ) -> Option<NodeIndex> {
-        match self.candidate_without_probe(candidates) {
-            Some(node) => Some(node),
-            // Boxed, because every forwarded put would otherwise carry this future.
-            None => Box::pin(self.probe_candidates(candidates, deadline)).await,
-        }
-    }
-
     /// Takes the first reachable candidate off the list, if it needs no probe.
-    pub(in crate::request) fn candidate_without_probe(
+    pub(super) fn candidate_without_probe(
         &self,
         candidates: &mut Vec<NodeIndex>,
+        resend: Resend,
     ) -> Option<NodeIndex> {
         let Inner { env, peers, cluster, .. } = &*self.inner;
         candidates.retain(|node| *node == cluster.own() || !self.is_cut_off_from(*node));
         let (first, now) = (*candidates.first()?, env.mono());
-        let is_heard = first == cluster.own()
-            || now.since(peers.last_heard(first)) <= HEARD_WITHIN && !peers.is_contested(first);
-        (candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent))
+        let is_heard = || now.since(peers.last_heard(first)) <= HEARD_WITHIN;
+        let is_far = || peers.rtt(first) > Some(PROBED_RTT_MAX) && !peers.is_avoided(first, now);
+        let is_trusted = first == cluster.own()
+            || (resend != Resend::Never || is_heard() || is_far()) && !peers.is_contested(first);
+        (candidates.len() == 1 || is_trusted || seeded_bug(Mutant::ForwardedToSilent))
             .then(|| candidates.remove(0))
     }
 
-    async fn probe_candidates(
+    /// Takes the first candidate off the list if it answers a probe in time, and otherwise the first one that answers.
+    pub(super) async fn probe_candidates(
         &self,
         candidates: &mut Vec<NodeIndex>,
         deadline: MonoTime,

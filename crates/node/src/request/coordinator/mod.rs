@@ -22,6 +22,7 @@
 
 mod lag;
 mod offer;
+mod forward;
 mod candidates;
 mod get;
 mod batch;
@@ -87,11 +88,12 @@ use budget::HedgeBudget;
 use delta_backoff::DeltaBackoff;
 use lag::LagTracker;
 use slow_replicas::SlowReplicas;
-use timers::TimerQueue;
+use timers::{Deadlines, OnTimer, TimerQueue};
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
 pub(crate) use failure::{not_applied, overloaded};
+pub(super) use forward::{Forward, Message, Reached, Route};
 pub(super) use linearizable::ChangingGets;
 pub use operations::Operations;
 pub(super) use request::PutParams;
@@ -101,7 +103,6 @@ pub(super) use session::with_session;
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 pub(crate) use target::needs_other_dcs;
-pub(super) use timers::{Deadlines, OnTimer};
 
 /// The fixed part of the timeout after which another replica or relay is tried. The other part is 5/4 of the round-trip time. It
 /// covers ten syncs on a busy disk and a scheduling delay.

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
-use atoll_protocol::codec::encode_payload;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, Verdict};
 use atoll_protocol::redis::NoScripts;
-use atoll_protocol::serial::{Action, Change, Proposal, Step, StepReply};
+use atoll_protocol::serial::{Proposal, Step, StepReply};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::transaction::{
     Answer, Computed, Driver, Effect, Limits, Results, Ticket, Transaction, transaction_of,
@@ -26,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::transaction::Measurement;
-use crate::request::changes::{KeyChange, KeyChanges, Preparation};
+use crate::request::changes::KeyChanges;
 use crate::request::coordinator::PutParams;
 use crate::request::coordinator::{Target, answer_of};
 use crate::runtime::env::BoxFuture;
@@ -235,19 +234,17 @@ impl Attempt<'_> {
             .node
             .locate_by_id(self.keyspace.id, key)
             .ok_or_else(|| Invalid::UnknownKeyspace { name: self.keyspace.name.clone() })?;
-        let value =
-            encode_payload(step).map_err(|error| Invalid::Message { detail: error.to_string() })?;
         let deadline =
             if step.taken_lock().is_some() { self.own().deadline } else { self.step_deadline() };
         // The driver still has the term of its decision key, so it proposes these steps itself.
         let hops = u8::from(
             self.own.is_some() && earlier_sends == 0 && transaction_of(&target.key).is_some(),
         );
-        let (level, change) = (Level::Quorum, Change::always(Action::Read));
-        let request =
-            KeyChange { target, level, change, value, hops, deadline, arrival: self.arrival() };
-        let decided = answer_of(|answer| self.node.route(request, Some(Preparation::Step), answer));
-        let decided = decided.await.map_err(|_| Failure::nothing_acked(level))??;
+        let (shared, arrival) = (Arc::new(step.clone()), self.arrival());
+        let decided = answer_of(|answer| {
+            self.node.send_step(target, shared, hops, deadline, arrival, answer)
+        });
+        let decided = decided.await.map_err(|_| Failure::nothing_acked(Level::Quorum))??;
         step.reply(decided.reply.outcome, decided.record.as_ref()).ok_or_else(|| {
             Failure::Internal { detail: "the proposer's reply to a step is malformed".to_owned() }
         })

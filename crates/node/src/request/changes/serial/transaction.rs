@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec::{decode_payload, encode_payload};
+use atoll_protocol::forward::{Resend, is_of_one_node};
 use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
@@ -18,7 +19,7 @@ use atoll_protocol::serial::Proposal;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::transaction::{
-    self, Driver, Limits, Results, RunTransaction, Transaction, decision_key, is_snapshot,
+    self, Driver, Limits, Program, Results, RunTransaction, Transaction, decision_key, is_snapshot,
 };
 use atoll_protocol::types::{Reply, RequestHorizon, RequestId};
 use atoll_protocol::version::Timestamp;
@@ -29,12 +30,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::attempt::{Attempt, OwnAttempt, StepTimeout};
-use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::cluster::net::PeerMethod;
 use crate::request::changes::KeyChanges;
 
-use crate::request::changes::is_of_one_node;
 use crate::request::coordinator::not_applied;
-use crate::request::coordinator::{Answer, Get, Source, Target, answer_of};
+use crate::request::coordinator::{Answer, Get, Reached, Route, Source, Target, answer_of};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -183,7 +183,7 @@ impl KeyChanges {
         &self,
         request: &TransactionRequest,
         target: &Target,
-        mut refusal: Failure,
+        refusal: Failure,
     ) -> Result<Results, Failure> {
         let TransactionRequest { keyspace, transaction, deadline, arrival, .. } = request;
         let mut candidates = self.proposers(target, Level::Quorum, arrival.at).into_vec();
@@ -192,16 +192,18 @@ impl KeyChanges {
             call: transaction.call(keyspace.name.clone()),
             keyspace: keyspace.id,
         };
-        while let Some(driver) = self.coordinator.next_candidate(&mut candidates, *deadline).await {
-            let call = self.peers.invoke(driver, &drive, *deadline).planned(target.planned());
-            match call.payload(transaction.payload.clone()).await {
-                Ok(Err(failure)) if is_of_one_node(&failure) => refusal = failure,
-                Ok(result) => return result,
-                Err(InvokeError::Call(CallError::NotSent)) => {}
-                Err(_) => return Err(self.coordinator.unknown_outcome(target, Level::Quorum)),
-            }
+        let resend = match transaction.program {
+            Program::Reads(_) => Resend::Read,
+            Program::Writes(_) => Resend::Idempotent,
+            _ => Resend::Never,
+        };
+        let (route, payload) =
+            (Route::new(candidates, resend, Some(refusal)), transaction.payload.clone());
+        match self.coordinator.forward_call(&drive, payload, target, route, *deadline).await {
+            Reached::Peer(_, results) => Ok(results),
+            Reached::Failed(failure) => Err(failure),
+            Reached::Own(_) => unreachable!("this node is no candidate"),
         }
-        Err(refusal)
     }
 
     /// Runs attempts until one has a result, or half of the time has passed.

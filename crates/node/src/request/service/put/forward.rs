@@ -1,34 +1,49 @@
 //! Puts that arrive at a node which does not replicate their key, or should not coordinate them.
 //!
 //! 1. Candidates are the key's replicas, nearest first; for a local level only those of the local datacenter.
-//! 2. A candidate is skipped if the request cannot be sent to it or its outbox is full. Once the request has left this node, the
-//!    outcome is the candidate's reply or `Unknown`.
-//! 3. A put cannot be sent twice, so a candidate that has not just been heard must answer a probe first. If it is slow, all candidates
-//!    are probed: it may have died, and not be marked down yet.
-//! 4. A forwarded put occupies an operation slot, like one that is coordinated here.
+//! 2. The coordinator's driver tries them (`coordinator/forward.rs`). A put is never sent twice.
+//! 3. A forwarded put occupies an operation slot, like one that is coordinated here.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::collections::sort;
+use atoll_protocol::forward::Resend;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
-use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    Acknowledged, Extensions, Failure, Invalid, PeerReply, PeerRequest, PutRequest, QuorumKind,
+    Acknowledged, Extensions, Failure, PeerReply, PeerRequest, PutRequest, QuorumKind,
 };
 use bytes::Bytes;
 
 use super::PutRouter;
-use crate::cluster::net::CallError;
+use crate::cluster::net::Answered;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Answer, Target, overloaded};
+use crate::request::coordinator::{
+    Answer, Forward, Message, OperationSlot, Reached, Route, Target,
+};
+use crate::request::parts::ServiceParts;
 use crate::request::service::params::RequestParams;
-use crate::telemetry::{Span, SpanKind};
+use crate::telemetry::{OpenSpan, Span, SpanKind};
+
+/// A put on its way to a replica.
+struct ForwardedPut {
+    parts: Arc<ServiceParts>,
+    target: Target,
+    level: Level,
+    deadline: MonoTime,
+    message: Message,
+    span: Option<OpenSpan>,
+    /// The replica that it was last sent to.
+    asked: Option<NodeIndex>,
+    answer: Answer<Acknowledged>,
+    _slot: OperationSlot,
+}
 
 impl PutRouter {
     /// Wraps `answer`, so that another replica coordinates the put if local storage fails, for example on a damaged record.
@@ -47,88 +62,52 @@ impl PutRouter {
         let router = self.clone();
         Box::new(move |result: Result<Acknowledged, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) => {
-                let parts = router.parts.clone();
                 // Locate the key again instead of capturing `target`, which would cost every successful put a clone.
                 let Ok(target) =
-                    Target::locate(&parts.deps.cluster, &put.keyspace, put.key.clone())
+                    Target::locate(&router.parts.deps.cluster, &put.keyspace, put.key.clone())
                 else {
                     return answer(Err(failure));
                 };
-                let answer: Answer<Acknowledged> = Box::new(answer);
-                parts.deps.tasks.spawn("forward-put", async move {
-                    router.forward(target, put, value, params, Some(failure), answer).await;
-                });
+                router.forward(target, put, value, params, Some(failure), Box::new(answer));
             }
             result => answer(result),
         })
     }
 
     /// Tries the other replicas in turn. `refused` is this node's own failure, if it has tried the put.
-    pub(super) async fn forward(
+    pub(super) fn forward(
         &self,
         target: Target,
         put: PutRequest,
         value: Bytes,
         RequestParams { local, deadline, arrival, expected, expiry_bound }: RequestParams,
-        mut refused: Option<Failure>,
+        refused: Option<Failure>,
         answer: Answer<Acknowledged>,
     ) {
         let coordinator = &self.parts.coordinator;
-        let _place = match coordinator.enter() {
-            Ok(place) => place,
+        let slot = match coordinator.enter() {
+            Ok(slot) => slot,
             Err(failure) => return answer(Err(failure)),
         };
-        let level = put.level;
-        let Deps { tracer, peers, .. } = &self.parts.deps;
-        let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
-        let trace = span.map(|span| span.context());
-        let request = PeerRequest::Forward { request: put, local };
-        let mut extensions = Extensions::traced(trace);
+        let span = arrival.trace.map(|trace| self.parts.deps.tracer.open(trace, arrival.at));
+        let mut extensions = Extensions::traced(span.map(|span| span.context()));
         extensions.expected_keyspace = expected;
         extensions.expiry_bound = expiry_bound;
-        let mut candidates = self.forward_candidates(&target, local);
-        while let Some(node) = coordinator.next_candidate(&mut candidates, deadline).await {
-            if self.parts.deps.peers.is_full(node) {
-                refused.get_or_insert(overloaded(Limit::OutboxFrames));
-                continue;
-            }
-            let call = peers.invoke(node, &request, deadline).planned(target.planned());
-            let call = call.extensions(&extensions).payload(value.clone());
-            let result = match peers.forward(call).await {
-                Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
-                // The peer does not know the keyspace yet and has written nothing, so try the next replica.
-                Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))
-                    if !candidates.is_empty() =>
-                {
-                    continue;
-                }
-                // The peer has written nothing, for example because its disk is full, so try the next replica.
-                Ok((
-                    PeerReply::Failed(
-                        failure @ (Failure::Storage { .. } | Failure::NotServing { .. }),
-                    ),
-                    _,
-                )) => {
-                    refused = Some(failure);
-                    continue;
-                }
-                Ok((PeerReply::Failed(failure), _)) => Err(failure),
-                Err(CallError::NotSent) => continue,
-                Err(CallError::Lost) if seeded_bug(Mutant::ForwardRetried) => continue,
-                Ok(_) | Err(CallError::Lost | CallError::Deadline | CallError::Malformed) => {
-                    Err(coordinator.unknown_outcome(&target, level))
-                }
-            };
-            if let Some(span) = span {
-                let to = target.view.node_name(node).map(ToString::to_string).unwrap_or_default();
-                let error = result.as_ref().err().map(ToString::to_string);
-                let describe = |span: Span| span.named("forward").of_kind(SpanKind::Client);
-                let describe = |span| describe(span).with("atoll.replica", to).failed(error);
-                tracer.close(&span, describe);
-            }
-            return answer(result);
-        }
-        answer(Err(refused.unwrap_or_else(|| coordinator.no_coordinator(&target, level))));
+        let resend = if seeded_bug(Mutant::ForwardRetried) { Resend::Read } else { Resend::Never };
+        let route = Route::new(self.forward_candidates(&target, local), resend, refused);
+        let (level, request) = (put.level, PeerRequest::Forward { request: put, local });
+        let put = ForwardedPut {
+            parts: self.parts.clone(),
+            target,
+            level,
+            deadline,
+            message: Message { request, extensions, payload: value, traffic: None },
+            span,
+            asked: None,
+            answer,
+            _slot: slot,
+        };
+        coordinator.forward(put, route);
     }
 
     /// Whether another replica should mint `put`. In a merged keyspace, only the minting replica can refuse a stale context, so
@@ -179,5 +158,40 @@ impl PutRouter {
             .collect();
         sort::ascending(&mut candidates);
         candidates.into_iter().map(|(.., node)| node).collect()
+    }
+}
+
+impl Forward for ForwardedPut {
+    type Reply = Acknowledged;
+
+    fn scope(&self) -> (&Target, Level, MonoTime) {
+        (&self.target, self.level, self.deadline)
+    }
+
+    fn message(&mut self, to: NodeIndex) -> Result<Message, Failure> {
+        self.asked = Some(to);
+        Ok(self.message.clone())
+    }
+
+    fn decode(&self, answered: Answered) -> Option<Result<Acknowledged, Failure>> {
+        let PeerReply::Forwarded(acknowledged) = answered.reply else { return None };
+        Some(Ok(acknowledged))
+    }
+
+    fn end(self, reached: Reached<Acknowledged>) {
+        let result = match reached {
+            Reached::Peer(_, acknowledged) => Ok(acknowledged),
+            Reached::Failed(failure) => Err(failure),
+            // This node has already declined the put.
+            Reached::Own(route) => return self.parts.coordinator.clone().forward(self, route),
+        };
+        if let (Some(span), Some(node)) = (self.span, self.asked) {
+            let to = self.target.view.node_name(node).map(ToString::to_string).unwrap_or_default();
+            let error = result.as_ref().err().map(ToString::to_string);
+            let describe = |span: Span| span.named("forward").of_kind(SpanKind::Client);
+            let describe = |span| describe(span).with("atoll.replica", to).failed(error);
+            self.parts.deps.tracer.close(&span, describe);
+        }
+        (self.answer)(result);
     }
 }

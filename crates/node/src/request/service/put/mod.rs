@@ -77,10 +77,7 @@ impl PutRouter {
         let decision = match coordinator.decide_put(&write, origin, health) {
             PutDecision::Refuse(failure) => return answer(Err(failure)),
             PutDecision::Forward => {
-                let (router, answer): (_, Answer<_>) = (self.clone(), Box::new(answer));
-                return self.parts.deps.tasks.spawn("forward-put", async move {
-                    router.forward(write.target, put, value, params, None, answer).await;
-                });
+                return self.forward(write.target, put, value, params, None, Box::new(answer));
             }
             decision => decision,
         };
