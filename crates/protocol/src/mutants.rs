@@ -38,6 +38,11 @@ atoll_seeded_bug::mutants! {
     ResendDeniesEffect = "resend-denies-effect", "Atoll 2027-01", "P2", Tests("atoll_protocol", "forward::"),
         "a committed transaction is reported as not applied";
 
+    /// The common proposer of a contended key never renews its mark (`protocol/serial/contention`).
+    /// Circumstance: several datacenters write one serial key for more than 5 s.
+    ContentionNotRenewed = "contention-not-renewed", "Atoll 2027-01", "P11", Tests("atoll_protocol", "serial::contention::"),
+        "a hot counter has unknown outcomes on a healthy cluster";
+
     /// A node trusts its own clock although the only peer that it reaches disagrees (`protocol/clocks`).
     /// Circumstance: a start with a wrong clock while another node is unreachable.
     OwnClockBreaksTie = "own-clock-breaks-tie", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),

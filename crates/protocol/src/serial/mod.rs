@@ -15,6 +15,7 @@
 //! Source: Rystsov, "CASPaxos", 2018; `docs/internals/decisions/0043`.
 
 pub mod lease;
+mod contention;
 mod proposal;
 mod batch;
 mod acceptor;
@@ -27,6 +28,7 @@ mod tests;
 pub use acceptor::{Acceptor, Vote};
 pub use batch::{Computation, Run, Work};
 pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
+pub use contention::Contention;
 pub use context::{condition_of, context_of, stale_context};
 pub use proposal::{Decision, Ending, Next, Proposal, Proposer};
 pub use step::{Needs, Step, StepReply, may_use_reserve};

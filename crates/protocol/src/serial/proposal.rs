@@ -64,7 +64,7 @@ pub struct Decision {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Ending {
-    /// The indices of the changes that have met a lock, in ascending order. They had no effect, and their decisions mean nothing.
+    /// The indices of the changes that have met a lock or given way, in ascending order. They had no effect, and their decisions mean nothing.
     pub blocked: Vec<usize>,
     /// Whether another node's round had left the key locked.
     pub is_contended: bool,
@@ -151,6 +151,8 @@ pub struct Proposal {
     /// The only term that it may use.
     fixed: Option<(Term, Phase)>,
     ending: Ending,
+    /// Whether its changes can be forwarded to another proposer.
+    is_movable: bool,
 }
 
 impl Proposal {
@@ -176,6 +178,7 @@ impl Proposal {
             stage: Stage::Idle,
             fixed: None,
             ending: Ending::default(),
+            is_movable: false,
         }
     }
 
@@ -218,6 +221,23 @@ impl Proposal {
     #[must_use]
     pub fn above(self, floor: Timestamp) -> Self {
         Self { version_floor: floor, ..self }
+    }
+
+    /// Allows [`give_way`](Self::give_way), because all changes can be forwarded.
+    pub fn allow_moving(&mut self) {
+        self.is_movable = true;
+    }
+
+    /// Stops in favour of another proposer, if no change can have taken effect. All changes then end as blocked, without a lock.
+    /// Returns whether it has stopped.
+    pub fn give_way(&mut self) -> bool {
+        let stops = self.is_movable && !self.has_offered_change();
+        if stops {
+            let blocked = (0..self.changes.len()).collect();
+            self.ending = Ending { blocked, is_contended: true, note: None };
+            self.stage = Stage::Abandoned;
+        }
+        stops
     }
 
     /// Whether the proposal adds no data, so that it is accepted on a full disk.

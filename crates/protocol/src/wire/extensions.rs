@@ -7,7 +7,7 @@
 //! - A client is sent extensions only if its request accepts them.
 //! - Tags and error codes are never reused.
 
-use std::num::{NonZeroU32, NonZeroU64};
+use std::num::{NonZeroU16, NonZeroU32, NonZeroU64};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,7 @@ const REVERSE: u16 = 39 | CRITICAL;
 const LOOKUP: u16 = 41 | CRITICAL;
 const TRANSACTION_STEP: u16 = 42 | CRITICAL;
 const EXPIRY_AT_LEAST: u16 = 43;
+const CONTENDED: u16 = 47;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -113,6 +114,9 @@ pub struct Extensions {
     /// On a forwarded change: the payload is a [`Step`](crate::serial::Step) of a transaction, which replaces the change. A receiver that
     /// does not know this extension refuses the message.
     pub is_transaction_step: bool,
+    /// On a forwarded change and its reply: for how many more milliseconds the sender has marked the key as
+    /// [contended](crate::serial::Contention).
+    pub contended_ms: Option<NonZeroU16>,
     /// On a put or a client's change with an expiry time: what that time means. A receiver that does not know this extension takes it
     /// as exact.
     pub expiry_bound: ExpiryBound,
@@ -173,6 +177,7 @@ impl Extensions {
             order: Order::Forward,
             is_lookup: false,
             is_transaction_step: false,
+            contended_ms: None,
             expiry_bound: ExpiryBound::Exact,
         }
     }
@@ -219,6 +224,7 @@ impl Extensions {
             order,
             is_lookup,
             is_transaction_step,
+            contended_ms,
             expiry_bound,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
@@ -258,7 +264,7 @@ impl Extensions {
         fields.put_flag(is_lookup.then_some(LOOKUP));
         fields.put_flag(is_transaction_step.then_some(TRANSACTION_STEP));
         fields.put_flag((*expiry_bound == ExpiryBound::AtLeast).then_some(EXPIRY_AT_LEAST));
-        Ok(())
+        put_encoded(fields, CONTENDED, contended_ms.as_ref())
     }
 
     fn read(bytes: &[u8]) -> Result<Self, CodecError> {
@@ -288,6 +294,7 @@ impl Extensions {
                 LOOKUP => extensions.is_lookup = true,
                 TRANSACTION_STEP => extensions.is_transaction_step = true,
                 EXPIRY_AT_LEAST => extensions.expiry_bound = ExpiryBound::AtLeast,
+                CONTENDED => extensions.contended_ms = NonZeroU16::new(codec::decode(value)?),
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

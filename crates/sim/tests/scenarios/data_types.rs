@@ -118,3 +118,13 @@ fn concurrent_updates_in_one_datacenter_are_all_kept() {
 fn concurrent_puts_with_contexts_lose_no_write_of_a_serial_key() {
     Scenario::nodes(3).seeds(1..=3).drill(Drill::SerialContexts);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_hot_counter_keeps_one_proposer_while_several_datacenters_write_it() {
+    Scenario::dcs(&[1, 1, 1])
+        .replicas(1)
+        .adjusted(|plan| plan.shape.rtt_ms = 120)
+        .seeds(1..=8)
+        .drill(Drill::HotCounter);
+}

@@ -1,5 +1,7 @@
 //! Sends a change to the proposers that `route.rs` has chosen, through the coordinator's driver.
 
+use std::time::Duration;
+
 use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::forward::{Miss, Resend};
 use atoll_protocol::ids::NodeIndex;
@@ -83,13 +85,20 @@ impl Forward for ForwardedChange {
         let (keyspace, key) = (target.keyspace.name.clone(), target.key.clone());
         let request = SerialRequest { keyspace, key, level, change, trace: arrival.trace };
         let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
-        let extensions = preparation.clone().map_or(Extensions::NONE, Preparation::into_extensions);
+        let mut extensions =
+            preparation.clone().map_or(Extensions::NONE, Preparation::into_extensions);
+        extensions.contended_ms = self.changes.contended_ms(target.stored.token());
         Ok(Message { request, extensions, payload, traffic: None })
     }
 
     fn decode(&self, answered: Answered) -> Option<Result<Decided, Failure>> {
         let PeerReply::Decided(reply) = answered.reply else { return None };
         let request = &self.pending.request;
+        if let Some(millis) = answered.extensions.contended_ms {
+            let (key, now) = (request.target.stored.token(), self.changes.env.mono());
+            let left = Duration::from_millis(millis.get().into());
+            self.changes.queues.contention(key).extend(key, left, now);
+        }
         Some(Ok(if matches!(request.change.action, Action::Redis(_)) {
             Decided { reply, record: None, replies: decode_payload(&answered.payload).ok()? }
         } else {

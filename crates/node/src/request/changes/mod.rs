@@ -153,6 +153,11 @@ impl Pending {
         self.request.change.action == Action::Read && self.step.is_none()
     }
 
+    /// Whether it may be forwarded once more.
+    fn may_move(&self) -> bool {
+        self.request.hops < route::HOPS_MAX
+    }
+
     /// Whether it is a step that ends a transaction. Those wait for no lock, and overtake all other changes.
     fn ends_transaction(&self) -> bool {
         self.step.as_ref().is_some_and(|step| step.taken_lock().is_none())

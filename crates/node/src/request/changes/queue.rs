@@ -5,14 +5,14 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::Contention;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::types::Kind;
-use parking_lot::Mutex;
+use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
 use super::{KeyChange, Pending};
@@ -24,12 +24,6 @@ use crate::store::replica::{Replica, StoredKey};
 /// The maximum number of changes in one consensus round. A stripe applies this many in well under a millisecond.
 const ROUND_CHANGES_MAX: usize = 1_024;
 
-/// For how long the changes of a contended key go to one proposer for all datacenters: dozens of round trips between them.
-const CONTENDED_FOR: Duration = Duration::from_secs(5);
-
-/// The maximum number of keys that are remembered as contended by other proposers. Each takes 16 bytes.
-const CONTENDED_MAX: usize = 4_096;
-
 type Queues = Arc<Sharded<BTreeMap<StoredKey, Queue>>>;
 
 struct Queue {
@@ -39,12 +33,11 @@ struct Queue {
     waker: Option<oneshot::Sender<()>>,
 }
 
-#[derive(Default)]
 pub(super) struct EditQueues {
     queues: Queues,
     /// The edits of data types that wait for other datacenters. They have their own queues, so that they never delay local edits.
     remote_edits: Queues,
-    contended_until: Mutex<BTreeMap<Token, MonoTime>>,
+    contention: Sharded<Contention>,
 }
 
 /// The right to propose for one key.
@@ -57,7 +50,7 @@ pub(super) struct Turn {
 impl EditQueues {
     pub(super) fn new(sizing: Sizing) -> Self {
         let queues = || Arc::new(Sharded::new(sizing));
-        Self { queues: queues(), remote_edits: queues(), ..Self::default() }
+        Self { queues: queues(), remote_edits: queues(), contention: Sharded::new(sizing) }
     }
 
     /// Queues a change for its key; `own` is this node's datacenter. If no proposal is running for that queue, returns the `Turn`
@@ -97,16 +90,17 @@ impl EditQueues {
                 .is_some_and(|queue| queue.changes.iter().any(is_weaker))
     }
 
+    /// The table that has the mark of `token`.
+    pub(super) fn contention(&self, token: Token) -> MutexGuard<'_, Contention> {
+        self.contention.lock(token.0)
+    }
+
     pub(crate) fn note_contended(&self, token: Token, now: MonoTime) {
-        let mut contended = self.contended_until.lock();
-        if contended.len() >= CONTENDED_MAX {
-            contended.clear();
-        }
-        contended.insert(token, now.after(CONTENDED_FOR));
+        self.contention(token).on_rival(token, now);
     }
 
     pub(super) fn is_contended(&self, token: Token, now: MonoTime) -> bool {
-        self.contended_until.lock().get(&token).is_some_and(|until| now < *until)
+        !self.contention(token).left(token, now).is_zero()
     }
 }
 

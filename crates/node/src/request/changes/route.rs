@@ -1,18 +1,20 @@
 //! Chooses the proposer of a change: the first live replica of the key in this datacenter, so that it can skip the Paxos prepare
 //! phase next time. For a key that several datacenters contend for, it is the first live replica of all.
 
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use atoll_protocol::codec::decode_payload;
 use atoll_protocol::collections::sort;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::forward::is_of_one_node;
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::{Action, Change, Step, write_level};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Token;
 use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid};
@@ -21,7 +23,7 @@ use bytes::Bytes;
 use super::{Blocked, Decided, KeyChange, KeyChanges, Pending, Preparation, Shared};
 use crate::cluster::state::PerReplica;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Answer, OperationSlot, Source, Target};
+use crate::request::coordinator::{Answer, Coordinator, OperationSlot, Source, Target};
 use crate::telemetry::Arrival;
 
 /// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
@@ -81,6 +83,13 @@ impl KeyChanges {
         if request.target.keyspace.id.is_serial() {
             request.level = write_level(request.level);
             preparation = preparation.filter(|_| step.is_some());
+            if request.hops == 0 {
+                self.note_writer(
+                    request.target.stored.token(),
+                    self.cluster.own_dc(),
+                    request.arrival.at,
+                );
+            }
         }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
         let pending = match self.enter(step.as_deref()) {
@@ -184,7 +193,49 @@ impl KeyChanges {
             Box::pin(self.merge_and_write(batch)).await;
             return None;
         }
+        let KeyChange { target, level, .. } = &batch.first()?.request;
+        if self.has_common_proposer(target, *level) {
+            batch
+                .extract_if(.., |pending| pending.may_move())
+                .for_each(|pending| self.hand_over(pending));
+        }
         self.decide(batch, now).await
+    }
+
+    /// Whether the key is contended, and changes that wait here should go to another proposer. That one must just have been heard,
+    /// because a dead proposer's promise looks like contention too.
+    pub(super) fn has_common_proposer(&self, target: &Target, level: Level) -> bool {
+        let (peers, now) = (&self.peers, self.env.mono());
+        self.queues.is_contended(target.stored.token(), now)
+            && self.proposers(target, level, now).first().is_some_and(|&best| {
+                best != self.cluster.own()
+                    && now.since(peers.last_heard(best))
+                        <= Coordinator::patience_with(peers.rtt(best))
+            })
+    }
+
+    /// Forwards a change that has had no effect here to the best proposer.
+    pub(super) fn hand_over(&self, pending: Pending) {
+        let KeyChange { target, level, .. } = &pending.request;
+        let proposers = self.proposers(target, *level, self.env.mono()).into_vec();
+        self.forward(pending, proposers, None);
+    }
+
+    /// Notes that a change of a serial key comes from the datacenter `dc`.
+    pub(crate) fn note_writer(&self, key: Token, dc: DcIndex, now: MonoTime) {
+        self.queues.contention(key).on_change(key, dc, now);
+    }
+
+    /// Tracks the writers of a key that a peer has marked as contended.
+    pub(crate) fn track_writers(&self, key: Token, now: MonoTime) {
+        self.queues.contention(key).track(key, now);
+    }
+
+    /// For how many more milliseconds the key is marked as contended.
+    pub(crate) fn contended_ms(&self, key: Token) -> Option<NonZeroU16> {
+        let now = self.env.mono();
+        let left = self.queues.contention(key).left(key, now);
+        NonZeroU16::new(left.as_millis().try_into().unwrap_or(u16::MAX))
     }
 
     /// Whether a peer has chosen this replica as the proposer. The peer has already skipped the more preferred replicas, so its

@@ -43,6 +43,7 @@ const ALL: Extensions = Extensions {
     is_renewal: false,
     is_step: false,
     is_transaction_step: false,
+    contended_ms: None,
     other_operations: None,
     session: None,
     rename_to: None,
@@ -183,6 +184,14 @@ fn the_admission_extensions_keep_their_bytes() {
     let meta = Request::Status.encode_meta(&extensions).unwrap();
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
     assert_eq!(meta[4..], [32, 0, 4, 0, 0, 0, 7, 0, 0, 0, 33, 0, 0, 0, 0, 0, 34, 0, 0, 0, 0, 0]);
+}
+
+#[test]
+fn the_contention_mark_keeps_its_bytes() {
+    let extensions = Extensions { contended_ms: 5_000.try_into().ok(), ..Extensions::NONE };
+    let meta = Request::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
+    assert_eq!(meta[4..], [47, 0, 2, 0, 0, 0, 0x88, 0x13]);
 }
 
 #[test]

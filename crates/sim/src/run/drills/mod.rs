@@ -98,6 +98,8 @@ pub enum Drill {
     DeadDriversLock,
     /// The driver dies just after its commit, and no client uses the keys. Needs three nodes, and a `purge_after` of about 20 s.
     UnfinishedCommit,
+    /// Three datacenters of one node increment one serial key, and then one of them does.
+    HotCounter,
     /// Three datacenters of one node run transactions on overlapping keys.
     ContendedTransactions,
     /// Two of three disks are emptied, while the third replica of a serial counter is behind. The nodes then restart, and get a fourth.
@@ -140,6 +142,7 @@ impl Drill {
             Self::ConcurrentUpdates => counters::update_through_all_nodes,
             Self::QuorumBehindAll => serial::write_behind_all,
             Self::BusySerialKeys => serial::move_busy_keys,
+            Self::HotCounter => serial::share_hot_key,
             Self::SerialContexts => serial::update_with_contexts,
             Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
             Self::UnfinishedCommit => transactions::leave_commit_unfinished,

@@ -34,11 +34,17 @@ const COUNTERS: usize = 32;
 /// The number of clients. With three datacenters, each counter has one in each.
 const CLIENTS: usize = 3 * COUNTERS;
 
-/// Clients start within this time. Datacenters contend for a key every 5 s, so some always do.
+/// Clients start within this time. Each start begins a contention for its key.
 const STAGGER_MS: u64 = 5_000;
 
 /// The deadline of an increment. It is long enough for any contention, so that only a move can fail a request.
 const CONTENDED_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The deadline of an increment of a hot key in a healthy cluster.
+const HOT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long all datacenters write the hot key, and then one alone: several lifetimes of a contention mark.
+const HOT_FOR: Duration = Duration::from_secs(20);
 
 /// How often each client increments the key with a context.
 const UPDATES: usize = 20;
@@ -121,17 +127,68 @@ pub(super) fn update_with_contexts(world: &mut World) -> Option<()> {
     counter.check(world)
 }
 
+/// Three clients in each datacenter increment one counter. One in the last datacenter then continues alone, and must get the key back.
+pub(super) fn share_hot_key(world: &mut World) -> Option<()> {
+    create_keyspace(world)?;
+    pause(world);
+    let (counter, members) = (Arc::new(Counter::new(0)), world.members());
+    let last_dc = members.iter().map(|(_, dc)| *dc).max()?;
+    let (mut clients, mut stayer) = (Vec::new(), Some(()));
+    for _ in 0..3 * members.len() {
+        let (local, counter) = (world.next_client_dc(), counter.clone());
+        let node = members.iter().position(|(_, dc)| *dc == local)?;
+        let stays = stayer.take_if(|()| local == last_dc).is_some();
+        clients.push(Operator::start(world, 1, async move |mut operator: Operator| {
+            let Some(shared) = counter.time_increments(&mut operator, node).await else { return };
+            if stays
+                && let Some(alone) = counter.time_increments(&mut operator, node).await
+                && alone > shared * 3 / 4
+            {
+                let detail =
+                    format!("an increment takes {alone:?} alone, and {shared:?} beside others");
+                operator.recorder.find(AVAILABLE, detail);
+            }
+        }));
+    }
+    clients.iter().all(|client| wait_for(world, client)).then_some(())?;
+    counter.check(world)
+}
+
 impl Counter {
     fn new(number: usize) -> Self {
         Self { key: format!("counter-{number}").into(), sums: Mutex::default() }
     }
 
+    fn increment(&self) -> Request {
+        let (keyspace, key, level) = (name(KEYSPACE), self.key.clone(), Level::Quorum);
+        let change = Change::always(Action::Add(Addition::of(1)));
+        Request::Serial(SerialRequest { keyspace, key, level, change, trace: None })
+    }
+
+    /// Increments the counter through `node` for [`HOT_FOR`], and returns the latency of the last increment. None may fail.
+    async fn time_increments(&self, operator: &mut Operator, node: usize) -> Option<Duration> {
+        let Operator { admin, recorder, .. } = operator;
+        admin.budget = HOT_TIMEOUT;
+        let (request, end) = (self.increment(), admin.env.mono().after(HOT_FOR));
+        loop {
+            let began = admin.env.mono();
+            let reply = admin.ask(node, &request, Bytes::new()).await.map(|(reply, _)| reply);
+            let Some(Reply::Serial(SerialReply { outcome: Outcome::Sum(_, sum), .. })) = reply
+            else {
+                recorder.find(AVAILABLE, format!("an increment of a hot key: {reply:?}"));
+                return None;
+            };
+            self.sums.lock().push(sum);
+            if admin.env.mono() >= end {
+                return Some(admin.env.mono().since(began));
+            }
+        }
+    }
+
     /// Increments the counter through `node` without a pause, until the drill `is_over`.
     async fn count(&self, operator: Operator, node: usize, is_over: &AtomicBool) {
         let Operator { mut admin, recorder, .. } = operator;
-        let (keyspace, key, level) = (name(KEYSPACE), self.key.clone(), Level::Quorum);
-        let change = Change::always(Action::Add(Addition::of(1)));
-        let request = Request::Serial(SerialRequest { keyspace, key, level, change, trace: None });
+        let request = self.increment();
         admin.budget = CONTENDED_TIMEOUT;
         admin.env.sleep(Duration::from_millis(admin.prng.below(STAGGER_MS))).await;
         while !is_over.load(Ordering::Relaxed) {

@@ -61,6 +61,9 @@ impl KeyChanges {
             sort::by_key(&mut batch, |pending| (!pending.ends_transaction(), lock_of(pending)));
         }
         let (proposal, target, params) = self.plan(&batch, now)?;
+        if batch.iter().all(Pending::may_move) {
+            proposal.lock().allow_moving();
+        }
         let decided = match self.run_proposal(&proposal, target, params, None).await {
             Err(failure) => {
                 Box::pin(self.resolve_if_moved(&proposal, target, params, failure)).await
@@ -81,7 +84,10 @@ impl KeyChanges {
                 return None;
             }
         };
-        let lock = ending.lock().filter(|_| !changes.is_empty())?;
+        let Some(lock) = ending.lock().filter(|_| !changes.is_empty()) else {
+            changes.into_iter().for_each(|pending| self.hand_over(pending));
+            return None;
+        };
         Some(Blocked { lock, changes, is_contended: ending.is_contended })
     }
 
@@ -196,6 +202,9 @@ impl KeyChanges {
             if is_contended {
                 self.counters.increment(Counter::SerialContentions);
                 self.queues.note_contended(target.stored.token(), params.arrival.at);
+                if self.has_common_proposer(target, params.level) && proposal.lock().give_way() {
+                    return Err(failure);
+                }
                 let round_trip = |(node, _): &(_, _)| self.peers.rtt(*node);
                 pause +=
                     target.replicas.nodes.iter().filter_map(round_trip).max().unwrap_or_default();

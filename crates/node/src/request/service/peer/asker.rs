@@ -22,12 +22,12 @@ impl Asker {
     }
 
     /// Replies immediately, or from a task if the outbox is full.
-    pub(super) fn tell_eventually(self, deps: &Deps, reply: PeerReply, payload: Bytes) {
-        match self.try_tell(&deps.peers, &(&reply).into(), payload.clone()) {
+    pub(super) fn tell_eventually(self, deps: &Deps, reply: Extended<PeerReply>, payload: Bytes) {
+        match self.try_tell(&deps.peers, &reply.as_ref(), payload.clone()) {
             Err(SendFailure::Full) => {
                 let peers = deps.peers.clone();
                 deps.tasks.spawn("late-peer-reply", async move {
-                    self.tell_in_turn(&peers, (&reply).into(), payload).await;
+                    self.tell_in_turn(&peers, reply.as_ref(), payload).await;
                 });
             }
             sent => self.note(sent),

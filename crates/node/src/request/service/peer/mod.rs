@@ -34,13 +34,13 @@ use super::ServiceParts;
 use super::admin::PeerCall;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
-use super::put::{Forwarded, Origin, PutRouter};
+use super::put::{Origin, PutRouter};
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::changes::{Preparation, ScriptId};
+use crate::request::changes::ScriptId;
 use crate::request::coordinator::{answer_of, overloaded};
 
 use crate::request::pubsub::PubSub;
@@ -151,9 +151,8 @@ impl PeerService {
         }
         let request = match request {
             PeerRequest::Propose { request, keyspace, hops } if self.is_ready_for(frame.epoch) => {
-                let (by, preparation) =
-                    (Forwarded { keyspace, hops }, Preparation::of(&extensions));
-                return self.propose_now(to, request, frame.payload, by, preparation, params);
+                let proposed = self.receive_change(from, request, keyspace, hops, &extensions);
+                return self.propose_now(to, proposed, frame.payload, params);
             }
             request => request,
         };
@@ -294,13 +293,11 @@ impl PeerService {
             payload = record;
         }
         let handoff = &self.parts.handoff;
-        let preparation = Preparation::of(&extensions);
+        if let PeerRequest::Propose { request, keyspace, hops } = request {
+            let proposed = self.receive_change(from, request, keyspace, hops, &extensions);
+            return self.propose(proposed, Asked { payload, ..asked }).await;
+        }
         match (request, extensions.replicas) {
-            (PeerRequest::Propose { request, keyspace, hops }, _) => {
-                let (by, asked) = (Forwarded { keyspace, hops }, Asked { payload, ..asked });
-                let (reply, payload) = self.propose(request, by, preparation, asked).await;
-                (reply.into(), payload)
-            }
             (PeerRequest::Handoff(request), Some(targets)) => {
                 (handoff.answer_as_relay(from.peer, request, payload, &targets).await, Bytes::new())
             }

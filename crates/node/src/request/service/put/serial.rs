@@ -1,6 +1,6 @@
 //! Validates changes of serial keys, and turns ordinary puts into changes, with their context as the condition.
 
-use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::ids::{DcIndex, KeyspaceId};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::quota;
 use atoll_protocol::record::ValueType;
@@ -23,6 +23,8 @@ use crate::request::service::params::RequestParams;
 pub(in crate::request::service) struct Forwarded {
     pub(in crate::request::service) keyspace: KeyspaceId,
     pub(in crate::request::service) hops: u8,
+    /// The sender's datacenter.
+    pub(in crate::request::service) dc: Option<DcIndex>,
 }
 
 impl PutRouter {
@@ -79,6 +81,13 @@ impl PutRouter {
                     && let Err(failure) = self.sizes.check_quota(&target)
                 {
                     return answer(Err(failure));
+                }
+                if let Some(dc) = forwarded.and_then(|by| by.dc) {
+                    self.parts.key_changes.note_writer(
+                        target.stored.token(),
+                        dc,
+                        params.arrival.at,
+                    );
                 }
                 let hops = forwarded.map_or(0, |by| by.hops);
                 self.parts.key_changes.route(
