@@ -179,13 +179,13 @@ impl Forward for ForwardedPut {
     }
 
     fn end(self, reached: Reached<Acknowledged>) {
-        let result = match reached {
-            Reached::Peer(_, acknowledged) => Ok(acknowledged),
-            Reached::Failed(failure) => Err(failure),
+        let (asked, result) = match reached {
+            Reached::Peer(node, acknowledged) => (Some(node), Ok(acknowledged)),
+            Reached::Failed(failure) => (self.asked, Err(failure)),
             // This node has already declined the put.
             Reached::Own(route) => return self.parts.coordinator.clone().forward(self, route),
         };
-        if let (Some(span), Some(node)) = (self.span, self.asked) {
+        if let (Some(span), Some(node)) = (self.span, asked) {
             let to = self.target.view.node_name(node).map(ToString::to_string).unwrap_or_default();
             let error = result.as_ref().err().map(ToString::to_string);
             let describe = |span: Span| span.named("forward").of_kind(SpanKind::Client);
