@@ -95,7 +95,7 @@ atoll_seeded_bug::mutants! {
     ConnectingCountsAsDown = "connecting-counts-as-down", "Atoll 2026-12", "P9", Tests("scenarios", "scaling::servers_that_start"),
         "a starting server answers Unavailable although all replicas are alive";
 
-    /// A scan ends at the first empty page (`request/coordinator/scan`).
+    /// A scan ends at the first empty page (`request/scan`).
     /// Circumstance: a partition without matching keys, followed by one with matching keys.
     EmptyPageIsTheEnd = "empty-page-is-the-end", "scans riak_cs#781", "P3", Cluster,
         "a scan stops at an empty page and misses later keys";
@@ -321,7 +321,7 @@ atoll_seeded_bug::mutants! {
     UnconnectedCountsAsDown = "unconnected-counts-as-down", "Atoll 2026-12", "P11", Tests("scenarios", "a_rolling_restart_makes_no_node_say"),
         "a node that has just started says that too few replicas are alive";
 
-    /// A scan asks no other replica while one is silent (`request/coordinator/scan`).
+    /// A scan asks no other replica while one is silent (`request/scan`).
     /// Circumstance: a replica dies, and is not marked down yet.
     ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::no_quorum_request"),
         "a scan reaches its deadline although enough replicas would answer";

@@ -1,7 +1,7 @@
 //! Serves the requests of clients and peers.
 //!
 //! `service` decodes and authorizes a request; `changes` runs the writes that depend on a key's value, and transactions;
-//! `coordinator` runs gets and puts against the replicas.
+//! `scan` and `feed` read pages; `coordinator` runs gets and puts against the replicas.
 
 pub mod service;
 mod reports;
@@ -15,6 +15,7 @@ mod grants;
 mod parts;
 mod feed;
 pub mod changes;
+mod scan;
 pub mod coordinator;
 mod place;
 mod delta;

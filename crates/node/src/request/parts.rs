@@ -29,6 +29,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Coordinator;
 use crate::request::feed::Feeds;
+use crate::request::scan::Scans;
 use crate::runtime::disk::SyncMeter;
 use crate::telemetry::request_latency::RequestKind;
 
@@ -102,6 +103,10 @@ impl ServiceParts {
             boot: self.facts.boot,
             purge_after: self.purge.announced_delay(),
         }
+    }
+
+    pub(super) fn scans(&self) -> Scans<'_> {
+        Scans { deps: &self.deps, coordinator: &self.coordinator }
     }
 
     pub(super) fn not_serving(&self, reason: &str) -> Failure {

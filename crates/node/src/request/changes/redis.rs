@@ -14,7 +14,8 @@ use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
 use super::{KeyChange, KeyChanges};
-use crate::request::coordinator::{Answer, Found, Get, Scan, Target};
+use crate::request::coordinator::{Answer, Get, Target};
+use crate::request::scan::{Found, Scan, Scans};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
@@ -135,9 +136,10 @@ impl KeyChanges {
     /// Keys that map to the same cursor value are never split across pages, so no key is returned twice.
     ///
     /// # Errors
-    /// Those of [`scan`](Self::scan).
+    /// Those of [`Scans::page`].
     pub(crate) async fn redis_scan(
         &self,
+        scans: Scans<'_>,
         mut scan: Scan,
         options: &ScanOptions,
     ) -> Result<(RedisScan, usize), Failure> {
@@ -148,8 +150,7 @@ impl KeyChanges {
         let (began, mut items) = (self.env.mono(), Vec::new());
         let pause_at = began.after(scan.deadline.since(began) / 16);
         let end = loop {
-            let (page, now) =
-                (self.coordinator.scan(Order::Forward, scan.clone()).await?, self.env.wall());
+            let (page, now) = (scans.page(Order::Forward, scan.clone()).await?, self.env.wall());
             let is_wanted = |record: &Record| {
                 let (cell, wanted) = (Merged::new(record, now).cell, options.type_name.as_ref());
                 let Some((shown, _)) = cell.body.typed_value() else { return false };

@@ -46,7 +46,7 @@ pub(super) fn get_failure(error: GetError, get: &Get) -> Failure {
     }
 }
 
-pub(super) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Failure {
+pub(crate) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Failure {
     Failure::Unavailable {
         level,
         dc: short.dc.and_then(|dc| target.view.dc_name(dc).cloned()),

@@ -43,7 +43,6 @@ mod timeline;
 mod decline;
 mod failure;
 mod request;
-mod scan;
 mod admission;
 mod slots;
 mod slow_replicas;
@@ -92,13 +91,12 @@ use timers::{Deadlines, OnTimer, TimerQueue};
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
-pub(crate) use failure::{not_applied, overloaded};
+pub(crate) use failure::{not_applied, overloaded, unavailable};
 pub(super) use forward::{Forward, Message, Reached, Route};
 pub(super) use linearizable::ChangingGets;
 pub use operations::Operations;
 pub(super) use request::PutParams;
 pub use request::{Get, GetAnswer, Put};
-pub use scan::{Found, Scan, ScanPage, ScanPurpose};
 pub(super) use session::with_session;
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
@@ -215,7 +213,7 @@ impl Coordinator {
 
     /// The replicas of `target` in read order: this node first, then by datacenter distance, and within a datacenter by estimated
     /// read cost. Impaired replicas come last.
-    fn nearest_first(&self, target: &Target, now: MonoTime) -> Vec<ReplicaSlot> {
+    pub(super) fn nearest_first(&self, target: &Target, now: MonoTime) -> Vec<ReplicaSlot> {
         let own = self.inner.cluster.own();
         let own_dc = self.inner.cluster.own_dc();
         let peers = &self.inner.peers;
@@ -319,7 +317,7 @@ impl Coordinator {
 
     /// How long to wait for the farthest of `slots`, excluding `slow_replicas`. Capped at half the remaining time, so that
     /// another replica can still be tried.
-    fn patience(
+    pub(super) fn patience(
         &self,
         slots: &[ReplicaSlot],
         slow_replicas: &[NodeIndex],

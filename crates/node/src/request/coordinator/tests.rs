@@ -26,6 +26,7 @@ use crate::cluster::net::fake_link::FakeLink;
 use crate::deps;
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::repair::{Repair, RepairPacing};
+use crate::request::scan::{Scan, ScanPurpose, Scans};
 use crate::runtime::env::{BoxFuture, EnvBackend};
 use crate::store::replica::{MintRequest, StoredKey};
 use crate::telemetry::{Arrival, KeyNames, TraceSettings};
@@ -148,7 +149,8 @@ async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
     let coordinator = coordinator(&folder, &deps);
     let (get, _) = requests(&deps, None);
     let token = get.target.stored.token();
-    let mut scan = Box::pin(coordinator.scan(
+    let scans = Scans { deps: &deps, coordinator: &coordinator };
+    let mut scan = Box::pin(scans.page(
         Order::Forward,
         Scan {
             purpose: ScanPurpose::Application,

@@ -40,7 +40,7 @@ pub(crate) struct Reports {
     /// The number of open client connections.
     pub(super) clients: AtomicU32,
     pub(super) protocols: Protocols,
-    pub(super) accounts: Accounts,
+    pub(super) accounts: Arc<Accounts>,
     pub(super) audit: AuditLog,
     pub(super) sizes: Arc<Sizes>,
     pub(super) console: ConsoleLogins,

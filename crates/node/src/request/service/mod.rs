@@ -101,7 +101,7 @@ impl Service {
             parts: parts.clone(),
             clients: AtomicU32::new(0),
             protocols: Protocols::default(),
-            accounts: Accounts::new(parts.deps.env.sizing()),
+            accounts: Arc::new(Accounts::new(parts.deps.env.sizing())),
             audit,
             sizes: Sizes::start(&parts),
             console: ConsoleLogins::new(parts.clone()),

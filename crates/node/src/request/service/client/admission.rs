@@ -231,7 +231,7 @@ impl ClientService {
             slow_after,
             load,
         };
-        self.admin.reports.accounts.charge(view, &caller.role, demand, at).inspect_err(|failure| {
+        self.accounts.charge(view, &caller.role, demand, at).inspect_err(|failure| {
             if let Some(load) = load
                 && let Failure::Overloaded {
                     what: Limit::OperationsInflight | Limit::OutboxFrames,

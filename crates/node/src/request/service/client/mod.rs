@@ -33,6 +33,7 @@ use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
 use crate::cluster::net::ClientLink;
+use crate::request::accounts::Accounts;
 use crate::request::changes::Preparation;
 use crate::request::coordinator::overloaded;
 use crate::request::feed::QuorumChecks;
@@ -54,6 +55,7 @@ pub use statistics::NodeStatistics;
 /// Serves clients.
 pub(super) struct ClientService {
     parts: Arc<ServiceParts>,
+    accounts: Arc<Accounts>,
     admin: Arc<AdminService>,
     puts: Arc<PutRouter>,
     replies: Arc<ReplyContext>,
@@ -73,7 +75,8 @@ impl ClientService {
         pubsub: Arc<PubSub>,
     ) -> Self {
         let (stopping, feed_checks, bulk_turn) = Default::default();
-        Self { parts, admin, puts, replies, pubsub, stopping, feed_checks, bulk_turn }
+        let accounts = admin.reports.accounts.clone();
+        Self { parts, accounts, admin, puts, replies, pubsub, stopping, feed_checks, bulk_turn }
     }
 
     /// Starts gets and puts on the task that received the frame, and spawns a task for other requests.

@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::ClientService;
 use crate::request::check::check_key;
-use crate::request::coordinator::{Found, Scan, ScanPurpose};
+use crate::request::scan::{Found, Scan, ScanPurpose};
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, values};
@@ -71,19 +71,18 @@ impl ClientService {
         if scan.keyspace.id != request.id {
             return Err(Invalid::UnknownKeyspace { name: request.keyspace }.into());
         }
-        let (scan, coordinator) =
-            (Scan { purpose: ScanPurpose::Backup, ..scan }, &self.parts.coordinator);
+        let (scan, scans) = (Scan { purpose: ScanPurpose::Backup, ..scan }, self.parts.scans());
         let (found, next, mut skip) = match request.selection {
             RecordSelection::Page { .. } if scan.range.is_empty() => (Vec::new(), None, 0),
             RecordSelection::Page { .. } => {
-                let page = coordinator.scan(Order::Forward, scan).await?;
+                let page = scans.page(Order::Forward, scan).await?;
                 (page.items, page.next, 0)
             }
             RecordSelection::Keys { keys, skip_values } => {
                 let stored = |key: &Bytes| check_key(key).map(|()| StoredKey::new(request.id, key));
                 let keys =
                     keys.iter().take(FETCH_KEYS_MAX).map(stored).collect::<Result<_, _>>()?;
-                (coordinator.scan_keys(&scan, keys).await?, None, skip_values as usize)
+                (scans.keys(&scan, keys).await?, None, skip_values as usize)
             }
         };
         let bytes: usize = found

@@ -244,7 +244,8 @@ impl RedisService {
         let mut memory = reader.reserve(&deps.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
-        let (found, held) = self.0.parts.key_changes.redis_scan(scan, options).await?;
+        let parts = &self.0.parts;
+        let (found, held) = parts.key_changes.redis_scan(parts.scans(), scan, options).await?;
         // This only updates the estimate. From here on, the gateway's own budget applies.
         memory.settle(held);
         Ok(found)

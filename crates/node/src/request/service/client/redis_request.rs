@@ -173,7 +173,7 @@ impl RedisService {
     pub(super) fn release(&self, slot: Option<Slot>, client: &Identity, failure: Option<&Failure>) {
         if let Some(slot) = slot {
             let now = || self.0.parts.deps.env.mono();
-            self.0.admin.reports.accounts.release(slot, &client.role, failure, now);
+            self.0.accounts.release(slot, &client.role, failure, now);
         }
     }
 }

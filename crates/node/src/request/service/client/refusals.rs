@@ -12,7 +12,6 @@ use atoll_protocol::wire::{Failure, Invalid};
 use super::ClientService;
 use super::admission::{Permission, Requirements};
 use super::decode::Operation;
-use crate::request::reports::Reports;
 use crate::request::service::audited::caller_of;
 use crate::request::service::reply::ReplyTo;
 use crate::telemetry::audit::{Action, Caller};
@@ -73,7 +72,7 @@ impl ClientService {
         failure: &Failure,
         describe: impl FnOnce() -> (Caller, Option<Action>),
     ) {
-        let Reports { accounts, audit, .. } = &*self.admin.reports;
+        let (accounts, audit) = (&self.accounts, &self.admin.reports.audit);
         let now = self.parts.deps.env.mono();
         match failure {
             Failure::Overloaded { what: Limit::ClientRate, .. } => {

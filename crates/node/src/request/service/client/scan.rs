@@ -13,7 +13,7 @@ use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanItem, ScanRequest}
 use bytes::{Bytes, BytesMut};
 
 use super::ClientService;
-use crate::request::coordinator::{Found, Scan, ScanPage, ScanPurpose};
+use crate::request::scan::{Found, Scan, ScanPage, ScanPurpose};
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, is_sent_in_pieces, visible_cells};
@@ -89,7 +89,7 @@ impl ClientService {
     ) -> Result<(Reply, Bytes), Failure> {
         let (scan, beginning) = self.begin_scan_in(order, request, params)?;
         let page = if scan.range.start < scan.range.end {
-            self.parts.coordinator.scan(order, scan).await?
+            self.parts.scans().page(order, scan).await?
         } else {
             ScanPage::default()
         };

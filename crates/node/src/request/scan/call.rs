@@ -7,11 +7,11 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Extensions, PeerReply, PeerRequest, RangeRequest, Told};
 use bytes::Bytes;
 
+use super::Scans;
 use crate::cluster::net::CallError;
-use crate::request::coordinator::Coordinator;
 use crate::store::replica::{Span, SpanLists};
 
-impl Coordinator {
+impl Scans<'_> {
     /// Requests the lists of `spans` from `node`, which may be this node. Returns `None` on a failure or timeout.
     pub(super) async fn list(
         &self,
@@ -22,22 +22,22 @@ impl Coordinator {
         order: Order,
         deadline: MonoTime,
     ) -> Option<SpanLists> {
-        let inner = &self.inner;
-        if node == inner.cluster.own() {
+        let deps = self.deps;
+        if node == deps.cluster.own() {
             let keyspace = request.keyspace;
             let listed = async {
                 match spans {
                     [span] if order == Order::Reverse => {
-                        let listed = inner.replica.list(order, request, deadline).await;
+                        let listed = deps.replica.list(order, request, deadline).await;
                         listed.map(|(reply, records)| SpanLists::single(span.list, reply, records))
                     }
-                    _ => inner.replica.list_spans(request, spans.to_vec(), deadline).await,
+                    _ => deps.replica.list_spans(request, spans.to_vec(), deadline).await,
                 }
             };
-            let listed = inner.env.until(deadline, listed).await?.ok()?;
+            let listed = deps.env.until(deadline, listed).await?.ok()?;
             let mut partitions = spans.iter().flat_map(Span::partitions);
             return partitions
-                .all(|partition| inner.cluster.admits(keyspace, partition, planned))
+                .all(|partition| deps.cluster.admits(keyspace, partition, planned))
                 .then_some(listed);
         }
         let (single, payload) = match spans {
@@ -47,9 +47,8 @@ impl Coordinator {
         let request = PeerRequest::Range(request);
         let mut extensions = Extensions::NONE;
         extensions.order = order;
-        let call = || {
-            inner.peers.invoke(node, &request, deadline).planned(planned).extensions(&extensions)
-        };
+        let call =
+            || deps.peers.invoke(node, &request, deadline).planned(planned).extensions(&extensions);
         let answer = match call().payload(payload.clone()).await {
             // Retry once: if the peer has restarted, the call succeeds on its new connection.
             Err(CallError::Lost) => call().payload(payload).await,

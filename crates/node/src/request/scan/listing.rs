@@ -21,11 +21,10 @@ use futures_util::stream::FuturesUnordered;
 
 use super::listers::{Breadth, Listers, ReplicaList};
 use super::window::Window;
-use super::{Filling, Scan};
+use super::{Filling, Scan, Scans};
 use crate::cluster::state::{PerReplica, Replicas};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::failure::unavailable;
-use crate::request::coordinator::{Coordinator, Target, quorum_spec};
+use crate::request::coordinator::{Target, quorum_spec, unavailable};
 use crate::runtime::tasks::yield_to_ready;
 use crate::store::replica::{Span, SpanLists};
 
@@ -149,7 +148,7 @@ impl Round<'_> {
     }
 }
 
-impl Coordinator {
+impl Scans<'_> {
     /// Lists the partitions of `window` on their replicas. The result ends before the first partition that cannot be listed.
     pub(super) async fn list_everywhere(
         &self,
@@ -159,12 +158,12 @@ impl Coordinator {
     ) -> Result<(Target, Lists), Failure> {
         loop {
             let target = self.target_at(scan, &window.range.start);
-            let basis = self.basis_of(&target);
+            let basis = self.coordinator.basis_of(&target);
             let failure = match self.list_planned(scan, &target, window, filling).await {
                 Err(failure @ Failure::Unavailable { .. }) => failure,
                 listed => return Ok((target, listed?)),
             };
-            self.wait_to_replan(&basis, failure, scan.deadline).await?;
+            self.coordinator.wait_to_replan(&basis, failure, scan.deadline).await?;
         }
     }
 
@@ -175,7 +174,7 @@ impl Coordinator {
         target: &'a Target,
         window: &'a Window,
     ) -> Result<Round<'a>, Failure> {
-        let now = self.inner.env.mono();
+        let now = self.deps.env.mono();
         let counts = |dc: DcIndex| !scan.level.is_local() || dc == scan.local;
         let (mut parts, mut indices) = (Vec::<Part>::new(), BTreeMap::new());
         let (mut at, mut patience) = (target.clone(), Duration::ZERO);
@@ -192,8 +191,9 @@ impl Coordinator {
                 }
                 continue;
             }
-            let mut replicas = self.nearest_first(&at, now);
-            patience = patience.max(self.patience(&replicas, &[], scan.deadline.since(now)));
+            let mut replicas = self.coordinator.nearest_first(&at, now);
+            patience =
+                patience.max(self.coordinator.patience(&replicas, &[], scan.deadline.since(now)));
             replicas.retain(|replica| counts(replica.dc));
             let listers = Listers::new(quorum_spec(&at, scan.level, scan.local)?, replicas);
             parts.push(Part {
@@ -215,7 +215,7 @@ impl Coordinator {
         filling: &Filling,
     ) -> Result<Lists, Failure> {
         let mut round = self.plan_round(scan, target, window).await?;
-        let (env, began) = (&self.inner.env, self.inner.env.mono());
+        let (env, began) = (&self.deps.env, self.deps.env.mono());
         let ask_all_at = began.after(scan.deadline.since(began) / 3);
         let mut timer = began.after(round.patience).min(ask_all_at);
         let mut pending = FuturesUnordered::new();

@@ -16,8 +16,8 @@ use futures_util::stream::{FuturesOrdered, StreamExt};
 use super::listers::ReplicaList;
 use super::listing::Lists;
 use super::window::Window;
-use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, place};
-use crate::request::coordinator::{Coordinator, Get, Target};
+use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, Scans, place};
+use crate::request::coordinator::{Get, Target};
 use crate::store::replica::{LOCKED_DIGEST, StoredKey};
 use crate::telemetry::Arrival;
 
@@ -33,7 +33,7 @@ const READING_PARTITIONS_MAX: usize = 4;
 /// The bytes that the concurrent gets of one scan are expected to return.
 const READ_BYTES_MAX: usize = 3 << 20;
 
-impl Coordinator {
+impl Scans<'_> {
     /// Scans `window`. The page may end before it does.
     pub(super) async fn scan_window(
         &self,
@@ -46,7 +46,7 @@ impl Coordinator {
         let malformed =
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
         let (mut page, mut unread) =
-            combine(lists, window, scan, order, self.inner.env.wall()).ok_or_else(malformed)?;
+            combine(lists, window, scan, order, self.deps.env.wall()).ok_or_else(malformed)?;
         let width = window.numbers.len().min(READING_PARTITIONS_MAX);
         unread.sort_unstable_by(|a, b| order.compare(a.as_bytes(), b.as_bytes()));
         let listed_until: Option<Vec<u8>> = page.next.take();
@@ -102,10 +102,10 @@ impl Coordinator {
     ) -> Result<Option<Found>, Failure> {
         let located = (Arc::clone(&target.view), Arc::clone(&target.keyspace));
         let target = Target::at(located, stored.user_key(), stored.clone());
-        let arrival = Arrival { at: self.inner.env.mono(), trace: None };
+        let arrival = Arrival { at: self.deps.env.mono(), trace: None };
         let get = Get::plain(target, scan.level, scan.local, scan.deadline, arrival);
-        let found = self.await_get(get).await?;
-        let value_bytes = scan.reported(found.record.value_bytes(self.inner.env.wall()));
+        let found = self.coordinator.await_get(get).await?;
+        let value_bytes = scan.reported(found.record.value_bytes(self.deps.env.wall()));
         let digest = record_digest(&found.record.encode());
         let record = (scan.wanted == Wanted::Values).then_some(found.record);
         Ok(value_bytes.map(|value_bytes| Found { stored, record, value_bytes, digest }))

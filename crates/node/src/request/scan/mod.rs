@@ -39,7 +39,8 @@ use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Pace, Told, Wanted};
 use bytes::Bytes;
 
-use super::{Coordinator, Target, quorum_spec};
+use super::coordinator::{Coordinator, Target, quorum_spec};
+use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::place;
 use crate::store::replica::StoredKey;
@@ -91,34 +92,40 @@ const ROUND_TRIPS: u32 = 4;
 /// A listing request may return twice its proportional share of a page's keys, plus this many.
 const ITEMS_SLACK: usize = 16;
 
+/// Serves scans. The keys on which replicas differ are read by the coordinator.
+pub(crate) struct Scans<'a> {
+    pub(crate) deps: &'a Deps,
+    pub(crate) coordinator: &'a Coordinator,
+}
+
 /// A request for one page.
 #[derive(Clone)]
-pub struct Scan {
+pub(crate) struct Scan {
     /// The keyspace.
-    pub keyspace: Arc<Keyspace>,
+    pub(crate) keyspace: Arc<Keyspace>,
     /// The remaining range of stored keys; never empty.
-    pub range: Range<Vec<u8>>,
+    pub(crate) range: Range<Vec<u8>>,
     /// The filter for the keys in the range.
-    pub keys: KeyFilter,
+    pub(crate) keys: KeyFilter,
     /// Whether to return values, or only keys.
-    pub wanted: Wanted,
+    pub(crate) wanted: Wanted,
     /// The kind of consumer.
-    pub purpose: ScanPurpose,
+    pub(crate) purpose: ScanPurpose,
     /// How many replicas must answer.
-    pub level: Level,
+    pub(crate) level: Level,
     /// The datacenter that `LOCAL` means.
-    pub local: DcIndex,
+    pub(crate) local: DcIndex,
     /// The maximum number of items.
-    pub items_max: usize,
+    pub(crate) items_max: usize,
     /// Whether the scan yields to other requests.
-    pub pace: Pace,
+    pub(crate) pace: Pace,
     /// When the client stops waiting.
-    pub deadline: MonoTime,
+    pub(crate) deadline: MonoTime,
 }
 
 /// The kind of consumer that a scan serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ScanPurpose {
+pub(crate) enum ScanPurpose {
     /// An application: it gets the keys that have a value now.
     Application,
     /// A backup: it gets every record, and with [`Wanted::Keys`] no replica reads a value.
@@ -143,26 +150,26 @@ impl Scan {
 
 /// A key that a scan returns.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub(crate) struct Found {
     /// The key.
-    pub stored: StoredKey,
+    pub(crate) stored: StoredKey,
     /// The record that a get would return; `None` if only keys are wanted.
-    pub record: Option<Record>,
+    pub(crate) record: Option<Record>,
     /// Bytes of its values.
-    pub value_bytes: u32,
+    pub(crate) value_bytes: u32,
     /// The digest of its record.
-    pub digest: u64,
+    pub(crate) digest: u64,
 }
 
 /// A page of a scan.
 #[derive(Clone, Debug, Default)]
-pub struct ScanPage {
+pub(crate) struct ScanPage {
     /// The keys, in order.
-    pub items: Vec<Found>,
+    pub(crate) items: Vec<Found>,
     /// The stored key at which the next page starts; `None` at the end.
-    pub next: Option<Vec<u8>>,
+    pub(crate) next: Option<Vec<u8>>,
     /// The number of stored keys examined.
-    pub examined: u64,
+    pub(crate) examined: u64,
 }
 
 /// An amount of page capacity.
@@ -258,24 +265,24 @@ impl Filling {
     }
 }
 
-impl Coordinator {
+impl Scans<'_> {
     /// A page of a scan in `order`. The range of a reverse scan must lie within one group.
     ///
     /// # Errors
     /// As for a get, but only if nothing could be read.
-    pub(crate) async fn scan(&self, order: Order, scan: Scan) -> Result<ScanPage, Failure> {
-        let _slot = self.enter()?;
+    pub(crate) async fn page(&self, order: Order, scan: Scan) -> Result<ScanPage, Failure> {
+        let _slot = self.coordinator.enter()?;
         let mut page = self
             .fill_page(order, &scan)
             .await
             .map_err(|failure| self.blame_stale_topology(failure))?;
         let beginning = order.beginning(&scan.range);
         let reached = page.items.last().map_or(beginning, |last| last.stored.as_bytes());
-        let partitions = self.inner.replica.partitions();
+        let partitions = self.deps.replica.partitions();
         page.next = page.next.take().map(|next| place::for_client(next, reached, partitions));
         debug_assert!(page.next.as_ref().is_none_or(|next| order.compare(next, beginning).is_gt()));
-        self.inner.counters.increment(Counter::ScanPages);
-        self.inner.counters.add(Counter::ScanKeysExamined, page.examined);
+        self.deps.counters.increment(Counter::ScanPages);
+        self.deps.counters.add(Counter::ScanKeysExamined, page.examined);
         Ok(page)
     }
 
@@ -283,12 +290,12 @@ impl Coordinator {
     ///
     /// # Errors
     /// Those of a get.
-    pub async fn scan_keys(
+    pub(crate) async fn keys(
         &self,
         scan: &Scan,
         keys: Vec<StoredKey>,
     ) -> Result<Vec<Found>, Failure> {
-        let _slot = self.enter()?;
+        let _slot = self.coordinator.enter()?;
         let target = self.target_at(scan, &[]);
         let read = self.read_keys(scan, &target, &keys, resolve::READS_AT_ONCE).await;
         let mut filling = Filling::new(
@@ -307,15 +314,16 @@ impl Coordinator {
     }
 
     /// Replaces `Unavailable` with `NotServing` if this node's topology is stale: single-key reads may have asked former owners.
-    pub(super) fn blame_stale_topology(&self, failure: Failure) -> Failure {
-        self.blame_basis(&self.plan_basis(&self.inner.cluster.view(), []), failure)
+    fn blame_stale_topology(&self, failure: Failure) -> Failure {
+        self.coordinator
+            .blame_basis(&self.coordinator.plan_basis(&self.deps.cluster.view(), []), failure)
     }
 
     async fn fill_page(&self, order: Order, scan: &Scan) -> Result<ScanPage, Failure> {
-        let env = &self.inner.env;
+        let env = &self.deps.env;
         let began = env.mono();
         let step =
-            self.inner.replica.pacer().step_bytes(began).filter(|_| scan.pace == Pace::Resting);
+            self.deps.replica.pacer().step_bytes(began).filter(|_| scan.pace == Pace::Resting);
         let bytes = step.map_or(BYTES_MAX, |bytes| bytes as usize);
         let whole = PageBudget { items: scan.items_max.max(1), bytes };
         let mut filling = Filling::new(order, Some(order.beginning(&scan.range).to_vec()), whole);
@@ -323,7 +331,7 @@ impl Coordinator {
         let latest = began.after(scan.deadline.since(began) / 3);
         let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
         let (mut at_once, mut rounds) = (1, 0);
-        let partitions = self.inner.replica.partitions();
+        let partitions = self.deps.replica.partitions();
         while let Some(position) = filling.page.next.clone() {
             let rest: Range<Vec<u8>> = order.remainder(scan.range.clone(), position);
             let window = Window::new(partitions, rest.clone(), at_once);
@@ -361,14 +369,14 @@ impl Coordinator {
     fn round_trip_of(&self, scan: &Scan) -> Duration {
         let target = self.target_at(scan, &scan.range.start);
         let Ok(spec) = quorum_spec(&target, scan.level, scan.local) else { return Duration::ZERO };
-        let replicas = self.nearest_first(&target, self.inner.env.mono());
+        let replicas = self.coordinator.nearest_first(&target, self.deps.env.mono());
         let asked = enough(&spec, &replicas).unwrap_or_default();
-        asked.into_iter().filter_map(|node| self.inner.peers.rtt(node)).max().unwrap_or_default()
+        asked.into_iter().filter_map(|node| self.deps.peers.rtt(node)).max().unwrap_or_default()
     }
 
     /// The replicas of the partition that contains the position `start`.
     fn target_at(&self, scan: &Scan, start: &[u8]) -> Target {
         let place = StoredKey::before(StoredKey::head(start).unwrap_or(Token(0)), scan.keyspace.id);
-        Target::at((self.inner.cluster.view(), Arc::clone(&scan.keyspace)), Bytes::new(), place)
+        Target::at((self.deps.cluster.view(), Arc::clone(&scan.keyspace)), Bytes::new(), place)
     }
 }

@@ -85,6 +85,10 @@ impl Five {
         Self { coordinator: coordinator(folder, deps), nodes, requests: Cell::new(0) }
     }
 
+    fn scans(&self) -> Scans<'_> {
+        Scans { deps: &self.nodes[0].deps, coordinator: &self.coordinator }
+    }
+
     fn keyspace(&self) -> Arc<Keyspace> {
         self.nodes[0].deps.cluster.view().keyspaces.by_id(DEFAULT_KEYSPACE_ID).unwrap().clone()
     }
@@ -136,6 +140,7 @@ impl Five {
 
     /// The keys of all pages at `QUORUM`, and the failure that has ended the scan.
     async fn scan(&self, items_max: usize) -> (Vec<StoredKey>, Option<Failure>) {
+        let scans = self.scans();
         let mut scan = Scan {
             keyspace: self.keyspace(),
             range: StoredKey::range((Token(0), Token(u64::MAX))),
@@ -152,7 +157,7 @@ impl Five {
         loop {
             let page = tokio::select! {
                 biased;
-                page = self.coordinator.scan(Order::Forward, scan.clone()) => page,
+                page = scans.page(Order::Forward, scan.clone()) => page,
                 never = self.serve() => never,
             };
             let Ok(page) = page else { return (keys, page.err()) };
