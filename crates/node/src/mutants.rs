@@ -982,6 +982,16 @@ atoll_seeded_bug::mutants! {
     PatienceEndsWithWaiter = "patience-ends-with-waiter", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
         "a key stays locked for minutes";
 
+    /// A waiter resolves an attempt without asking its driver (`request/changes/serial/resolver`).
+    /// Circumstance: a request meets the lock of a slow transaction.
+    WorkingDriverResolved = "working-driver-resolved", "Atoll 0.1.4", "P12", Tests("scenarios", "transactions::"),
+        "a waiting request aborts a transaction that makes progress";
+
+    /// A driver keeps its own proposer although changes wait in another datacenter (`request/changes/serial/outcome`).
+    /// Circumstance: one region commits groups without a pause.
+    DriverIgnoresWaiters = "driver-ignores-waiters", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
+        "the other regions cannot write the key";
+
     /// The purge census ignores locks and unfinished decisions (`healing/purge/census`).
     /// Circumstance: a dead driver, and keys that no client uses.
     LocksNotSwept = "locks-not-swept", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),

@@ -960,10 +960,65 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     FailureNotDecided = "failure-not-decided", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a retry gets another result";
 
-    /// A locking read does not check that it still held all locks (`protocol/transaction/driver`).
-    /// Circumstance: a resolver removes one of its locks.
-    ReadNotVerified = "read-not-verified", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
-        "a read shows half of a transaction";
+    /// A claim replaces that of another group (`protocol/serial/step`).
+    /// Circumstance: a retry at another driver.
+    ClaimOverwritesClaim = "claim-overwrites-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A claim replaces the decision of a lone attempt (`protocol/serial/step`).
+    /// Circumstance: a retry of a lone transaction joins a group.
+    ClaimOverwritesDecision = "claim-overwrites-decision", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A lone attempt replaces a claim with its decision (`protocol/serial/step`).
+    /// Circumstance: a group's member is sent again, and runs alone.
+    LoneIgnoresClaim = "lone-ignores-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A purge removes a claim before its deadline (`protocol/purge/serial`).
+    /// Circumstance: a late retry.
+    PurgeDropsClaim = "purge-drops-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A group that commits releases its claims like locks (`protocol/transaction/driver`).
+    /// Circumstance: a retry.
+    CommitReleasesClaim = "commit-releases-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// An empty decision key counts as an abort under any term (`protocol/transaction/driver`).
+    /// Circumstance: a driver pauses until its decision is purged.
+    PurgedDecisionIsAbort = "purged-decision-is-abort", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// A retry gets the first result of the group that has its claim (`protocol/transaction/request`).
+    /// Circumstance: a group of several transactions.
+    ResultOfAnotherMember = "result-of-another-member", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a retry gets a wrong answer";
+
+    /// Two sendings of one request ID join one group (`protocol/transaction/schedule`).
+    /// Circumstance: both wait at one driver.
+    RepeatJoinsItsGroup = "repeat-joins-its-group", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies twice";
+
+    /// Each member of a group runs on the locked cells (`protocol/transaction/job`).
+    /// Circumstance: two members write one key.
+    MemberMissesEarlierWrite = "member-misses-earlier-write", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a write is lost";
+
+    /// A driver tells gets the cell of a decision that it has only offered (`protocol/transaction/driver`).
+    /// Circumstance: the attempt is resolved meanwhile.
+    GetSeesOfferedCell = "get-sees-offered-cell", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a get returns an aborted write";
+
+    /// A driver lets gets return the locked cell while its decision is on its way (`protocol/transaction/driver`).
+    /// Circumstance: a resolver finds that decision first.
+    GetOvertakesDecision = "get-overtakes-decision", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a get misses a committed transaction";
+
+    /// A waiting group also waits for an older one that waits (`protocol/transaction/waiting`).
+    /// Circumstance: two nodes take themselves for the common driver.
+    WaitingGroupsDeadlock = "waiting-groups-deadlock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "both wait until their deadlines";
 
     /// A decision loses its cells before they are written (`protocol/transaction/driver`).
     /// Circumstance: a finish is lost.

@@ -56,6 +56,8 @@ counters! {
     TransactionsAborted = "transactions_aborted", Count, "atoll.transactions.aborted" "{transaction}";
     /// Attempts of transactions that were lost and repeated.
     TransactionRetries = "transaction_retries", Count, "atoll.transactions.retries" "{attempt}";
+    /// Groups of transactions that this node has driven, including groups of one.
+    TransactionGroups = "transaction_groups", Count, "atoll.transactions.groups" "{group}";
     /// Locks and decisions that this node has begun to resolve, because of a deadlock or a dead driver.
     TransactionsResolved = "transactions_resolved", Count, "atoll.transactions.resolved" "{attempt}";
     /// Requests that failed because their key stayed locked.

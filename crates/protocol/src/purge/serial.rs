@@ -17,6 +17,7 @@ impl PurgeFrontier {
     /// Whether a transaction, or a retry of it, may still need `record`.
     pub(super) fn is_needed(&self, record: &Record) -> bool {
         let ignores = match record.verdict() {
+            None if record.claim().is_some() => Mutant::PurgeDropsClaim,
             None => Mutant::PurgeDropsLock,
             Some(verdict) if verdict.cells.is_empty() => Mutant::PurgeDropsResult,
             Some(_) => Mutant::PurgeDropsWrites,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! offset size                      all integers little-endian
-//!      0    1 version              1; 2 if a cell is typed; 3 if one is mergeable; 4 with a note
+//!      0    1 version              1; 2 if a cell is typed; 3 if one is mergeable; 4 or 5 with a note
 //!      1    1 conflict mode        0 siblings, 1 lww, 2 serial
 //!      2    2 entry count
 //!   then per entry, in order of incarnation:
@@ -21,7 +21,7 @@
 //!          16 promise                    time and incarnation; zeros for none
 //!           1 round count
 //!      24 each round                     time, incarnation, counter
-//!   then, in version 4, the note (`note.rs`)
+//!   then, in versions 4 and 5, the note (`note.rs`)
 //! ```
 //!
 //! Invariants
@@ -48,8 +48,8 @@ const TYPED_VERSION: u8 = 2;
 /// Version byte of a record with a mergeable cell.
 const MERGEABLE_VERSION: u8 = 3;
 
-/// Version byte of a serial record with a lock or a decision.
-const NOTE_VERSION: u8 = 4;
+/// The latest version byte of a serial record with a lock, a claim or a decision.
+const NOTE_VERSION: u8 = 5;
 
 /// The conflict mode byte of a serial record.
 const SERIAL_MODE: u8 = 2;
@@ -118,8 +118,8 @@ impl Record {
 
     /// The oldest version that can hold this record.
     fn format_version(&self) -> u8 {
-        if self.note().is_some() {
-            NOTE_VERSION
+        if let Some(note) = self.note() {
+            note.record_version()
         } else if !self.has_typed_body() {
             RECORD_VERSION
         } else if self.is_mergeable() {

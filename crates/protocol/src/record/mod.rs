@@ -58,8 +58,8 @@ pub(crate) use ledger::{
     Account, AccountEntry, Field, Ledger, LedgerVersion, Range, StoredRequest,
 };
 pub(crate) use lineage::{ExpiredFields, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin};
-pub(crate) use note::Note;
-pub use note::{Lock, Verdict};
+pub use note::{Claim, Holder, Lock, Verdict};
+pub(crate) use note::{Note, StoredResult};
 pub use paxos::{ROUNDS_MAX, RoundId, Term};
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
 pub use typed::{TAG_BYTES, TypedBody, ValueType};

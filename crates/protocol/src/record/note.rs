@@ -1,16 +1,4 @@
-//! What transactions store in a serial record beside its cell: a lock on the key, or the decision of one transaction.
-//!
-//! ```text
-//! size                             all integers little-endian
-//!    1 kind                        1 lock, 2 decision
-//!   16 attempt                     time and incarnation of its term
-//!   16 request ID of a lock, or request digest of a decision
-//!   then, for a decision:
-//!    8 kept until                  microseconds since the Unix epoch
-//!    4 result length, and the result
-//!    4 cell count
-//!    … each key (4 + bytes) and its cell, as in a record, with the counter 0
-//! ```
+//! What transactions store in a serial record beside its cell: a lock, a claim, or a decision. `docs/internals/formats.md` has the bytes.
 //!
 //! Invariant: a note belongs to the accepted round, so a join takes it together with the cell.
 
@@ -21,53 +9,220 @@ use serde::{Deserialize, Serialize};
 
 use super::encoding::{decode_cell, encode_cell};
 use super::{Cell, Term};
-use crate::ids::Incarnation;
+use crate::ids::{Incarnation, NodeIndex};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
-const LOCK: u8 = 1;
-const VERDICT: u8 = 2;
+/// The kinds of record version 4, which cluster version 7 writes.
+const LOCK_V4: u8 = 1;
+const VERDICT_V4: u8 = 2;
 
-/// The hold of one attempt of a transaction on a key. Locks are ordered by the age of their transactions.
+/// The kinds of record version 5.
+const LOCK: u8 = 3;
+const CLAIM: u8 = 4;
+const VERDICT: u8 = 5;
+
+/// The states of a decision. It is done once it has no keys.
+const COMMITTED: u8 = 2;
+const DONE: u8 = 3;
+
+/// The flags of a decision, and the lengths of its lists of keyspaces and readers. This release uses none of them.
+const UNLINKED: [u8; 3] = [0; 3];
+
+/// Identifies one attempt of a group of transactions. Locks are ordered by the age of their IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lock {
-    /// The request ID.
+    /// The ID that names the decision key: that of a group, or the request ID of a lone transaction.
     pub(crate) id: u128,
-    /// The term of the transaction's decision key under which this attempt may commit.
+    /// The term of the decision key under which this attempt may commit.
     pub attempt: Term,
 }
 
-/// The decision of a transaction: the result that all its retries get.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// A lock with what its waiters need to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The attempt.
+    pub lock: Lock,
+    /// The node that runs it; `None` before cluster version 8.
+    pub driver: Option<NodeIndex>,
+    /// Whether the attempt waits for the locks of other drivers.
+    pub waits: bool,
+}
+
+/// The hold of a group on a request ID. Unless the group releases it, the group's decision has that request's result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Claim {
+    /// The group.
+    pub holder: Holder,
+    /// The claim and the group's decision are kept at least until then.
+    pub(crate) kept_until: WallTime,
+}
+
+/// The result that all retries of one transaction get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StoredResult {
+    /// The request ID; zero in version 4, where the decision key names it.
+    pub(crate) id: u128,
+    /// Identifies the request, so that its ID is not used for another one.
+    pub(crate) digest: u128,
+    pub(crate) encoded: Bytes,
+}
+
+/// The decision of a group of transactions.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Verdict {
     /// The attempt that has won.
     pub attempt: Term,
-    /// Identifies the request, so that its ID is not used for another one.
-    pub(crate) digest: u128,
-    /// The deadline of the request ID.
+    /// Whether it is stored in record version 4, which has exactly one result and no checked keys.
+    pub(crate) is_v4: bool,
+    /// It is not purged before the deadlines of its request IDs.
     pub(crate) kept_until: WallTime,
-    /// The encoded result.
-    pub(crate) result: Bytes,
+    pub(crate) results: Vec<StoredResult>,
     /// The new cells with their keys, until all of them are written.
     pub cells: Vec<(Bytes, Cell)>,
+    /// The other locked keys with their versions, for as long.
+    pub(crate) checked: Vec<(Bytes, Timestamp)>,
 }
 
-/// The state of a transaction in a serial record.
+/// The state of transactions in a serial record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Note {
-    Lock(Arc<Lock>),
+    Lock(Arc<Holder>),
+    Claim(Arc<Claim>),
     Verdict(Arc<Verdict>),
 }
 
+type Out<'a> = &'a mut dyn FnMut(&[u8]);
+
+impl Holder {
+    /// The holder of `lock`.
+    pub fn new(lock: Lock, driver: Option<NodeIndex>) -> Self {
+        Self { lock, driver, waits: false }
+    }
+
+    fn encode(&self, kind: u8, out: Out<'_>) {
+        encode_head(kind, self.lock.attempt, out);
+        out(&self.lock.id.to_le_bytes());
+        if let Some(NodeIndex(driver)) = self.driver {
+            out(&driver.to_le_bytes());
+            out(&[self.waits.into()]);
+        }
+    }
+
+    fn decode(attempt: Term, bytes: &mut Bytes) -> Option<Self> {
+        let lock = Lock { id: bytes.try_get_u128_le().ok()?, attempt };
+        let driver = Some(NodeIndex(bytes.try_get_u16_le().ok()?));
+        let flags = bytes.try_get_u8().ok().filter(|flags| *flags <= 1)?;
+        Some(Self { lock, driver, waits: flags == 1 })
+    }
+}
+
+impl Verdict {
+    /// This decision, once its keys are unlocked.
+    pub(crate) fn done(&self) -> Self {
+        Self { results: self.results.clone(), cells: Vec::new(), checked: Vec::new(), ..*self }
+    }
+
+    fn encode(&self, out: Out<'_>) {
+        encode_head(VERDICT, self.attempt, out);
+        out(&self.kept_until.as_micros().to_le_bytes());
+        out(&[if self.cells.is_empty() { DONE } else { COMMITTED }]);
+        out(&UNLINKED);
+        out(&length(self.results.len()));
+        for StoredResult { id, digest, encoded } in &self.results {
+            out([*id, *digest].map(u128::to_le_bytes).as_flattened());
+            put_bytes(encoded, out);
+        }
+        self.encode_cells(out);
+        out(&length(self.checked.len()));
+        for (key, version) in &self.checked {
+            put_bytes(key, out);
+            out(&version.0.to_le_bytes());
+            // No cell follows.
+            out(&[0]);
+        }
+    }
+
+    fn encode_v4(&self, out: Out<'_>) {
+        let [result] = self.results.as_slice() else { unreachable!("version 4 has one result") };
+        encode_head(VERDICT_V4, self.attempt, out);
+        out(&result.digest.to_le_bytes());
+        out(&self.kept_until.as_micros().to_le_bytes());
+        put_bytes(&result.encoded, out);
+        self.encode_cells(out);
+    }
+
+    fn encode_cells(&self, mut out: Out<'_>) {
+        out(&length(self.cells.len()));
+        for (key, cell) in &self.cells {
+            put_bytes(key, out);
+            encode_cell(0, cell, &mut out);
+        }
+    }
+
+    fn decode(attempt: Term, bytes: &mut Bytes) -> Option<Self> {
+        let (kept_until, state) = (take_time(bytes)?, bytes.try_get_u8().ok()?);
+        bytes.starts_with(&UNLINKED).then(|| bytes.advance(UNLINKED.len()))?;
+        let results = take_list(bytes, |bytes| {
+            let (id, digest) = (bytes.try_get_u128_le().ok()?, bytes.try_get_u128_le().ok()?);
+            Some(StoredResult { id, digest, encoded: take_bytes(bytes)? })
+        })?;
+        let cells = take_cells(bytes)?;
+        let checked = take_list(bytes, |bytes| {
+            let checked = (take_bytes(bytes)?, Timestamp(bytes.try_get_u64_le().ok()?));
+            (bytes.try_get_u8() == Ok(0)).then_some(checked)
+        })?;
+        (state == if cells.is_empty() { DONE } else { COMMITTED }).then_some(Self {
+            attempt,
+            is_v4: false,
+            kept_until,
+            results,
+            cells,
+            checked,
+        })
+    }
+
+    fn decode_v4(attempt: Term, bytes: &mut Bytes) -> Option<Self> {
+        let (digest, kept_until) = (bytes.try_get_u128_le().ok()?, take_time(bytes)?);
+        let results = vec![StoredResult { id: 0, digest, encoded: take_bytes(bytes)? }];
+        let cells = take_cells(bytes)?;
+        Some(Self { attempt, is_v4: true, kept_until, results, cells, checked: Vec::new() })
+    }
+}
+
 impl Note {
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        if let Self::Lock(holder) = self { Some(**holder) } else { None }
+    }
+
     pub(crate) fn lock(&self) -> Option<Lock> {
-        if let Self::Lock(lock) = self { Some(**lock) } else { None }
+        Some(self.holder()?.lock)
+    }
+
+    pub(crate) fn claim(&self) -> Option<Claim> {
+        if let Self::Claim(claim) = self { Some(**claim) } else { None }
+    }
+
+    /// The attempt that has this lock or claim.
+    pub(crate) fn owner(&self) -> Option<Lock> {
+        self.lock().or_else(|| Some(self.claim()?.holder.lock))
     }
 
     pub(crate) fn verdict(&self) -> Option<&Arc<Verdict>> {
         if let Self::Verdict(verdict) = self { Some(verdict) } else { None }
+    }
+
+    /// The oldest version of a record that can hold it.
+    pub(super) fn record_version(&self) -> u8 {
+        match self {
+            Self::Lock(holder) if holder.driver.is_none() => 4,
+            Self::Verdict(verdict) if verdict.is_v4 => 4,
+            _ => 5,
+        }
     }
 
     pub(super) fn encoded_len(&self) -> usize {
@@ -76,24 +231,15 @@ impl Note {
         length
     }
 
-    pub(super) fn encode(&self, mut out: &mut dyn FnMut(&[u8])) {
-        let (kind, attempt, name) = match self {
-            Self::Lock(lock) => (LOCK, lock.attempt, lock.id),
-            Self::Verdict(verdict) => (VERDICT, verdict.attempt, verdict.digest),
-        };
-        out(&[kind]);
-        out([attempt.time.0, attempt.incarnation.0].map(u64::to_le_bytes).as_flattened());
-        out(&name.to_le_bytes());
-        let Self::Verdict(verdict) = self else { return };
-        let length = |count: usize| u32::try_from(count).expect("it fits a frame").to_le_bytes();
-        out(&verdict.kept_until.as_micros().to_le_bytes());
-        out(&length(verdict.result.len()));
-        out(&verdict.result);
-        out(&length(verdict.cells.len()));
-        for (key, cell) in &verdict.cells {
-            out(&length(key.len()));
-            out(key);
-            encode_cell(0, cell, &mut out);
+    pub(super) fn encode(&self, out: Out<'_>) {
+        match self {
+            Self::Lock(holder) => holder.encode(holder.driver.map_or(LOCK_V4, |_| LOCK), out),
+            Self::Claim(claim) => {
+                claim.holder.encode(CLAIM, out);
+                out(&claim.kept_until.as_micros().to_le_bytes());
+            }
+            Self::Verdict(verdict) if verdict.is_v4 => verdict.encode_v4(out),
+            Self::Verdict(verdict) => verdict.encode(out),
         }
     }
 
@@ -101,16 +247,20 @@ impl Note {
         let kind = bytes.try_get_u8().ok()?;
         let time = Timestamp(bytes.try_get_u64_le().ok()?);
         let attempt = Term { time, incarnation: Incarnation(bytes.try_get_u64_le().ok()?) };
-        let name = bytes.try_get_u128_le().ok()?;
-        if kind != VERDICT {
-            return (kind == LOCK).then(|| Self::Lock(Arc::new(Lock { id: name, attempt })));
-        }
-        let kept_until = WallTime::from_micros(bytes.try_get_u64_le().ok()?);
-        let result = take_bytes(bytes)?;
-        let count = bytes.try_get_u32_le().ok()?;
-        let cells = (0..count).map(|_| Some((take_bytes(bytes)?, take_cell(bytes)?)));
-        let cells = cells.collect::<Option<_>>()?;
-        Some(Self::Verdict(Arc::new(Verdict { attempt, digest: name, kept_until, result, cells })))
+        Some(match kind {
+            LOCK_V4 => {
+                let lock = Lock { id: bytes.try_get_u128_le().ok()?, attempt };
+                Self::Lock(Arc::new(Holder::new(lock, None)))
+            }
+            VERDICT_V4 => Self::Verdict(Arc::new(Verdict::decode_v4(attempt, bytes)?)),
+            LOCK => Self::Lock(Arc::new(Holder::decode(attempt, bytes)?)),
+            CLAIM => {
+                let holder = Holder::decode(attempt, bytes)?;
+                Self::Claim(Arc::new(Claim { holder, kept_until: take_time(bytes)? }))
+            }
+            VERDICT => Self::Verdict(Arc::new(Verdict::decode(attempt, bytes)?)),
+            _ => return None,
+        })
     }
 }
 
@@ -139,4 +289,30 @@ fn take_bytes(bytes: &mut Bytes) -> Option<Bytes> {
 fn take_cell(bytes: &mut Bytes) -> Option<Cell> {
     let (counter, cell) = decode_cell(bytes).ok()?;
     (counter == 0 && !cell.body.is_mergeable()).then_some(cell)
+}
+
+fn take_cells(bytes: &mut Bytes) -> Option<Vec<(Bytes, Cell)>> {
+    take_list(bytes, |bytes| Some((take_bytes(bytes)?, take_cell(bytes)?)))
+}
+
+fn take_list<T>(bytes: &mut Bytes, take: fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+    (0..bytes.try_get_u32_le().ok()?).map(|_| take(bytes)).collect()
+}
+
+fn take_time(bytes: &mut Bytes) -> Option<WallTime> {
+    bytes.try_get_u64_le().ok().map(WallTime::from_micros)
+}
+
+fn encode_head(kind: u8, attempt: Term, out: Out<'_>) {
+    out(&[kind]);
+    out([attempt.time.0, attempt.incarnation.0].map(u64::to_le_bytes).as_flattened());
+}
+
+fn put_bytes(bytes: &[u8], out: Out<'_>) {
+    out(&length(bytes.len()));
+    out(bytes);
+}
+
+fn length(count: usize) -> [u8; 4] {
+    u32::try_from(count).expect("it fits a frame").to_le_bytes()
 }

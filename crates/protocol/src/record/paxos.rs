@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::{Cell, Lock, Note, Record, RecordError, Verdict};
+use super::{Cell, Claim, Holder, Lock, Note, Record, RecordError, Verdict};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
@@ -96,6 +96,16 @@ impl Record {
         self.note()?.lock()
     }
 
+    /// The lock on this serial key, with its driver.
+    pub fn holder(&self) -> Option<Holder> {
+        self.note()?.holder()
+    }
+
+    /// The claim that this record stores, if it is that of a request ID's hidden key.
+    pub fn claim(&self) -> Option<Claim> {
+        self.note()?.claim()
+    }
+
     /// The decision that this record stores, if it is that of a transaction's decision key.
     pub fn verdict(&self) -> Option<&Arc<Verdict>> {
         self.note()?.verdict()
@@ -103,8 +113,7 @@ impl Record {
 
     /// Whether a transaction still has to change this record: it has a lock, or a decision whose cells may not be written yet.
     pub fn is_in_transaction(&self) -> bool {
-        self.note()
-            .is_some_and(|note| note.verdict().is_none_or(|verdict| !verdict.cells.is_empty()))
+        self.lock().is_some() || self.verdict().is_some_and(|verdict| !verdict.cells.is_empty())
     }
 
     /// The time before which a transaction needs this record, so that it must not be purged.
@@ -112,7 +121,7 @@ impl Record {
         if self.is_in_transaction() {
             Some(WallTime::MAX)
         } else {
-            Some(self.verdict()?.kept_until)
+            self.claim().map(|claim| claim.kept_until).or_else(|| Some(self.verdict()?.kept_until))
         }
     }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::change::tombstone;
+use super::step::Admission;
 use super::{Action, Change, Outcome, Step, Version, lease};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, Note, Term};
@@ -131,10 +132,21 @@ impl Batch {
                 || self.operations().any(Operation::has_script))
     }
 
+    /// Applies the changes. It stores no claim.
     pub(super) fn run(&self, base: State, now: WallTime, engine: &dyn ScriptEngine) -> Run {
+        self.run_claiming(base, now, engine, &|_| false)
+    }
+
+    pub(super) fn run_claiming(
+        &self,
+        base: State,
+        now: WallTime,
+        engine: &dyn ScriptEngine,
+        admits: Admission<'_>,
+    ) -> Run {
         let ((mut cell, mut note), mut has_changed) = (base.clone(), false);
         let (mut results, mut blocked) = (SmallVec::with_capacity(self.len()), Vec::new());
-        let lock_of = |note: &Option<Note>| note.as_ref().and_then(Note::lock);
+        let lock_of = |note: &Option<Note>| note.as_ref().and_then(Note::owner);
         // Consecutive Redis changes share one decoded key.
         for group in self.0.chunk_by(|a, b| {
             matches!((a.change.action, b.change.action), (Action::Redis(_), Action::Redis(_)))
@@ -151,7 +163,7 @@ impl Batch {
                 let version = Outcome::Applied(Version(cell.timestamp.0));
                 let result = match (step, change.action) {
                     (Some(step), _) => step
-                        .apply(&mut cell, &mut note, now)
+                        .apply(&mut cell, &mut note, now, admits)
                         .map(|(outcome, cell)| (outcome, cell, Vec::new())),
                     _ if is_locked => None,
                     (None, Action::Redis(rules)) => {

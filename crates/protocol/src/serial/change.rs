@@ -174,7 +174,7 @@ impl Precondition {
         read.map_or(Self::Absent, Self::Version)
     }
 
-    pub(super) fn holds(self, current: Option<Version>) -> bool {
+    pub(crate) fn holds(self, current: Option<Version>) -> bool {
         match self {
             Self::Always => true,
             Self::Absent => current.is_none(),

@@ -31,7 +31,7 @@ pub use change::{Action, Addition, Change, Outcome, Precondition, Version, Versi
 pub use contention::Contention;
 pub use context::{condition_of, context_of, stale_context};
 pub use proposal::{Decision, Ending, Next, Proposal, Proposer};
-pub use step::{Needs, Step, StepReply, may_use_reserve};
+pub use step::{Found, Locked, Needs, Step, StepReply, may_use_reserve};
 
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::Level;

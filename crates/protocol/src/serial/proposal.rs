@@ -23,13 +23,13 @@ use smallvec::SmallVec;
 
 use super::batch::{Batch, Computation, Run, State, Work};
 use super::change::tombstone;
-use super::{Change, Outcome, Step, Vote};
+use super::{Change, Found, Outcome, Step, Vote};
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, Lock, Note, ROUNDS_MAX, Record, RoundId, Term, Verdict};
+use crate::record::{Cell, Holder, Note, ROUNDS_MAX, Record, RoundId, Term, Verdict};
 use crate::redis::NoScripts;
 use crate::time::{MonoTime, WallTime};
-use crate::types::Reply;
+use crate::types::{Reply, RequestHorizon};
 use crate::version::{Dot, Timestamp};
 
 /// The state of the proposer's own replica when it makes a prepare or accept request.
@@ -80,19 +80,19 @@ enum Phase {
 
 impl Ending {
     /// The lock that the key was left with.
-    pub fn lock(&self) -> Option<Lock> {
-        self.note.as_ref()?.lock()
+    pub fn holder(&self) -> Option<Holder> {
+        self.note.as_ref()?.holder()
     }
 
-    /// The decision that the key was left with.
-    pub fn verdict(&self) -> Option<Arc<Verdict>> {
-        self.note.as_ref()?.verdict().cloned()
+    /// What a hidden key was left with, by a proposal for `attempt`.
+    pub fn found(&self, attempt: Term) -> Found {
+        Found::of(self.note.as_ref(), attempt)
     }
 
-    /// The record that answers a step with this `decision`.
+    /// The record that answers a change or a step with this `decision`. A lock in the same round was taken after a get.
     pub fn record(&self, decision: Decision) -> Record {
-        let verdict = self.note.clone().filter(|note| note.verdict().is_some());
-        Record::proposing(decision.round, decision.cell, []).with_note(verdict)
+        let hidden = self.note.clone().filter(|note| note.lock().is_none());
+        Record::proposing(decision.round, decision.cell, []).with_note(hidden)
     }
 }
 
@@ -147,6 +147,8 @@ pub struct Proposal {
     yielded_to: Timestamp,
     /// Writes get versions above this one.
     version_floor: Timestamp,
+    /// Tells which request IDs may still be claimed.
+    horizon: RequestHorizon,
     stage: Stage,
     /// The only term that it may use.
     fixed: Option<(Term, Phase)>,
@@ -175,6 +177,7 @@ impl Proposal {
             refused: resolved.map_or(never, |attempt| attempt.time),
             yielded_to: never,
             version_floor: never,
+            horizon: RequestHorizon::default(),
             stage: Stage::Idle,
             fixed: None,
             ending: Ending::default(),
@@ -189,22 +192,29 @@ impl Proposal {
         Self { fixed: Some((attempt, Phase::Locking)), refused: Timestamp::default(), ..unfixed }
     }
 
+    /// The proposal of a group for its new decision key, which begins with [`decide`](Self::decide). It needs no prepare phase, because
+    /// all other proposers of that key use later terms.
+    pub fn for_group(attempt: Term) -> Self {
+        let (learned, stage) = (Record::promising(attempt), Stage::Prepared(attempt));
+        Self { learned, stage, ..Self::for_attempt(attempt) }
+    }
+
     /// Continues an attempt with its accept phase. It stores `verdict` unless an earlier attempt has stored one.
     pub fn decide(&mut self, verdict: Option<Arc<Verdict>>) {
         let (attempt, _) = self.fixed.expect("it is the proposal of an attempt");
         self.fixed =
             Some((attempt, Phase::Deciding)).filter(|_| !seeded_bug(Mutant::DecideUnderNewTerm));
         if seeded_bug(Mutant::DecideForgetsVotes) {
-            self.learned = Record::empty(Conflict::Lww);
+            self.learned = Record::promising(attempt);
         }
         if let Some(verdict) = verdict {
             self.changes = Batch::new([Work::Step(Arc::new(Step::Decide(verdict)))].into_iter());
         }
     }
 
-    /// Whether the prepare phase has found the decision of an earlier attempt.
-    pub fn has_found_verdict(&self) -> bool {
-        self.learned.verdict().is_some()
+    /// Whether the prepare phase has found the decision or the claim of an earlier sending.
+    pub fn has_found_earlier(&self) -> bool {
+        self.learned.note().is_some()
     }
 
     /// The time that the term of a further attempt must exceed.
@@ -238,6 +248,12 @@ impl Proposal {
             self.stage = Stage::Abandoned;
         }
         stops
+    }
+
+    /// Judges the request IDs of its claims by the `horizon` of the local replica.
+    #[must_use]
+    pub fn within(self, horizon: RequestHorizon) -> Self {
+        Self { horizon, ..self }
     }
 
     /// Whether the proposal adds no data, so that it is accepted on a full disk.
@@ -476,7 +492,7 @@ impl Proposal {
         }
         cell.timestamp = cell.timestamp.max(self.version_floor);
         let Run { base, mut cell, note, blocked, has_changed, results, .. } =
-            self.run_changes((cell, note), own)?;
+            self.run_changes((cell, note), round.term, own)?;
         if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
             cell = base.0;
         }
@@ -510,12 +526,14 @@ impl Proposal {
     }
 
     /// Applies the changes to `base`. Returns `None` if that is too slow to do inline, so the driver must compute it first.
-    fn run_changes(&mut self, base: State, own: Proposer<'_>) -> Option<Run> {
+    fn run_changes(&mut self, base: State, term: Term, own: Proposer<'_>) -> Option<Run> {
         // Run the changes at a time after the purge frontier, because other replicas may have purged values that expired by then.
         let earliest = WallTime::from_micros(own.purged.0.saturating_add(1));
         let now = own.now.max(earliest);
         if !self.changes.is_heavy(&base.0) {
-            return Some(self.changes.run(base, now, &NoScripts));
+            let horizon = self.horizon.raised_to(own.purged);
+            let admits = |id| horizon.admits_attempt(id, term.time, own.now);
+            return Some(self.changes.run_claiming(base, now, &NoScripts, &admits));
         }
         let is_valid = |run: &Run| {
             (run.base == base && run.now >= earliest) || seeded_bug(Mutant::StaleComputationOffered)

@@ -2,7 +2,8 @@
 //!
 //! Invariants
 //! - A locked cell changes only through the finish of its lock. It does not even expire.
-//! - A decision is stored once. Afterwards only its cells can be removed.
+//! - A decision is stored once. Afterwards only its keys can be removed.
+//! - The hidden key of a request ID has one claim or one decision.
 //! - Every step but a lock can be repeated.
 
 use std::sync::Arc;
@@ -12,29 +13,35 @@ use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Precondition, Version};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, CellBody, Lock, Note, Record, Term, Verdict};
+use crate::record::{Cell, CellBody, Claim, Holder, Lock, Note, Record, Term, Verdict};
 use crate::time::WallTime;
+use crate::types::RequestId;
 use crate::version::Timestamp;
 
 /// One step of a transaction on one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Step {
-    /// Takes the lock, if the condition holds. It must never be sent twice, because a late copy would apply the write again.
+    /// Before cluster version 8: takes a lock that names no driver, if the condition holds.
     Lock(Lock, Precondition, Needs),
-    /// Removes the lock if the key still has it, and then writes the cell.
+    /// Removes the lock or claim if the key still has it, and then writes the cell.
     Finish(Lock, Option<Cell>),
     /// On a decision key: runs a round under a later term than this attempt, which has then won or never will.
     Resolve(Term),
-    /// On a decision key: removes the cells from the decision of this attempt.
+    /// On a decision key: removes the keys from the decision of this attempt.
     Forget(Term),
-    /// On a decision key: stores the decision, unless there is one. Only a driver's own proposal runs it.
+    /// Takes the lock, and returns the value if it has at most this many bytes. It must never be sent twice, because a late copy
+    /// would apply the write again.
+    Hold(Holder, u32),
+    /// On the hidden key of this request ID: stores a claim, unless it has a claim or a decision, or may have lost one to a purge.
+    Claim(Holder, RequestId),
+    /// On a decision key: stores the decision, unless it has a claim or a decision. Only a driver's own proposal runs it.
     #[serde(skip)]
     Decide(Arc<Verdict>),
 }
 
 /// What a transaction needs to know about a locked key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Needs {
     /// Its version and expiry, and whether it has a value.
@@ -47,38 +54,84 @@ pub enum Needs {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StepReply {
-    /// The lock was taken on this cell, in a round at this time.
-    Locked(Cell, WallTime),
-    /// No lock was taken, because the condition does not hold. The key has this version, or no value.
-    ConditionFailed(Option<Version>),
-    /// The finish has removed its lock.
-    Released,
-    /// The key no longer had the lock.
-    Gone,
-    /// The decision key has this decision, or none.
-    Resolved(Option<Arc<Verdict>>),
+    /// The lock was taken.
+    Locked(Locked),
+    /// The finish has removed its lock, or the key no longer had it.
+    Finished,
+    /// The hidden key has this content after the step.
+    Found(Found),
+}
+
+/// The cell under a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Locked {
+    /// The cell. A value that was not returned is empty.
+    pub(crate) cell: Cell,
+    /// The size of the value.
+    pub(crate) bytes: usize,
+    /// The time of the round.
+    pub(crate) at: WallTime,
+}
+
+/// The content of a hidden key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Found {
+    /// It was empty in a round whose term has this time.
+    Nothing(Timestamp),
+    /// A group has claimed the request ID.
+    Claim(Claim),
+    /// It has a decision.
+    Verdict(Arc<Verdict>),
+}
+
+/// Whether a request ID may be claimed in the current round.
+pub(super) type Admission<'a> = &'a dyn Fn(RequestId) -> bool;
+
+impl Found {
+    /// The content of a record with `note`, which was accepted under `term`.
+    pub(super) fn of(note: Option<&Note>, term: Term) -> Self {
+        match note {
+            Some(Note::Claim(claim)) => Self::Claim(**claim),
+            Some(Note::Verdict(verdict)) => Self::Verdict(verdict.clone()),
+            Some(Note::Lock(_)) | None => Self::Nothing(term.time),
+        }
+    }
 }
 
 impl Step {
-    /// The lock that it takes.
+    /// The attempt for which it takes a lock or a claim.
+    pub fn holder(&self) -> Option<Holder> {
+        match self {
+            Self::Lock(lock, ..) => Some(Holder::new(*lock, None)),
+            Self::Hold(holder, _) | Self::Claim(holder, _) => Some(*holder),
+            Self::Finish(..) | Self::Resolve(_) | Self::Forget(_) | Self::Decide(_) => None,
+        }
+    }
+
+    /// The lock or claim that it takes.
     pub fn taken_lock(&self) -> Option<Lock> {
-        if let Self::Lock(lock, ..) = self { Some(*lock) } else { None }
+        Some(self.holder()?.lock)
     }
 
     /// Interprets the `outcome` and the `record` that the proposer has answered with. Returns `None` if they are malformed.
     pub fn reply(&self, outcome: Outcome, record: Option<&Record>) -> Option<StepReply> {
-        Some(match (self, outcome) {
-            (Self::Lock(..), Outcome::Applied(Version(time))) => {
-                StepReply::Locked(record?.cells().next()?.1.clone(), WallTime::from_micros(time))
-            }
-            (Self::Lock(..), Outcome::ConditionFailed(version)) => {
-                StepReply::ConditionFailed(version)
-            }
-            (Self::Finish(..), Outcome::Applied(_)) => StepReply::Released,
-            (Self::Finish(..), Outcome::ConditionFailed(_)) => StepReply::Gone,
-            (Self::Lock(..) | Self::Finish(..), _) => return None,
-            _ => StepReply::Resolved(record?.verdict().cloned()),
-        })
+        let cell = || Some(record?.cells().next()?.1.clone());
+        let locked = |Version(time), bytes| {
+            Some(StepReply::Locked(Locked {
+                cell: cell()?,
+                bytes,
+                at: WallTime::from_micros(time),
+            }))
+        };
+        match (self, outcome) {
+            (Self::Lock(..), Outcome::Applied(time)) => locked(time, cell()?.value_bytes()),
+            (Self::Hold(..), Outcome::Sum(time, bytes)) => locked(time, bytes.try_into().ok()?),
+            (Self::Lock(..) | Self::Hold(..), _) => None,
+            (Self::Finish(..), _) => Some(StepReply::Finished),
+            _ => Some(StepReply::Found(Found::of(record?.note(), record?.accepted()?.term))),
+        }
     }
 
     /// Applies the step. Returns its outcome and the cell for its reply, or `None` if it must wait for another lock.
@@ -87,15 +140,23 @@ impl Step {
         cell: &mut Cell,
         note: &mut Option<Note>,
         now: WallTime,
+        admits: Admission<'_>,
     ) -> Option<(Outcome, Cell)> {
-        let held = note.as_ref().and_then(Note::lock);
-        let (mut outcome, mut needs) = (Outcome::Applied(Version(now.as_micros())), Needs::Version);
+        let (time, bytes) = (Version(now.as_micros()), cell.value_bytes());
+        let (mut outcome, mut is_shown) = (Outcome::Applied(time), false);
+        let owner = note.as_ref().and_then(Note::owner);
         match self {
-            Self::Lock(..) if held.is_some() => return None,
-            Self::Lock(lock, condition, wanted) if condition.holds(cell.serial_version()) => {
-                (*note, needs) = (Some(Note::Lock(Arc::new(*lock))), *wanted);
+            Self::Lock(..) | Self::Hold(..) if owner.is_some() => return None,
+            Self::Lock(lock, condition, needs) if condition.holds(cell.serial_version()) => {
+                *note = Some(Note::Lock(Arc::new(Holder::new(*lock, None))));
+                is_shown = *needs == Needs::Value;
             }
-            Self::Finish(lock, write) if held.is_some_and(|held| is_same(held, *lock)) => {
+            Self::Hold(holder, bytes_max) => {
+                *note = Some(Note::Lock(Arc::new(*holder)));
+                outcome = Outcome::Sum(time, bytes.try_into().unwrap_or(i64::MAX));
+                is_shown = bytes <= *bytes_max as usize;
+            }
+            Self::Finish(lock, write) if owner.is_some_and(|owner| is_same(owner, *lock)) => {
                 *note = None;
                 if let Some(write) = write {
                     // A new version floor may have raised the version of the locked cell.
@@ -106,43 +167,76 @@ impl Step {
             Self::Lock(..) | Self::Finish(..) => {
                 outcome = Outcome::ConditionFailed(cell.serial_version())
             }
-            Self::Resolve(_) => {}
+            Self::Claim(holder, id) if is_claimable(note.as_ref()) && admits(*id) => {
+                let kept_until = holder.lock.proof_ends().max(id.deadline());
+                *note = Some(Note::Claim(Arc::new(Claim { holder: *holder, kept_until })));
+            }
+            Self::Claim(..) | Self::Resolve(_) => {}
             Self::Forget(attempt) => {
                 let verdict = note.as_ref().and_then(Note::verdict);
                 if let Some(verdict) = verdict.filter(|verdict| verdict.attempt == *attempt) {
-                    let finished = Verdict { cells: Vec::new(), ..Verdict::clone(verdict) };
-                    *note = Some(Note::Verdict(Arc::new(finished)));
+                    *note = Some(Note::Verdict(Arc::new(verdict.done())));
                 }
             }
-            Self::Decide(verdict) => _ = note.get_or_insert_with(|| Note::Verdict(verdict.clone())),
+            Self::Decide(verdict) => {
+                note.take_if(|note| note.claim().is_some() && seeded_bug(Mutant::LoneIgnoresClaim));
+                note.get_or_insert_with(|| Note::Verdict(verdict.clone()));
+            }
         }
-        let mut shown = cell.clone();
-        if needs == Needs::Version && !shown.body.is_deletion() {
-            shown.body = CellBody::Value(Bytes::new());
-        }
-        Some((outcome, shown))
+        Some((outcome, if is_shown { cell.clone() } else { cell.without_value() }))
     }
 
     /// Whether it may use the disk space that is reserved for deletes.
     pub(super) fn needs_no_space(&self) -> bool {
         match self {
-            Self::Lock(..) => false,
+            Self::Lock(..) | Self::Hold(..) | Self::Claim(..) => false,
             Self::Decide(verdict) => verdict.cells.is_empty(),
             Self::Finish(..) | Self::Resolve(_) | Self::Forget(_) => true,
         }
     }
 }
 
+impl Lock {
+    /// The decision of a group is kept at least until this time. Under an earlier term, an empty decision key proves an abort.
+    pub(crate) fn proof_ends(self) -> WallTime {
+        WallTime::from_micros(self.attempt.time.0).after(RequestId::LIFETIME)
+    }
+}
+
+impl Cell {
+    /// The size of its value.
+    pub fn value_bytes(&self) -> usize {
+        self.body.value().map_or(0, Bytes::len)
+    }
+
+    /// This cell with an empty value in place of its own, if it has one.
+    #[must_use]
+    pub fn without_value(&self) -> Self {
+        let is_live = !self.body.is_deletion();
+        let body = if is_live { CellBody::Value(Bytes::new()) } else { self.body.clone() };
+        Self { body, ..*self }
+    }
+}
+
 /// Whether an acceptor that holds `stored` may use the disk space that is reserved for deletes for `offer`. Returns `None` if no
 /// transaction is involved, so that the cell decides.
 ///
-/// A transaction needs free space for its locks and for storing its cells. All later steps must succeed on a full disk.
+/// A transaction needs free space for its locks and claims, and for storing its cells. All later steps must succeed on a full disk.
 pub fn may_use_reserve(offer: &Record, stored: &Record) -> Option<bool> {
-    match offer.verdict() {
-        Some(verdict) => {
+    match (offer.verdict(), offer.claim()) {
+        (Some(verdict), _) => {
             Some(verdict.cells.is_empty() || offer.top_term() != Some(verdict.attempt))
         }
-        None => stored.lock().map(|_| true),
+        (None, Some(claim)) => Some(stored.claim() == Some(claim)),
+        (None, None) => stored.lock().map(|_| true),
+    }
+}
+
+fn is_claimable(note: Option<&Note>) -> bool {
+    match note {
+        None => true,
+        Some(Note::Verdict(_)) => seeded_bug(Mutant::ClaimOverwritesDecision),
+        Some(_) => seeded_bug(Mutant::ClaimOverwritesClaim),
     }
 }
 

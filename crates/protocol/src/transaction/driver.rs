@@ -1,10 +1,10 @@
-//! One attempt of a transaction, as a state machine. The node sends its [effects](Effect), and reports their results.
+//! One attempt of a group of transactions, as a state machine. The node executes its [effects](Effect), and reports their results.
 //!
-//! The same machine resolves the attempt of another driver, and takes the locks of an atomic read.
+//! The same machine resolves the attempt of another driver, and finds out what became of a claim.
 //!
 //! Invariants
-//! - No two attempts have the same lock. The locks of a write wait until the driver's own replica has promised the attempt's term,
-//!   which it does only once. A read has a term that belongs to no proposer.
+//! - No two attempts have the same lock. A group has a new random ID. The locks of a lone transaction wait until the driver's own
+//!   replica has promised the attempt's term, which it does only once.
 //! - Each lock is sent once, and its finish only after its reply.
 //! - Once cells have been offered, only a decision or a resolution unlocks. Without one, the answer is [`Answer::Unknown`].
 //! - The cells of a decision are forgotten only after all their keys have acknowledged a finish.
@@ -15,18 +15,26 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Cause, Computed, Results, Transaction, decision_key};
-use crate::codec::encode_payload;
+use super::group::{Group, Hold, Key, Role};
+use super::{Answer, Job, JobResults, KeyStatus, ReadAt, Transaction, decision_key};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, Lock, Term, Verdict};
-use crate::serial::{Needs, Outcome, Precondition, Proposal, Step, StepReply, Version};
+use crate::record::{Cell, Claim, Holder, Lock, StoredResult, Term, Verdict};
+use crate::serial::{Found, Needs, Precondition, Proposal, Step, StepReply};
 use crate::time::WallTime;
-use crate::topology::Right;
-use crate::types::Reply;
-use crate::wire::Failure;
+use crate::wire::{ErrorCode, Failure};
 
 /// How often a finish or a resolution is sent. After that, a node that meets a lock takes over.
 const SENDS_MAX: u32 = 4;
+
+/// Where an attempt stores its decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Form {
+    /// In the hidden key of its one member's request ID, after a prepare phase beside the locks.
+    Lone,
+    /// In a new key, without a prepare phase. Request IDs are claimed beside the locks.
+    Group,
+}
 
 /// What the node must do for an attempt.
 #[derive(Debug)]
@@ -37,28 +45,14 @@ pub enum Effect {
     Prepare,
     /// Have a proposer of the key decide the step, and call [`Driver::on_reply`]. The number counts the earlier sendings.
     Send(Ticket, Bytes, Step, u32),
-    /// Run the program on these cells at this time, and call [`Driver::on_computed`].
-    Compute(Vec<Cell>, WallTime),
+    /// Reserve this many bytes, read the cells under the attempt's lock on these keys, and call [`Driver::on_fetched`].
+    Fetch(Vec<Bytes>, usize),
+    /// Run the job, and call [`Driver::on_computed`].
+    Compute(Job),
     /// Run the accept phase of the proposal, and call [`Driver::on_decided`] or [`Driver::on_overtaken`].
     Decide(Option<Arc<Verdict>>),
-    /// The attempt has a result. Other effects may follow.
-    Answer(Answer),
-}
-
-/// How an attempt has ended.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum Answer {
-    /// The transaction has this decision, which may be that of another attempt.
-    Decided(Arc<Verdict>),
-    /// The keys of a read had these cells at this time.
-    Snapshot(Vec<Cell>, WallTime),
-    /// This attempt has no effect, and another one would not help.
-    Refused(Failure),
-    /// This attempt has no effect. Its locks are removed, so another can begin.
-    Lost(Option<Failure>),
-    /// The attempt may have committed.
-    Unknown,
+    /// The attempt has ended for the member with this index. Other effects may follow.
+    Answer(usize, Answer),
 }
 
 /// Names a step that was sent.
@@ -78,162 +72,294 @@ enum Sent {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Driver {
-    lock: Lock,
-    digest: u128,
+    holder: Holder,
+    form: Form,
+    /// The largest value that a lock returns.
+    inline_bytes: u32,
+    /// An empty decision key proves an abort under a term up to this time.
+    proof_ends: WallTime,
     stage: Stage,
-    /// The locks that wait for the promise.
-    unsent: Vec<(Bytes, Precondition, Needs)>,
-    keys: Vec<(Bytes, Hold)>,
-    /// Whether the attempt can no longer commit any cells that `finishes` lacks.
-    may_unlock: bool,
+    group: Group,
     finishes: Vec<Finish>,
-    /// The answer that waits until the keys are unlocked.
-    last_answer: Option<Answer>,
+    /// The number of locks and finishes that have not ended.
+    open: usize,
     effects: VecDeque<Effect>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
+    /// The locks of a lone transaction wait for the promise.
+    Promising,
     Preparing,
     Locking,
-    /// It takes locks for a read, and stores no decision.
-    Reading,
+    Fetching(Vec<usize>),
     Computing,
+    /// It has offered a decision that writes, or resolves one that may.
     Deciding,
-    Finishing,
-    Done,
+    /// It has offered a decision that writes nothing, and unlocks its keys meanwhile.
+    Confirming,
+    Finishing(Fate),
+    Done(Fate),
+    /// It could not find out whether it has committed, and leaves its keys locked.
+    Abandoned,
 }
 
-#[derive(Debug)]
-enum Hold {
-    Asked,
-    Held(Cell, WallTime),
-    ConditionFailed(Option<Version>),
-    Refused(Failure),
-    /// The key may have the lock.
-    Unsure(Option<Failure>),
-    /// A finish has been sent, or none is needed.
-    Left,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Committed,
+    Aborted,
+    /// Its decision may have been purged.
+    Unknown,
 }
 
 #[derive(Debug)]
 struct Finish {
     key: Bytes,
+    /// The key's index in the group, if the lock is that of this attempt.
+    own: Option<usize>,
     lock: Lock,
     cell: Option<Cell>,
     sends: u32,
-    /// `Some(None)` if no sending was answered.
-    reply: Option<Option<StepReply>>,
+    is_acknowledged: bool,
 }
 
 impl Driver {
-    /// Begins an attempt of `transaction`. For a read, `attempt` must have a random incarnation.
-    pub fn new(transaction: &Transaction, attempt: Term) -> Self {
-        let lock = Lock::new(transaction.id, attempt);
-        let is_read = transaction.program.right() == Right::Read;
-        let mut driver = Self::at(if is_read { Stage::Reading } else { Stage::Preparing }, lock);
-        (driver.digest, driver.unsent) = (transaction.digest, transaction.program.keys());
-        driver.effects.extend((!is_read).then_some(Effect::Prepare));
-        if is_read || seeded_bug(Mutant::LocksBeforePromise) {
+    /// Begins an attempt of `members`. A holder without a driver has one member, and uses the formats of cluster version 7.
+    /// Values above `inline_bytes` are [fetched](Effect::Fetch) after the locks.
+    pub fn new(
+        holder: Holder,
+        form: Form,
+        members: Vec<Arc<Transaction>>,
+        inline_bytes: u32,
+    ) -> Self {
+        let with_claim = |member: &_| [Group::data_of(member), Group::claim_of(member)].concat();
+        let group =
+            Group::new(members, if form == Form::Lone { Group::data_of } else { with_claim });
+        let mut driver = Self { inline_bytes, ..Self::at(Stage::Promising, holder, form, group) };
+        if form == Form::Lone {
+            driver.effects.push_back(Effect::Prepare);
+        }
+        if form == Form::Group || seeded_bug(Mutant::LocksBeforePromise) {
             driver.on_promised();
         }
         driver
     }
 
-    /// Resolves the attempt of `lock`, and removes that lock from `keys`. It answers with the transaction's decision, if there is one.
+    /// Resolves the attempt of `lock`, and removes that lock from `keys`.
     pub fn resolving(lock: Lock, keys: impl IntoIterator<Item = Bytes>) -> Self {
-        let mut driver = Self::at(Stage::Deciding, lock);
+        let mut driver = Self::resolver(lock, Form::Group, Group::default());
         keys.into_iter().for_each(|key| driver.also_unlock(key));
-        driver.resolve(0);
         driver
+    }
+
+    /// Resolves the group that has the `claim` on the ID of `transaction`. It answers with that group's result, or releases the claim.
+    pub fn following(claim: Claim, transaction: Arc<Transaction>) -> Self {
+        let mut group = Group::new(vec![transaction], Group::claim_of);
+        group.keys.iter_mut().for_each(|key| key.hold = Hold::Taken);
+        Self {
+            proof_ends: claim.kept_until,
+            ..Self::resolver(claim.holder.lock, Form::Group, group)
+        }
+    }
+
+    /// Only looks for the result of a `transaction` whose ID is too old for another attempt, under a term after `above`.
+    pub fn looking_up(transaction: Arc<Transaction>, above: Term) -> Self {
+        let lock = Lock::new(transaction.id, above);
+        let group = Group::new(vec![transaction], |_| Vec::new());
+        Self { proof_ends: WallTime::default(), ..Self::resolver(lock, Form::Lone, group) }
     }
 
     /// Makes a resolver remove its lock from `key` too. Call it before reporting the result of an effect.
     pub fn also_unlock(&mut self, key: Bytes) {
         // A second finish, without the cell, could overtake the one that writes it.
-        if !self.finishes.iter().any(|finish| finish.key == key && finish.lock == self.lock) {
-            self.keys.push((key, Hold::Unsure(None)));
+        if !self.finishes.iter().any(|finish| finish.key == key && finish.lock == self.holder.lock)
+        {
+            self.group.unused.push(self.group.keys.len());
+            self.group
+                .keys
+                .push(Key { users: 1, ..Key::new(key, Role::Data(Needs::Version), Hold::Taken) });
         }
     }
 
     /// The next thing to do. The attempt has ended when there is none, and all effects have reported their results.
     pub fn next_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        let answer = self.group.answers.pop_front();
+        answer
+            .map(|(member, answer)| Effect::Answer(member, answer))
+            .or_else(|| self.effects.pop_front())
     }
 
-    /// Whether the attempt has been decided or given up, and all its finishes were acknowledged.
+    /// Whether the attempt has been decided or given up, so that the next group can lock its keys.
+    pub fn is_decided(&self) -> bool {
+        matches!(self.stage, Stage::Finishing(_) | Stage::Done(_) | Stage::Abandoned)
+    }
+
+    /// Whether it has sent all its locks and finishes, and they have ended.
+    pub fn has_ended(&self) -> bool {
+        matches!(self.stage, Stage::Done(_) | Stage::Abandoned)
+    }
+
+    /// Whether the attempt has ended, and all its finishes were acknowledged.
     pub fn is_complete(&self) -> bool {
-        self.may_unlock && self.finishes.iter().all(|finish| matches!(finish.reply, Some(Some(_))))
+        matches!(self.stage, Stage::Done(_))
+            && self.finishes.iter().all(|finish| finish.is_acknowledged)
+    }
+
+    /// What a get returns whose quorum read has found this attempt's lock on `key`.
+    pub fn status_of(&self, key: &[u8], read_at: ReadAt) -> KeyStatus {
+        let Some(key) = self.group.position(key).and_then(|index| self.group.keys.get(index))
+        else {
+            return KeyStatus::Unknown;
+        };
+        match (&self.stage, &key.write) {
+            _ if key.hold == Hold::Asked => KeyStatus::Working,
+            _ if key.locked.is_none() => KeyStatus::Unknown,
+            (Stage::Finishing(Fate::Committed) | Stage::Done(Fate::Committed), Some(cell)) => {
+                KeyStatus::Written(cell.clone())
+            }
+            (
+                Stage::Finishing(Fate::Unknown) | Stage::Done(Fate::Unknown) | Stage::Abandoned,
+                Some(_),
+            ) => KeyStatus::Unknown,
+            (Stage::Deciding, Some(cell)) if seeded_bug(Mutant::GetSeesOfferedCell) => {
+                KeyStatus::Written(cell.clone())
+            }
+            (Stage::Deciding, Some(_)) if !seeded_bug(Mutant::GetOvertakesDecision) => {
+                KeyStatus::Working
+            }
+            (Stage::Preparing | Stage::Locking | Stage::Fetching(_) | Stage::Computing, _)
+                if key.users > 0 && read_at == ReadAt::Outcome =>
+            {
+                KeyStatus::Working
+            }
+            _ => KeyStatus::Kept,
+        }
+    }
+
+    /// Drops what an attempt that has ended does not need for [`status_of`](Self::status_of). Returns the bytes that remain.
+    pub fn shrink(&mut self) -> usize {
+        self.group.members = Vec::new();
+        self.finishes.retain(|finish| !finish.is_acknowledged);
+        self.finishes.shrink_to_fit();
+        self.effects.shrink_to_fit();
+        let bytes = |key: &mut Key| {
+            key.locked.iter_mut().for_each(|locked| locked.cell = locked.cell.without_value());
+            size_of::<Key>() + key.name.len() + key.write.as_ref().map_or(0, Cell::value_bytes)
+        };
+        size_of::<Self>() + self.group.keys.iter_mut().map(bytes).sum::<usize>()
     }
 
     /// The local replica has promised the attempt's term, so no other attempt gets it. Sends the locks, unless that was done.
     pub fn on_promised(&mut self) {
-        for (index, (key, condition, needs)) in mem::take(&mut self.unsent).into_iter().enumerate()
-        {
-            self.send(Sent::Lock(index), key.clone(), Step::Lock(self.lock, condition, needs), 0);
-            self.keys.push((key, Hold::Asked));
+        if self.stage != Stage::Promising {
+            return;
+        }
+        self.stage = if self.form == Form::Lone { Stage::Preparing } else { Stage::Locking };
+        for index in 0..self.group.keys.len() {
+            self.send_lock(index, 0);
         }
     }
 
     /// A majority has promised the attempt's term, in `proposal`.
     pub fn on_prepared(&mut self, proposal: &Proposal) {
         self.on_promised();
-        self.stage = Stage::Locking;
-        if proposal.has_found_verdict() {
-            self.decide(None);
+        if self.stage == Stage::Preparing {
+            self.stage = Stage::Locking;
+            if proposal.has_found_earlier() {
+                self.decide(None);
+            }
         }
         self.advance();
     }
 
     /// The attempt's proposal has not reached a majority, because of `failure`.
     pub fn on_overtaken(&mut self, failure: Failure) {
-        self.unsent.clear();
         match self.stage {
-            Stage::Preparing => self.abort(Answer::Lost(Some(failure))),
-            _ if seeded_bug(Mutant::UnknownDecideIsAbort) => self.abort(Answer::Unknown),
-            _ => self.resolve(0),
+            Stage::Deciding if seeded_bug(Mutant::UnknownDecideIsAbort) => {
+                self.answer_all(&Answer::Unknown);
+                self.unlock_all(Fate::Aborted);
+            }
+            Stage::Deciding | Stage::Confirming => self.resolve(0),
+            _ => self.group.leave_if(&Answer::Lost(Some(failure)), &|_, _| true),
         }
         self.advance();
     }
 
-    /// Takes the effects of the program.
-    pub fn on_computed(&mut self, Computed { results, cells }: Computed) {
-        // The replies of Redis commands can be large, and their transactions are never sent twice.
-        let stored =
-            if let Results::Replied(_) = results { Results::Replied(Reply::Null) } else { results };
-        let result = encode_payload(&stored).expect("a result without values is small");
-        let (attempt, kept_until) = (self.lock.attempt, self.lock.id().deadline());
-        let verdict = Arc::new(Verdict { attempt, digest: self.digest, kept_until, result, cells });
+    /// The locks have taken too long. Members that have theirs go on without the others.
+    pub fn on_slow_locks(&mut self) {
+        if self.stage == Stage::Locking {
+            self.group.drop_stragglers();
+            self.advance();
+        }
+    }
+
+    /// Takes the cells that were [fetched](Effect::Fetch), in the order of their keys.
+    pub fn on_fetched(&mut self, cells: Vec<Result<Cell, Failure>>) {
+        let Stage::Fetching(keys) = mem::replace(&mut self.stage, Stage::Computing) else {
+            unreachable!("only this ends the stage")
+        };
+        assert_eq!(keys.len(), cells.len(), "each key has a result");
+        for (index, cell) in keys.into_iter().zip(cells) {
+            match (cell, &mut self.group.key(index).locked) {
+                (Ok(cell), Some(locked)) => locked.cell.body = cell.body,
+                (cell, _) => self.group.fail(index, &Answer::Lost(cell.err())),
+            }
+        }
+        self.compute();
+        self.advance();
+    }
+
+    /// Takes the effects of the programs.
+    pub fn on_computed(&mut self, JobResults { results, writes }: JobResults) {
+        for (index, results) in results {
+            self.group.members.get_mut(index).expect("it is a member").results = Some(results);
+        }
+        self.group.leave_if(&Answer::Lost(None), &|_, member| member.results.is_none());
+        self.group.keys.iter_mut().zip(writes).for_each(|(key, write)| key.write = write);
+        let verdict = Arc::new(self.verdict());
         if verdict.cells.is_empty() && seeded_bug(Mutant::FailureNotDecided) {
-            return self.on_decided(Some(verdict));
+            return self.on_decided(Found::Verdict(verdict));
         }
         if seeded_bug(Mutant::FinishBeforeDecide) {
             self.write_cells(&verdict);
         }
-        if seeded_bug(Mutant::CheckTakesNoLock) {
-            let checked = self.keys.iter().map(|(key, _)| key.clone());
-            let checked: Vec<_> = checked
-                .filter(|key| verdict.cells.iter().all(|(written, _)| written != key))
-                .collect();
-            checked.into_iter().for_each(|key| self.finish(key, self.lock, None));
+        for (key, _) in verdict.checked.iter().filter(|_| seeded_bug(Mutant::CheckTakesNoLock)) {
+            self.finish(key.clone(), self.holder.lock, None);
         }
-        self.decide(Some(verdict));
+        if self.group.is_empty() {
+            self.unlock_all(Fate::Aborted);
+        } else {
+            self.decide(Some(verdict));
+        }
         self.advance();
     }
 
-    /// A majority has accepted a round of the decision key, with this decision or none, under the attempt's term or a later one.
-    pub fn on_decided(&mut self, verdict: Option<Arc<Verdict>>) {
-        (self.stage, self.may_unlock) = (Stage::Finishing, true);
-        match verdict {
-            Some(verdict) => {
-                self.effects.push_back(Effect::Answer(Answer::Decided(verdict.clone())));
+    /// A majority has accepted a round of the decision key, under the attempt's term or a later one.
+    pub fn on_decided(&mut self, found: Found) {
+        let mut fate = Fate::Aborted;
+        match found {
+            Found::Verdict(verdict) => {
+                if verdict.attempt == self.holder.lock.attempt {
+                    fate = Fate::Committed;
+                }
+                self.answer_from(&verdict, fate);
                 if seeded_bug(Mutant::ForgetBeforeFinish) {
                     self.forget(verdict.attempt);
                 }
                 self.write_cells(&verdict);
             }
-            None => self.last_answer = Some(Answer::Lost(None)),
+            Found::Claim(claim) => self.answer_all(&Answer::Claimed(claim)),
+            // The decision may have been purged. Its cells have been written then, so the keys can still be unlocked.
+            Found::Nothing(time)
+                if time.0 > self.proof_ends.as_micros()
+                    && !seeded_bug(Mutant::PurgedDecisionIsAbort) =>
+            {
+                fate = Fate::Unknown;
+                self.answer_all(&Answer::Refused(Failure::expired_transaction()));
+            }
+            Found::Nothing(_) => {}
         }
+        self.unlock_all(fate);
         self.advance();
     }
 
@@ -242,146 +368,284 @@ impl Driver {
         match (sent, result) {
             (Sent::Lock(index), result) => self.on_lock(index, result),
             (Sent::Finish(index), result) => self.on_finish(index, result.ok()),
-            (Sent::Resolve(_), Ok(StepReply::Resolved(verdict))) => self.on_decided(verdict),
+            (Sent::Resolve(_), Ok(StepReply::Found(found))) => self.on_decided(found),
             (Sent::Resolve(sends), _) if sends + 1 < SENDS_MAX => self.resolve(sends + 1),
             (Sent::Resolve(_), _) => {
-                self.stage = Stage::Done;
-                self.effects.push_back(Effect::Answer(Answer::Unknown));
+                self.stage = Stage::Abandoned;
+                self.answer_all(&Answer::Unknown);
             }
             (Sent::Forget, _) => {}
         }
         self.advance();
     }
 
-    fn at(stage: Stage, lock: Lock) -> Self {
-        let (unsent, keys, finishes, effects) = Default::default();
-        Self {
-            lock,
-            digest: 0,
-            stage,
-            unsent,
-            keys,
-            may_unlock: false,
-            finishes,
-            last_answer: None,
-            effects,
-        }
+    fn at(stage: Stage, holder: Holder, form: Form, group: Group) -> Self {
+        // The next attempt of a lone transaction checks the age of its ID itself.
+        let proof_ends = if form == Form::Lone { WallTime::MAX } else { holder.lock.proof_ends() };
+        let (inline_bytes, finishes, open, effects) = Default::default();
+        Self { holder, form, inline_bytes, proof_ends, stage, group, finishes, open, effects }
+    }
+
+    fn resolver(lock: Lock, form: Form, group: Group) -> Self {
+        let mut driver = Self::at(Stage::Deciding, Holder::new(lock, None), form, group);
+        driver.resolve(0);
+        driver
+    }
+
+    fn send_lock(&mut self, index: usize, sends: u32) {
+        let (holder, key) = (self.holder, self.group.key(index));
+        let step = match key.role {
+            Role::Claim(id) => Step::Claim(holder, id),
+            Role::Data(needs) if holder.driver.is_none() => {
+                Step::Lock(holder.lock, Precondition::Always, needs)
+            }
+            Role::Data(Needs::Value) => Step::Hold(holder, self.inline_bytes),
+            Role::Data(Needs::Version) => Step::Hold(holder, 0),
+        };
+        key.hold = Hold::Asked;
+        self.open += 1;
+        self.effects.push_back(Effect::Send(
+            Ticket(Sent::Lock(index)),
+            key.name.clone(),
+            step,
+            sends,
+        ));
     }
 
     fn on_lock(&mut self, index: usize, result: Result<StepReply, Failure>) {
-        if result.as_ref().is_err_and(Failure::may_have_applied)
-            && seeded_bug(Mutant::LockResent)
-            && let Some((key, _)) = self.keys.get(index)
-        {
-            let again = Step::Lock(self.lock, Precondition::Always, Needs::Value);
-            return self.send(Sent::Lock(index), key.clone(), again, 1);
+        self.open -= 1;
+        if result.as_ref().is_err_and(Failure::may_have_applied) && seeded_bug(Mutant::LockResent) {
+            return self.send_lock(index, 1);
         }
-        let (_, hold) = self.keys.get_mut(index).expect("a ticket names a key");
-        *hold = match result {
-            Ok(StepReply::Locked(cell, time)) => Hold::Held(cell, time),
-            Ok(StepReply::ConditionFailed(version)) => Hold::ConditionFailed(version),
-            Err(failure) if !failure.may_have_applied() => Hold::Refused(failure),
-            other => Hold::Unsure(other.err()),
+        let key = self.group.key(index);
+        let (hold, answer) = match result {
+            Ok(StepReply::Locked(locked)) => {
+                key.locked = Some(locked);
+                (Hold::Taken, None)
+            }
+            Ok(StepReply::Found(Found::Claim(claim))) if claim.holder == self.holder => {
+                (Hold::Taken, None)
+            }
+            Ok(StepReply::Found(found)) => (Hold::Free, Some(self.answer_to_earlier(index, found))),
+            Err(failure) if failure.code() == Some(ErrorCode::Locked) => {
+                (Hold::Free, Some(Answer::Blocked(key.name.clone())))
+            }
+            Err(failure) if !failure.may_have_applied() => {
+                (Hold::Free, Some(Answer::Lost(Some(failure))))
+            }
+            unsure => (Hold::Taken, Some(Answer::Lost(unsure.err()))),
         };
+        self.group.key(index).hold = hold;
+        self.group.unused.push(index);
+        // A lone transaction that has found an earlier sending needs no locks.
+        if let Some(answer) =
+            answer.filter(|_| matches!(self.stage, Stage::Preparing | Stage::Locking))
+        {
+            self.group.fail(index, &answer);
+        }
+        if hold == Hold::Free {
+            self.group.free(index);
+        }
+    }
+
+    /// The answer for the member whose claim on `key` has `found` something else.
+    fn answer_to_earlier(&mut self, key: usize, found: Found) -> Answer {
+        let role = self.group.key(key).role;
+        let mut members = self.group.members.iter().map(|member| &member.transaction);
+        let results = match (found, members.find(|member| role == Role::Claim(member.id))) {
+            (Found::Claim(claim), _) => return Answer::Claimed(claim),
+            (Found::Verdict(verdict), Some(member)) => member.results_in(&verdict),
+            _ => None,
+        };
+        results
+            .unwrap_or(Err(Failure::expired_transaction()))
+            .map_or_else(Answer::Refused, Answer::Decided)
     }
 
     fn on_finish(&mut self, index: usize, reply: Option<StepReply>) {
         let finish = self.finishes.get_mut(index).expect("a ticket names a finish");
-        if reply.is_some() || finish.sends >= SENDS_MAX {
-            finish.reply = Some(reply);
-        } else {
-            self.send_finish(index);
+        if reply.is_none() && finish.sends < SENDS_MAX {
+            return self.send_finish(index);
+        }
+        finish.is_acknowledged = reply.is_some();
+        self.open -= 1;
+        if let Some(key) = finish.own {
+            self.group.free(key);
         }
     }
 
     fn advance(&mut self) {
-        if matches!(self.stage, Stage::Locking | Stage::Reading) {
-            self.judge_locks();
+        let is_early = matches!(self.stage, Stage::Promising | Stage::Preparing | Stage::Locking);
+        if is_early && self.group.is_empty() {
+            self.unlock_all(Fate::Aborted);
+        } else if self.stage == Stage::Locking && self.group.is_locked() {
+            self.read_values();
         }
-        if self.may_unlock {
-            let is_taken = |hold: &Hold| matches!(hold, Hold::Held(..) | Hold::Unsure(_));
-            while let Some((key, hold)) = self.keys.iter_mut().find(|(_, hold)| is_taken(hold)) {
-                *hold = Hold::Left;
-                let key = key.clone();
-                self.finish(key, self.lock, None);
+        let may_unlock =
+            matches!(self.stage, Stage::Confirming | Stage::Finishing(_) | Stage::Done(_));
+        for index in mem::take(&mut self.group.unused) {
+            let key = self.group.key(index);
+            let is_due = match key.role {
+                Role::Data(_) => key.users == 0 || may_unlock,
+                Role::Claim(_) if may_unlock && seeded_bug(Mutant::CommitReleasesClaim) => true,
+                Role::Claim(_) => key.users == 0,
+            };
+            if is_due && key.hold == Hold::Taken {
+                let name = key.name.clone();
+                self.finish_own(name, Some(index), None);
             }
         }
-        let is_locking = self.keys.iter().any(|(_, hold)| matches!(hold, Hold::Asked));
-        let is_finished = self.finishes.iter().all(|finish| finish.reply.is_some());
-        if self.stage == Stage::Finishing && is_finished && !is_locking {
-            self.end();
+        if let Stage::Finishing(fate) = self.stage
+            && self.open == 0
+        {
+            self.end(fate);
         }
     }
 
-    /// Goes on once all keys are locked, or one cannot be.
-    fn judge_locks(&mut self) {
-        let holds = || self.keys.iter().map(|(_, hold)| hold);
-        let failed = holds().enumerate().find_map(|(index, hold)| match hold {
-            Hold::ConditionFailed(version) => Some((index, Outcome::ConditionFailed(*version))),
-            _ => None,
-        });
-        let trouble = holds().find_map(|hold| match hold {
-            Hold::Refused(failure) => Some(Answer::Refused(failure.clone())),
-            Hold::Unsure(failure) => Some(Answer::Lost(failure.clone())),
-            _ => None,
-        });
-        if let Some((index, outcome)) = failed {
-            return self.on_computed(Computed::aborted(index, Cause::Outcome(outcome)));
+    fn read_values(&mut self) {
+        let (keys, bytes) = self.group.plan_reads();
+        if keys.is_empty() {
+            return self.compute();
         }
-        if let Some(answer) = trouble {
-            return self.abort(answer);
-        }
-        let held = holds().map(|hold| match hold {
-            Hold::Held(cell, time) => Some((cell.clone(), *time)),
-            _ => None,
-        });
-        if holds().any(|hold| matches!(hold, Hold::Asked)) {
-            return;
-        }
-        let (cells, times): (Vec<_>, Vec<_>) = held.flatten().unzip();
-        let now = times.into_iter().max().unwrap_or_default();
-        if self.stage == Stage::Reading {
-            return self.abort(Answer::Snapshot(cells, now));
+        let names = keys.iter().map(|index| self.group.key(*index).name.clone()).collect();
+        self.stage = Stage::Fetching(keys);
+        self.effects.push_back(Effect::Fetch(names, bytes));
+    }
+
+    fn compute(&mut self) {
+        if self.group.is_empty() {
+            return self.unlock_all(Fate::Aborted);
         }
         self.stage = Stage::Computing;
-        self.effects.push_back(Effect::Compute(cells, now));
+        self.effects.push_back(Effect::Compute(self.group.job()));
     }
 
-    /// Unlocks the keys of an attempt that has offered no cells.
-    fn abort(&mut self, answer: Answer) {
-        (self.stage, self.may_unlock) = (Stage::Finishing, true);
-        match answer {
-            Answer::Lost(_) | Answer::Snapshot(..) => self.last_answer = Some(answer),
-            _ => self.effects.push_back(Effect::Answer(answer)),
+    /// The decision for the results and writes of the remaining members.
+    fn verdict(&self) -> Verdict {
+        let (Holder { lock, driver, .. }, keys) = (self.holder, &self.group.keys);
+        let (mut results, mut kept_until) = (Vec::new(), lock.proof_ends());
+        for member in
+            self.group.members.iter().filter(|member| member.transaction.is_deduplicated())
+        {
+            results.extend(member.results.as_ref().map(|own| member.transaction.to_stored(own)));
+            kept_until = kept_until.max(member.transaction.id.deadline());
+        }
+        if self.form == Form::Lone {
+            kept_until = lock.id().deadline();
+        }
+        let cells: Vec<_> =
+            keys.iter().filter_map(|key| Some((key.name.clone(), key.write.clone()?))).collect();
+        let checked =
+            keys.iter().filter(|key| key.users > 0 && key.write.is_none() && !cells.is_empty());
+        let version = |key: &Key| Some((key.name.clone(), key.locked.as_ref()?.cell.timestamp));
+        let mut checked: Vec<_> = checked.filter_map(version).collect();
+        if driver.is_none() {
+            results = vec![StoredResult { id: 0, ..results.pop().unwrap_or_default() }];
+            checked.clear();
+        }
+        Verdict {
+            attempt: lock.attempt,
+            is_v4: driver.is_none(),
+            kept_until,
+            results,
+            cells,
+            checked,
         }
     }
 
     fn decide(&mut self, verdict: Option<Arc<Verdict>>) {
-        self.stage = Stage::Deciding;
-        self.may_unlock = verdict.as_ref().is_none_or(|verdict| verdict.cells.is_empty());
+        let writes = verdict.as_ref().is_some_and(|verdict| !verdict.cells.is_empty());
+        self.stage = if writes { Stage::Deciding } else { Stage::Confirming };
+        self.group.unused.extend((0..self.group.keys.len()).filter(|_| !writes));
         self.effects.push_back(Effect::Decide(verdict));
     }
 
-    fn resolve(&mut self, sends: u32) {
-        let key = decision_key(self.lock.id());
-        self.send(Sent::Resolve(sends), key, Step::Resolve(self.lock.attempt), sends);
+    /// Answers the members that `verdict` includes.
+    fn answer_from(&mut self, verdict: &Verdict, fate: Fate) {
+        for index in 0..self.group.members.len() {
+            let Some(member) =
+                self.group.members.get_mut(index).filter(|member| member.is_active())
+            else {
+                continue;
+            };
+            let computed = member.results.take().filter(|_| fate == Fate::Committed);
+            match computed.map(Ok).or_else(|| member.transaction.results_in(verdict)) {
+                Some(Ok(results)) => self.group.answer(index, Answer::Decided(results)),
+                Some(Err(failure)) => self.group.answer(index, Answer::Refused(failure)),
+                None => {}
+            }
+        }
     }
 
-    /// Finishes the keys that the winner of `verdict` writes.
+    /// Answers the remaining members, and leaves their claims.
+    fn answer_all(&mut self, answer: &Answer) {
+        for index in 0..self.group.members.len() {
+            if self.group.members.get(index).is_some_and(|member| member.is_active()) {
+                self.group.answer(index, answer.clone());
+            }
+        }
+    }
+
+    /// Ends an attempt that can no longer commit any cells that `finishes` lacks. Members without an answer have had no effect.
+    fn unlock_all(&mut self, fate: Fate) {
+        self.stage = Stage::Finishing(fate);
+        self.group.leave_if(&Answer::Lost(None), &|_, _| true);
+        self.group.unused.extend(0..self.group.keys.len());
+    }
+
+    fn resolve(&mut self, sends: u32) {
+        let lock = self.holder.lock;
+        self.send(
+            Sent::Resolve(sends),
+            decision_key(lock.id()),
+            Step::Resolve(lock.attempt),
+            sends,
+        );
+    }
+
+    /// Finishes the keys of the winner of `verdict`.
     fn write_cells(&mut self, verdict: &Verdict) {
-        let is_own =
-            verdict.attempt == self.lock.attempt || seeded_bug(Mutant::OtherAttemptApplied);
-        let winner =
-            if is_own { self.lock } else { Lock { attempt: verdict.attempt, ..self.lock } };
-        for (key, cell) in &verdict.cells {
-            let own = self.keys.iter_mut().filter(|(own, _)| is_own && own == key);
-            own.for_each(|(_, hold)| *hold = Hold::Left);
-            self.finish(key.clone(), winner, Some(cell.clone()));
+        let own = self.holder.lock;
+        let is_own = verdict.attempt == own.attempt || seeded_bug(Mutant::OtherAttemptApplied);
+        let winner = if is_own { own } else { Lock { attempt: verdict.attempt, ..own } };
+        let written = verdict.cells.iter().map(|(key, cell)| (key, Some(cell.clone())));
+        for (key, cell) in written.chain(verdict.checked.iter().map(|(key, _)| (key, None))) {
+            self.finish(key.clone(), winner, cell);
         }
     }
 
     fn finish(&mut self, key: Bytes, lock: Lock, cell: Option<Cell>) {
-        self.finishes.push(Finish { key, lock, cell, sends: 0, reply: None });
+        if lock != self.holder.lock {
+            return self.begin_finish(Finish {
+                key,
+                own: None,
+                lock,
+                cell,
+                sends: 0,
+                is_acknowledged: false,
+            });
+        }
+        // The keys of a resolver are not in order.
+        let unsorted = || self.group.keys.iter().position(|own| own.name == key);
+        let own = self.group.position(&key).or_else(unsorted);
+        self.finish_own(key, own, cell);
+    }
+
+    fn finish_own(&mut self, key: Bytes, own: Option<usize>, cell: Option<Cell>) {
+        own.into_iter().for_each(|index| self.group.key(index).hold = Hold::Finishing);
+        self.begin_finish(Finish {
+            key,
+            own,
+            lock: self.holder.lock,
+            cell,
+            sends: 0,
+            is_acknowledged: false,
+        });
+    }
+
+    fn begin_finish(&mut self, finish: Finish) {
+        self.open += 1;
+        self.finishes.push(finish);
         self.send_finish(self.finishes.len() - 1);
     }
 
@@ -393,28 +657,18 @@ impl Driver {
         self.send(Sent::Finish(index), key, step, sends);
     }
 
-    fn end(&mut self) {
-        self.stage = Stage::Done;
+    fn end(&mut self, fate: Fate) {
+        self.stage = Stage::Done(fate);
         let writes = || self.finishes.iter().filter(|finish| finish.cell.is_some());
-        let are_written = writes().all(|finish| matches!(finish.reply, Some(Some(_))));
+        let are_written = writes().all(|finish| finish.is_acknowledged);
         let winner = writes().next().map(|finish| finish.lock.attempt);
-        let were_held =
-            self.finishes.iter().all(|finish| finish.reply == Some(Some(StepReply::Released)));
         if let Some(winner) = winner.filter(|_| are_written) {
             self.forget(winner);
         }
-        let answer = match self.last_answer.take() {
-            // A resolver may have removed one lock before another was taken.
-            Some(Answer::Snapshot(..)) if !were_held && !seeded_bug(Mutant::ReadNotVerified) => {
-                Some(Answer::Lost(None))
-            }
-            answer => answer,
-        };
-        self.effects.extend(answer.map(Effect::Answer));
     }
 
     fn forget(&mut self, winner: Term) {
-        self.send(Sent::Forget, decision_key(self.lock.id()), Step::Forget(winner), 0);
+        self.send(Sent::Forget, decision_key(self.holder.lock.id()), Step::Forget(winner), 0);
     }
 
     fn send(&mut self, sent: Sent, key: Bytes, step: Step, sends: u32) {

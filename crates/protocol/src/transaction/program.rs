@@ -170,6 +170,21 @@ impl Program {
         matches!(self, Self::Commands(commands) if commands.has_script())
     }
 
+    /// Its abort, if the values that it needs are too large. `sizes` has the size of each, and zero for the others.
+    pub(super) fn refuse_reads(sizes: impl Iterator<Item = usize>) -> Option<Computed> {
+        let mut read = 0;
+        let (index, _) = sizes.enumerate().find(|(_, bytes)| {
+            read += bytes;
+            read > BYTES_MAX
+        })?;
+        Some(Computed::aborted(index, Cause::Refused(too_large("reads", read).into())))
+    }
+
+    /// The results of a read, if the values that it has found are too large. `sizes` has one entry for each key.
+    pub fn refused_read(sizes: &[usize]) -> Option<Results> {
+        Some(Self::refuse_reads(sizes.iter().copied())?.results)
+    }
+
     /// Checks what does not depend on the keyspace or its data.
     ///
     /// # Errors
@@ -226,13 +241,6 @@ impl Program {
         engine: &dyn ScriptEngine,
     ) -> Computed {
         assert_eq!(cells.len(), self.len(), "each key has a cell");
-        let mut read = 0;
-        if let Some(index) = cells.iter().position(|cell| {
-            read += cell.body.value().map_or(0, Bytes::len);
-            read > BYTES_MAX
-        }) {
-            return Computed::aborted(index, Cause::Refused(too_large("reads", read).into()));
-        }
         match self {
             Self::Reads(_) => Computed { results: Results::Read(cells), cells: Vec::new() },
             Self::Writes(writes) => compute_writes(writes, cells, now, limits),
@@ -257,6 +265,12 @@ fn compute_writes(
     now: WallTime,
     limits: &Limits,
 ) -> Computed {
+    for (index, (write, cell)) in writes.iter().zip(&locked).enumerate() {
+        let current = cell.serial_version();
+        if !write.change.condition.holds(current) {
+            return Computed::aborted(index, Cause::Outcome(Outcome::ConditionFailed(current)));
+        }
+    }
     let (mut outcomes, mut cells) = (Vec::new(), Vec::new());
     for (index, (write, mut cell)) in writes.iter().zip(locked).enumerate() {
         match write.apply(&mut cell, now, limits) {

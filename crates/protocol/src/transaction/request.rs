@@ -7,7 +7,9 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{Program, Results};
 use crate::codec::{CodecError, decode_payload, encode_payload};
 use crate::ids::{KeyspaceId, Name};
-use crate::record::{Lock, Verdict};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::record::{Lock, StoredResult, Verdict};
+use crate::serial::Needs;
 use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::RequestId;
@@ -51,7 +53,7 @@ pub struct GetLock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LockReport {
-    /// The request ID of its transaction.
+    /// The ID of its group, or the request ID of a lone transaction.
     #[serde(with = "id_as_text")]
     pub transaction: RequestId,
     /// How long ago that attempt began, in milliseconds.
@@ -68,6 +70,8 @@ pub struct Transaction {
     pub program: Program,
     /// The encoded program.
     pub payload: Bytes,
+    /// The keys of the program, each with what its lock must return.
+    pub keys: Vec<(Bytes, Needs)>,
     pub(super) digest: u128,
 }
 
@@ -124,7 +128,7 @@ impl Transaction {
     pub fn new(id: RequestId, program: Program) -> Result<Self, Invalid> {
         program.check()?;
         let payload = encode_payload(&program).map_err(malformed)?;
-        Ok(Self { id, program, digest: xxh3_128(&payload), payload })
+        Ok(Self::of(id, program, payload))
     }
 
     /// The transaction of a `call` with this `payload`.
@@ -138,7 +142,12 @@ impl Transaction {
             let detail = "the transaction needs another right or more keys than announced";
             return Err(Invalid::Message { detail: detail.to_owned() });
         }
-        Ok(Self { id: call.id, program, digest: xxh3_128(&payload), payload })
+        Ok(Self::of(call.id, program, payload))
+    }
+
+    fn of(id: RequestId, program: Program, payload: Bytes) -> Self {
+        let keys = program.keys().into_iter().map(|(key, .., needs)| (key, needs)).collect();
+        Self { id, program, keys, digest: xxh3_128(&payload), payload }
     }
 
     /// The call that runs it in `keyspace`.
@@ -147,17 +156,29 @@ impl Transaction {
         RunTransaction { keyspace, id: self.id, right: self.program.right(), keys }
     }
 
-    /// The results that the decision for its ID has stored.
-    ///
-    /// # Errors
-    /// The ID was used for another request.
-    pub fn results_of(&self, verdict: &Verdict) -> Result<Results, Failure> {
-        if verdict.digest != self.digest {
+    /// Whether all its sendings must get one result. Reads have no effect, and Redis commands are sent once.
+    pub fn is_deduplicated(&self) -> bool {
+        matches!(self.program, Program::Writes(_))
+    }
+
+    /// What a decision stores of its `results`.
+    pub(super) fn to_stored(&self, results: &Results) -> StoredResult {
+        let encoded = encode_payload(results).expect("a result without values is small");
+        StoredResult { id: self.id.0, digest: self.digest, encoded }
+    }
+
+    /// Its results, if `verdict` has any for its ID. They are an error if that was used for another request.
+    pub(super) fn results_in(&self, verdict: &Verdict) -> Option<Result<Results, Failure>> {
+        let is_own = |stored: &&StoredResult| {
+            verdict.is_v4 || stored.id == self.id.0 || seeded_bug(Mutant::ResultOfAnotherMember)
+        };
+        let stored = verdict.results.iter().find(is_own)?;
+        if stored.digest != self.digest {
             let detail = "the request ID was already used for another transaction; create a new ID for each one";
-            return Err(Invalid::Message { detail: detail.to_owned() }.into());
+            return Some(Err(Invalid::Message { detail: detail.to_owned() }.into()));
         }
-        decode_payload(&verdict.result)
-            .map_err(|error| Failure::Internal { detail: error.to_string() })
+        let decoded = decode_payload(&stored.encoded);
+        Some(decoded.map_err(|error| Failure::Internal { detail: error.to_string() }))
     }
 }
 

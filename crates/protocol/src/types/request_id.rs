@@ -64,6 +64,11 @@ impl RequestHorizon {
         Self { frontier, age }
     }
 
+    /// This horizon, once the replica's frontier has the timestamp `frontier`.
+    pub(crate) fn raised_to(self, frontier: Timestamp) -> Self {
+        if frontier == self.frontier { self } else { Self::new(frontier, Duration::ZERO) }
+    }
+
     /// Whether `body` may be minted with `timestamp`: no earlier attempt of its requests can have been forgotten.
     pub fn admits(self, body: &CellBody, timestamp: Timestamp, now: WallTime) -> bool {
         body.ledger_head().is_none_or(|ledger| {

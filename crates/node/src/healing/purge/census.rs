@@ -14,6 +14,7 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::purge::{Dead, PurgeFrontier, Trimmed};
+use atoll_protocol::record::Holder;
 use atoll_protocol::record::{Lock, Record};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
@@ -112,14 +113,16 @@ impl Purge {
         now: WallTime,
     ) {
         let key = StoredKey::key_in(stored).unwrap_or_default();
-        let winner = || Some(Lock::new(transaction_of(key)?, record.verdict()?.attempt));
-        let Some((lock, sweeper)) = record.lock().or_else(winner).zip(self.inner.key_sweeper.get())
+        let winner =
+            || Some(Holder::new(Lock::new(transaction_of(key)?, record.verdict()?.attempt), None));
+        let Some((holder, sweeper)) =
+            record.holder().or_else(winner).zip(self.inner.key_sweeper.get())
         else {
             return;
         };
-        let age = Duration::from_micros(lock.attempt.time.0.abs_diff(now.as_micros()));
+        let age = Duration::from_micros(holder.lock.attempt.time.0.abs_diff(now.as_micros()));
         if age >= ABANDONED_AFTER && !seeded_bug(Mutant::LocksNotSwept) {
-            sweeper.resolve(keyspace, lock, record.lock().map(|_| Bytes::copy_from_slice(key)));
+            sweeper.resolve(keyspace, holder, record.lock().map(|_| Bytes::copy_from_slice(key)));
         }
     }
 

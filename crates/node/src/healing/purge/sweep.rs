@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::record::Lock;
+use atoll_protocol::record::Holder;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
@@ -39,7 +39,7 @@ pub(crate) trait KeySweeper: Send + Sync {
     fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// Begins to resolve the attempt of `lock`, and to remove that lock from `key`.
-    fn resolve(&self, keyspace: KeyspaceId, lock: Lock, key: Option<Bytes>);
+    fn resolve(&self, keyspace: KeyspaceId, holder: Holder, key: Option<Bytes>);
 }
 
 /// Why a page of keys was not swept.

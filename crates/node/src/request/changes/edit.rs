@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::Lock;
+use atoll_protocol::record::Holder;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
@@ -87,8 +87,8 @@ impl KeyChanges {
 }
 
 impl KeySweeper for KeyChanges {
-    fn resolve(&self, keyspace: KeyspaceId, lock: Lock, key: Option<Bytes>) {
-        Self::resolve(self, keyspace, lock, key);
+    fn resolve(&self, keyspace: KeyspaceId, holder: Holder, key: Option<Bytes>) {
+        Self::resolve(self, keyspace, holder, key, self.env.mono());
     }
 
     /// Deletes `key` unless it has a value. This is never forwarded, because the local replica has just fetched the writes of all

@@ -2,14 +2,16 @@
 //!
 //! 1. If another node's round has taken the lock, they go to the proposer for all datacenters, so that all regions share one queue.
 //! 2. They run again behind the next step that ends a transaction, or when this replica's lock changes.
-//! 3. A lock that stays too long is resolved. A change that has waited for half of its time fails.
+//! 3. The lock's driver is asked, and its attempt resolved unless it is working. A change that has waited for half of its time fails.
+//!
+//! A lock that does not [wait](Holder::waits_for) fails at once.
 //!
 //! Invariant: the timer of a lock outlives its waiters. Clients with short timeouts would otherwise never free a key.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use atoll_protocol::record::Lock;
+use atoll_protocol::record::{Holder, Lock};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::patience;
 use atoll_protocol::wire::Failure;
@@ -24,9 +26,12 @@ use crate::telemetry::counters::Counter;
 /// The first and the longest pause between two looks at the local record. They matter only if the finish runs at another node.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
+/// How long a lock is in the way before its driver is asked: most locks within a datacenter are gone by then.
+const ASK_AFTER: Duration = Duration::from_millis(10);
+
 /// The changes of one round that have met a lock.
 pub(super) struct Blocked {
-    pub(super) lock: Lock,
+    pub(super) holder: Holder,
     pub(super) changes: Vec<Pending>,
     /// Whether another node's round has taken the lock.
     pub(super) is_contended: bool,
@@ -34,7 +39,7 @@ pub(super) struct Blocked {
 
 /// What waits in a queue.
 struct Waiting {
-    /// The changes that were removed, because they have waited long enough.
+    /// The changes that were removed, because they have waited long enough, or do not wait.
     late: Vec<Pending>,
     /// When the next one has; `None` if none is left.
     next_late: Option<MonoTime>,
@@ -50,7 +55,11 @@ impl KeyChanges {
         blocked: Blocked,
         seen: &mut Option<(Lock, MonoTime)>,
     ) {
-        let Blocked { lock, mut changes, is_contended } = blocked;
+        let Blocked { holder, mut changes, is_contended } = blocked;
+        let lock = holder.lock;
+        changes
+            .extract_if(.., |pending| !pending.waits_for(holder))
+            .for_each(|pending| self.fail_locked(pending, holder));
         if is_contended {
             changes = self.pass_to_common_proposer(changes);
         }
@@ -61,22 +70,25 @@ impl KeyChanges {
         let (_, since) = seen.insert(
             seen.filter(|(earlier, _)| *earlier == lock).unwrap_or((lock, self.env.mono())),
         );
+        let mut has_asked = false;
         loop {
             let now = self.env.mono();
-            let (waiting, arrival) = turn.watch(|queue| Waiting::of(queue, now));
-            for Pending { request, answer, .. } in waiting.late {
-                self.replica.counters().increment(Counter::LockTimeouts);
-                answer(Err(Failure::locked(request.level)));
-            }
+            let (waiting, arrival) = turn.watch(|queue| Waiting::of(queue, holder, now));
+            waiting.late.into_iter().for_each(|pending| self.fail_locked(pending, holder));
             if waiting.has_ending
                 || waiting.next_late.is_none() && seeded_bug(Mutant::PatienceEndsWithWaiter)
             {
                 return;
             }
-            let due = since.after(patience(lock, waiting.oldest_lock, self.round_trip(&target)));
+            let patience = patience(lock, waiting.oldest_lock, self.round_trip(&target));
+            let due = since.after(if holder.driver.is_some() && !has_asked {
+                ASK_AFTER
+            } else {
+                patience
+            });
             if due <= now {
-                self.resolve(target.keyspace.id, lock, Some(target.key.clone()));
-                *since = now;
+                self.resolve(target.keyspace.id, holder, Some(target.key.clone()), *since);
+                (*since, has_asked) = (now, true);
                 if waiting.next_late.is_none() {
                     return;
                 }
@@ -89,6 +101,13 @@ impl KeyChanges {
                 return;
             }
         }
+    }
+
+    fn fail_locked(&self, pending: Pending, held: Holder) {
+        if pending.waits_for(held) {
+            self.counters.increment(Counter::LockTimeouts);
+        }
+        (pending.answer)(Err(Failure::locked(pending.request.level)));
     }
 
     /// Marks the key as contended, and forwards the changes to its proposer. Returns those that stay here.
@@ -105,7 +124,7 @@ impl KeyChanges {
     }
 
     /// The round-trip time to the farthest replica.
-    fn round_trip(&self, target: &Target) -> Duration {
+    pub(super) fn round_trip(&self, target: &Target) -> Duration {
         target
             .replicas
             .nodes
@@ -116,16 +135,23 @@ impl KeyChanges {
     }
 }
 
+impl Pending {
+    fn waits_for(&self, held: Holder) -> bool {
+        self.holder().is_none_or(|own| own.waits_for(held))
+    }
+}
+
 impl Waiting {
-    fn of(queue: &mut VecDeque<Pending>, now: MonoTime) -> Self {
+    fn of(queue: &mut VecDeque<Pending>, held: Holder, now: MonoTime) -> Self {
         let limit = |Pending { request, .. }: &Pending| {
             request.arrival.at.after(request.deadline.since(request.arrival.at) / 2)
         };
         let has_ending = queue.front().is_some_and(Pending::ends_transaction);
         let mut late = Vec::new();
-        if !has_ending && queue.iter().any(|pending| limit(pending) <= now) {
+        let is_late = |pending: &Pending| limit(pending) <= now || !pending.waits_for(held);
+        if !has_ending && queue.iter().any(is_late) {
             let waiting: Vec<_>;
-            (late, waiting) = queue.drain(..).partition(|pending| limit(pending) <= now);
+            (late, waiting) = queue.drain(..).partition(is_late);
             *queue = waiting.into();
         }
         let oldest_lock =

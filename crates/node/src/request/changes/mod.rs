@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Holder, Record};
 use atoll_protocol::redis::{Operation, encode_operations};
 use atoll_protocol::serial::{Action, Change, Step};
 use atoll_protocol::time::MonoTime;
@@ -53,7 +53,7 @@ use locks::Blocked;
 use queue::EditQueues;
 pub use redis::{RedisCall, RedisScan};
 pub use scripts::{ScriptId, Scripts};
-pub(crate) use serial::{DriveTransaction, TransactionRequest};
+pub(crate) use serial::{AskDriver, DriveTransaction, Driven, Forwarded, TransactionRequest};
 
 /// Routes changes, and runs their queues and transactions. Their gets, puts and offers are operations of the coordinator.
 /// Cheap to clone.
@@ -158,6 +158,11 @@ impl Pending {
         self.request.hops < route::HOPS_MAX
     }
 
+    /// The attempt for which it takes a lock or a claim.
+    fn holder(&self) -> Option<Holder> {
+        self.step.as_ref()?.holder()
+    }
+
     /// Whether it is a step that ends a transaction. Those wait for no lock, and overtake all other changes.
     fn ends_transaction(&self) -> bool {
         self.step.as_ref().is_some_and(|step| step.taken_lock().is_none())
@@ -226,8 +231,8 @@ impl Deref for KeyChanges {
 }
 
 impl ChangingGets for Shared {
-    fn settle(self: Arc<Self>, get: Get, _: Option<Record>, answer: Answer<GetAnswer>) {
-        KeyChanges(self).read_at_proposer(get, answer);
+    fn settle(self: Arc<Self>, get: Get, found: Option<GetAnswer>, answer: Answer<GetAnswer>) {
+        KeyChanges(self).settle(get, found, answer);
     }
 
     fn touch(self: Arc<Self>, get: Get, ttl: Duration, answer: Answer<GetAnswer>) {

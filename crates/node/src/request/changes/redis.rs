@@ -72,7 +72,7 @@ impl KeyChanges {
         answer: impl FnOnce(Result<(Vec<Reply>, Option<Stamp>), Failure>) + Send + 'static,
     ) {
         let RedisCall { target, rules, operations, level, deadline, arrival } = call;
-        let get = Get::plain(target, level, self.cluster.own_dc(), deadline, arrival);
+        let get = Get::plain(target, level, self.cluster.own_dc(), deadline, arrival).for_client();
         let (this, is_decided) = (self.clone(), get.is_linearizable());
         self.coordinator.get(get, move |found| {
             answer(found.map(|found| {

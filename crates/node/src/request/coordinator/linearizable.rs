@@ -1,21 +1,20 @@
 //! Linearizable gets, and touches, of serial keys.
 //!
 //! A get reads a majority and counts only write-backs that are votes. If it is outvoted, or its result has a pending Paxos
-//! promise or an expired value, the proposer decides a change that only reads.
+//! promise, a lock or an expired value, `request::changes` completes it.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use atoll_protocol::record::Record;
 use atoll_protocol::serial::{is_settled, read_level, write_level};
 use atoll_protocol::wire::Failure;
 
-use super::{Answer, Coordinator, Get, GetAnswer};
+use super::{Answer, Coordinator, Get, GetAnswer, answer_of};
 
 /// Completes the gets that need a change of their key. `request::changes` implements it.
 pub(in crate::request) trait ChangingGets: Send + Sync {
     /// Completes a linearizable get, or a touch of a serial key. `found` is the unsettled result of its quorum read, if any.
-    fn settle(self: Arc<Self>, get: Get, found: Option<Record>, answer: Answer<GetAnswer>);
+    fn settle(self: Arc<Self>, get: Get, found: Option<GetAnswer>, answer: Answer<GetAnswer>);
 
     /// Raises the TTL of a merged key to at least `ttl`, and then reads the key.
     fn touch(self: Arc<Self>, get: Get, ttl: Duration, answer: Answer<GetAnswer>);
@@ -42,7 +41,15 @@ impl Coordinator {
         self.inner.changing_gets.get()?.upgrade()
     }
 
-    fn settle(&self, get: Get, found: Option<Record>, answer: Answer<GetAnswer>) {
+    /// Reads the replicas, and returns their record even if it has a promise, a lock or an expired value.
+    pub(in crate::request) async fn read_unsettled(&self, get: Get) -> Result<GetAnswer, Failure> {
+        let slot = self.enter()?;
+        answer_of(|answer| self.begin_get(slot, get, answer))
+            .await
+            .unwrap_or_else(|_| Err(self.stopping()))
+    }
+
+    fn settle(&self, get: Get, found: Option<GetAnswer>, answer: Answer<GetAnswer>) {
         match self.changing_gets() {
             Some(changes) => changes.settle(get, found, answer),
             None => answer(Err(self.stopping())),
@@ -70,7 +77,7 @@ impl Coordinator {
         let again = get.clone();
         Box::new(move |read: Result<GetAnswer, Failure>| match read {
             Ok(found) if is_settled(&found.record, this.inner.env.wall()) => answer(Ok(found)),
-            Ok(found) => this.settle(again, Some(found.record), answer),
+            Ok(found) => this.settle(again, Some(found), answer),
             Err(Failure::Unavailable { .. }) => this.settle(again, None, answer),
             Err(failure) => {
                 this.report_refused(again.subject(), &failure);

@@ -7,6 +7,7 @@ use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::transaction::ReadAt;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::QuorumKind;
 
@@ -52,6 +53,8 @@ pub struct Get {
     pub at_least: Option<Context>,
     /// For a touch, the new minimum TTL of the values found.
     pub ttl: Option<Duration>,
+    /// When it takes effect if a transaction has locked the key.
+    pub read_at: ReadAt,
     /// When the client stops waiting.
     pub deadline: MonoTime,
     /// The arrival time and trace context.
@@ -95,7 +98,21 @@ impl Get {
         deadline: MonoTime,
         arrival: Arrival,
     ) -> Self {
-        Self { target, level, local, at_least: None, ttl: None, deadline, arrival }
+        Self {
+            target,
+            level,
+            local,
+            at_least: None,
+            ttl: None,
+            read_at: ReadAt::Outcome,
+            deadline,
+            arrival,
+        }
+    }
+
+    /// This get, for a client. It need not wait for a transaction that has not been decided.
+    pub(crate) fn for_client(self) -> Self {
+        Self { read_at: ReadAt::Once, ..self }
     }
 
     pub(in crate::request) fn subject(&self) -> Subject<'_> {

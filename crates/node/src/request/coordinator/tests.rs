@@ -54,8 +54,7 @@ pub(crate) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
     let (name, key) = (Name::new("default").unwrap(), Bytes::from_static(b"k"));
     let target = Target::locate(&deps.cluster, &name, key).unwrap();
     let (local, level) = (deps.cluster.own_dc(), Level::All);
-    let get =
-        Get { target: target.clone(), level, local, at_least: None, ttl: None, deadline, arrival };
+    let get = Get::plain(target.clone(), level, local, deadline, arrival);
     let put = Put {
         context: Context::new(target.stored.token().0),
         target,

@@ -1,8 +1,8 @@
-//! Checks a transaction from a client, a gateway or a peer, and hands it to the coordinator.
+//! Checks a transaction from a client, a gateway or a peer, and begins it.
 
 use std::sync::Arc;
 
-use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::ids::{KeyspaceId, Name, NodeIndex};
 use atoll_protocol::serial::Action;
 use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::topology::{ClusterVersion, Right};
@@ -12,9 +12,9 @@ use bytes::Bytes;
 
 use super::params::RequestParams;
 use crate::request::accounts::Slot;
-use crate::request::changes::{DriveTransaction, TransactionRequest};
+use crate::request::changes::{DriveTransaction, Driven, Forwarded, TransactionRequest};
 use crate::request::check::check_typed;
-use crate::request::coordinator::{Source, Target};
+use crate::request::coordinator::Target;
 use crate::request::reports::Reports;
 use crate::telemetry::Arrival;
 
@@ -24,9 +24,22 @@ pub(super) async fn run(
     name: &Name,
     transaction: Arc<Transaction>,
     params: RequestParams,
-    source: Source,
     measurement: Option<Slot>,
 ) -> Result<(KeyspaceId, Results), Failure> {
+    let request = request_of(reports, name, transaction, params)?;
+    let keyspace = request.keyspace.id;
+    *request.measurement.lock() = measurement.map(|slot| {
+        Box::new(move |failure: Option<&Failure>, now| slot.measure(failure, now)) as _
+    });
+    Ok((keyspace, reports.parts.key_changes.transact(request).await?.results))
+}
+
+fn request_of(
+    reports: &Reports,
+    name: &Name,
+    transaction: Arc<Transaction>,
+    params: RequestParams,
+) -> Result<TransactionRequest, Failure> {
     let parts = &reports.parts;
     let target = Target::locate(&parts.deps.cluster, name, decision_key(transaction.id))?;
     params.check_keyspace(&target.keyspace)?;
@@ -40,29 +53,26 @@ pub(super) async fn run(
     let limits = Limits::new((*target.keyspace).clone(), reports.sizes.check_quota(&target).err());
     let (keyspace, arrival) = (target.keyspace.clone(), params.arrival);
     let deadline = params.deadline.min(arrival.at.after(parts.purge.get_max()));
-    let request = TransactionRequest {
+    let (forwarded, measurement) = Default::default();
+    Ok(TransactionRequest {
         keyspace,
         transaction,
         limits,
-        source,
+        forwarded,
         deadline,
         arrival,
-        measurement: measurement
-            .map(|slot| {
-                Box::new(move |failure: Option<&Failure>, now| slot.measure(failure, now)) as _
-            })
-            .into(),
-    };
-    Ok((target.keyspace.id, parts.key_changes.transact(request).await?))
+        measurement,
+    })
 }
 
 /// Drives a transaction that a peer has forwarded.
 pub(super) async fn drive(
     reports: &Reports,
+    from: NodeIndex,
     drive: DriveTransaction,
     payload: Bytes,
     deadline: MonoTime,
-) -> Result<Results, Failure> {
+) -> Result<Driven, Failure> {
     let deps = &reports.parts.deps;
     let transaction = Arc::new(Transaction::decode(&drive.call, payload)?);
     let view = deps.cluster.view();
@@ -80,7 +90,9 @@ pub(super) async fn drive(
         expected: None,
         expiry_bound: ExpiryBound::Exact,
     };
-    Ok(run(reports, &drive.call.keyspace, transaction, params, Source::Peer, None).await?.1)
+    let request = request_of(reports, &drive.call.keyspace, transaction, params)?;
+    let forwarded = Some(Forwarded { from, contended: drive.contended });
+    reports.parts.key_changes.transact(TransactionRequest { forwarded, ..request }).await
 }
 
 fn check(target: &Target, program: &Program) -> Result<(), Failure> {

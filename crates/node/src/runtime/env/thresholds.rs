@@ -22,6 +22,8 @@ pub struct Thresholds {
     pub key_index_bytes_max: usize,
     /// The minimum duration of a scrub cycle, so that a small store is not read constantly.
     pub scrub_cycle_min: Duration,
+    /// The largest value that the reply to a lock includes. The driver reserves memory for larger ones, and reads them afterwards.
+    pub inline_value_bytes: u32,
     /// The highest cluster version at which a new cluster starts.
     pub founding_version_max: ClusterVersion,
 }
@@ -35,6 +37,7 @@ impl Thresholds {
         // Enough for about 30,000 short keys.
         key_index_bytes_max: 4 << 20,
         scrub_cycle_min: Duration::from_mins(10),
+        inline_value_bytes: 4 << 10,
         founding_version_max: ClusterVersion::LATEST,
     };
 

@@ -48,6 +48,7 @@ pub(crate) struct ReadMemory {
     peers: Arc<Pool>,
     /// The records that gets hold while they wait for other replicas. It fills only if reservations were far too small.
     records: Arc<Pool>,
+    transactions: Arc<Reader>,
     by_name: RwLock<BTreeMap<Role, Arc<Reader>>>,
     by_peer: RwLock<VecMap<NodeIndex, Arc<Reader>>>,
 }
@@ -61,8 +62,10 @@ impl ReadMemory {
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let pool = |bytes| Arc::new(Pool::new(size(bytes)));
         let (by_name, by_peer) = Default::default();
+        let clients = Arc::new(Pool::new(size(bytes)).within(memory.map_or(0, size)));
         Self {
-            clients: Arc::new(Pool::new(size(bytes)).within(memory.map_or(0, size))),
+            transactions: Reader::new(&clients),
+            clients,
             peers: pool(bytes),
             records: pool(2 * bytes),
             by_name,
@@ -80,6 +83,11 @@ impl ReadMemory {
             by_name.retain(|_, reader| reader.is_in_use());
         }
         by_name.entry(role.clone()).or_insert_with(|| Reader::new(&self.clients)).clone()
+    }
+
+    /// The reader for the gets of atomic reads, from any interface.
+    pub(crate) fn transactions(&self) -> &Arc<Reader> {
+        &self.transactions
     }
 
     pub(crate) fn peer(&self, node: NodeIndex) -> Arc<Reader> {

@@ -351,7 +351,7 @@ impl Frontiers {
     }
 
     /// Returns the timestamp up to which the Paxos terms of `key` have ended, and the timestamp of its frontier.
-    pub(super) fn term_floor(
+    pub(crate) fn term_floor(
         &self,
         key: &StoredKey,
         partitions: Partitions,

@@ -8,6 +8,7 @@ use atoll_prng::Prng;
 use bytes::Bytes;
 
 use super::executor::Executor;
+use super::model::Queued;
 use crate::directory::ServingState;
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
@@ -15,10 +16,11 @@ use crate::purge::PurgeFrontier;
 use crate::quorum::Level;
 use crate::record::{self, Lock, Record};
 use crate::serial::{
-    Acceptor, Action, Change, Decision, Ending, Next, Proposal, Proposer, Step, StepReply, Vote,
-    Work, is_settled,
+    Acceptor, Action, Change, Decision, Ending, Next, Outcome, Proposal, Proposer, Step, StepReply,
+    Vote, Work, is_settled,
 };
 use crate::time::WallTime;
+use crate::transaction::{Driver, KeyStatus, ReadAt, Schedule};
 use crate::version::{Dot, Timestamp};
 use crate::wire::Failure;
 
@@ -40,6 +42,11 @@ pub(super) struct Cluster {
     written: RefCell<BTreeSet<(u128, Bytes)>>,
     /// The locks that were sent, with their keys.
     locks: RefCell<BTreeSet<(Lock, Bytes)>>,
+    /// What each incarnation has in memory.
+    pub(super) schedules: RefCell<BTreeMap<Incarnation, Schedule<Queued>>>,
+    pub(super) drivers: RefCell<BTreeMap<Lock, Rc<RefCell<Driver>>>>,
+    /// The time at which cluster version 8 is finalized.
+    pub(super) finalized_at: u64,
     clocks: [u64; 3],
     counter: Cell<u64>,
 }
@@ -53,8 +60,13 @@ impl Cluster {
         let mut prng = Prng::stream(seed, "transactions");
         let clocks = [(); 3].map(|()| EPOCH - SKEW_MAX + SKEW_MAX * [1, 1, 0, 2][prng.index(4)]);
         let faults = Cell::new([0, 20, 60, 150][prng.index(4)]);
-        let (tasks, floor, stored, busy, written, locks, counter) = Default::default();
+        let finalized_at = [0, 0, 0, 20_000, u64::MAX][prng.index(5)];
+        let (tasks, floor, stored, busy, written, locks, schedules, drivers, counter) =
+            Default::default();
         Rc::new(Self {
+            schedules,
+            drivers,
+            finalized_at,
             tasks,
             prng: RefCell::new(prng),
             faults,
@@ -237,7 +249,8 @@ impl Cluster {
                 self.tasks.wait_ticks(500).await;
                 continue;
             }
-            let proposal = RefCell::new(Proposal::of(vec![work.clone()]));
+            let proposal =
+                RefCell::new(Proposal::of(vec![work.clone()]).within(self.horizon(node)));
             let decisions = self.propose(node, &key, &proposal, || {}).await;
             self.busy.borrow_mut().remove(&turn);
             let mut proposal = proposal.into_inner();
@@ -247,8 +260,13 @@ impl Cluster {
                     if proposal.abandon() { unknown() } else { Failure::locked(Level::Quorum) };
                 return decisions.map(|mut decisions| (decisions.remove(0), ending)).ok_or(failure);
             }
+            let held = ending.holder().unwrap();
             if self.below(6) == 0 {
-                self.resolve(node, ending.lock().unwrap(), Some(key.clone()));
+                self.resolve(node, held.lock, Some(key.clone()));
+            }
+            if matches!(&work, Work::Step(step) if step.holder().is_some_and(|own| !own.waits_for(held)))
+            {
+                break;
             }
             self.tasks.wait_ticks(500).await;
         }
@@ -269,8 +287,9 @@ impl Cluster {
         let work = async move {
             let (decision, ending) =
                 this.clone().decide(node, key.clone(), Work::Step(step.clone().into())).await?;
-            let reply = step.reply(decision.outcome, Some(&ending.record(decision))).unwrap();
-            if let (Step::Finish(lock, Some(_)), StepReply::Released) = (step, &reply) {
+            let outcome = decision.outcome;
+            let reply = step.reply(outcome, Some(&ending.record(decision))).unwrap();
+            if let (Step::Finish(lock, Some(_)), Outcome::Applied(_)) = (step, outcome) {
                 assert!(
                     this.written.borrow_mut().insert((lock.id, key)),
                     "a write has taken effect twice"
@@ -279,6 +298,28 @@ impl Cluster {
             Ok(reply)
         };
         self.call(node, 15_000, work).await.unwrap_or_else(|| Err(unknown()))
+    }
+
+    /// The cell that the driver of the lock in `record` allows a get to return.
+    async fn ask_driver(self: &Rc<Self>, key: &Bytes, record: &Record) -> Option<record::Cell> {
+        let holder = record.holder()?;
+        let node = usize::from(holder.driver?.0);
+        for _ in 0..4 {
+            let (this, key) = (self.clone(), key.clone());
+            let status = async move {
+                let is_running = this.incarnation(node) == holder.lock.attempt.incarnation;
+                let driver =
+                    this.drivers.borrow().get(&holder.lock).cloned().filter(|_| is_running);
+                driver.map(|driver| driver.borrow().status_of(&key, ReadAt::Once))
+            };
+            match self.call(node, 3_000, status).await?? {
+                KeyStatus::Written(cell) => return Some(cell),
+                KeyStatus::Kept => return Some(record.cells().next()?.1.clone()),
+                KeyStatus::Working => {}
+                KeyStatus::Unknown => break,
+            }
+        }
+        None
     }
 
     /// A linearizable get at `node`. The outer `None` is a failure.
@@ -292,6 +333,12 @@ impl Cluster {
         let theirs = self.call(other, 3_000, async move { this.record(other, &asked) }).await?;
         if own == theirs && is_settled(&own, self.clock(node)) {
             return Some(own.cells().next().map(|(_, cell)| cell.clone()));
+        }
+        let newest = if own.accepted() > theirs.accepted() { own } else { theirs };
+        if let Some(cell) =
+            self.ask_driver(&key, &newest).await.filter(|cell| cell.expires_at.is_none())
+        {
+            return Some(Some(cell));
         }
         let read = Work::Change(Change::always(Action::Read), Bytes::new());
         Some(Some(self.decide(node, key, read).await.ok()?.0.cell))

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod executor;
+mod groups;
 mod history;
 mod model;
 mod programs;

@@ -2,24 +2,33 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::cluster::{Cluster, LATE_MAX, unknown};
+use super::executor::Inbox;
 use super::history::{KEYS, Operation, is_serializable};
 use super::{limits, missing};
-use crate::ids::Incarnation;
-use crate::record::{Lock, Record, Term};
+use crate::ids::NodeIndex;
+use crate::record::{Holder, Lock, Record, Term};
 use crate::redis::NoScripts;
 use crate::serial::{Action, Addition, Change, Outcome, Precondition, Proposal, Work};
 use crate::topology::Right;
 use crate::transaction::*;
 use crate::types::{RequestHorizon, RequestId};
 use crate::version::Timestamp;
+use crate::wire::Failure;
 
 type History = Rc<RefCell<Vec<Operation>>>;
 type Event = Box<dyn FnOnce(&mut Driver)>;
+
+/// A transaction that waits at a driver, and the inbox for its answer.
+pub(super) type Queued = (Arc<Transaction>, Manner, Rc<Inbox<Answer>>);
+
+/// The lock of an attempt, and its proposal.
+type Own = (Lock, Rc<RefCell<Proposal>>);
 
 /// The result of an effect; `None` for the promise of the driver's replica, after which the prepare phase goes on.
 type Message = Option<Event>;
@@ -34,50 +43,65 @@ impl Cluster {
     pub(super) fn resolve(self: &Rc<Self>, node: usize, lock: Lock, key: Option<Bytes>) {
         let this = self.clone();
         self.tasks.spawn(Some(node), async move {
-            this.drive(node, Driver::resolving(lock, key), None, drop).await
+            this.drive(node, &RefCell::new(Driver::resolving(lock, key)), None, |_, _| {}, || {})
+                .await
         });
+    }
+
+    pub(super) fn horizon(&self, node: usize) -> RequestHorizon {
+        let frontier = self.frontier(node);
+        // A frontier in the future is older than all request IDs.
+        let age = if frontier == FUTURE { self.tasks.now.get() + LONG } else { 0 };
+        RequestHorizon::new(frontier, Duration::from_millis(age))
+    }
+
+    /// The third node has lost its purge frontier.
+    fn frontier(&self, node: usize) -> Timestamp {
+        if node == 2 { Timestamp(0) } else { self.floor.get() }
     }
 
     /// Executes the effects of `driver`, as a node does.
     async fn drive(
         self: &Rc<Self>,
         node: usize,
-        mut driver: Driver,
-        own: Option<(&Transaction, Term)>,
-        mut answer: impl FnMut(Answer),
+        driver: &RefCell<Driver>,
+        own: Option<Own>,
+        answer: impl Fn(usize, Answer),
+        mut on_decided: impl FnMut(),
     ) {
-        let (inbox, mut running) = (self.tasks.inbox::<Message>(), 0);
-        let proposal = own.map(|(transaction, term)| {
-            (decision_key(transaction.id), Rc::new(RefCell::new(Proposal::for_attempt(term))))
-        });
+        let (inbox, mut running, limits) = (self.tasks.inbox::<Message>(), 0, limits());
         loop {
-            while let Some(effect) = driver.next_effect() {
+            while let Some(effect) = { driver.borrow_mut().next_effect() } {
                 match effect {
-                    Effect::Answer(ended) => answer(ended),
-                    Effect::Compute(cells, now) => driver.on_computed(
-                        own.unwrap().0.program.compute(cells, now, &limits(), &NoScripts),
+                    Effect::Answer(member, ended) => answer(member, ended),
+                    // Some members have withdrawn.
+                    Effect::Compute(job) => driver.borrow_mut().on_computed(
+                        job.run(&mut |_| (self.below(16) > 0).then_some(&limits), &NoScripts),
                     ),
                     effect => {
-                        let (this, inbox, proposal) =
-                            (self.clone(), inbox.clone(), proposal.clone());
+                        let (this, inbox, own) = (self.clone(), inbox.clone(), own.clone());
                         running += 1;
                         self.tasks.spawn(Some(node), async move {
                             let on_offer = || this.tasks.deliver(&inbox, None);
-                            let event = this.execute(node, effect, proposal, on_offer).await;
+                            let event = this.execute(node, effect, own, on_offer).await;
                             this.tasks.deliver(&inbox, Some(event));
                         });
                     }
                 }
             }
-            if running == 0 {
-                return;
+            if driver.borrow().is_decided() {
+                on_decided();
             }
-            match self.tasks.receive(&inbox, 100 * LONG).await.unwrap() {
-                Some(event) => {
+            if running == 0 {
+                return assert!(driver.borrow().has_ended(), "{driver:#?} is stuck");
+            }
+            match self.tasks.receive(&inbox, 4_000).await {
+                Some(Some(event)) => {
                     running -= 1;
-                    event(&mut driver);
+                    event(&mut driver.borrow_mut());
                 }
-                None => driver.on_promised(),
+                Some(None) => driver.borrow_mut().on_promised(),
+                None => driver.borrow_mut().on_slow_locks(),
             }
         }
     }
@@ -86,58 +110,125 @@ impl Cluster {
         self: &Rc<Self>,
         node: usize,
         effect: Effect,
-        proposal: Option<(Bytes, Rc<RefCell<Proposal>>)>,
+        own: Option<Own>,
         on_offer: impl Fn(),
     ) -> Event {
         if let Effect::Send(ticket, key, step, _) = effect {
             let result = self.send(key, step).await;
             return Box::new(move |driver| driver.on_reply(ticket, result));
         }
-        let (key, proposal) = proposal.unwrap();
+        let (lock, proposal) = own.unwrap();
+        if let Effect::Fetch(keys, _) = effect {
+            self.tasks.wait_ticks(self.below(600)).await;
+            let fetch = |key| {
+                let locked = (0..3)
+                    .map(|replica| self.record(replica, key))
+                    .find(|record| record.lock() == Some(lock));
+                locked.map(|record| record.cells().next().unwrap().1.clone()).ok_or_else(unknown)
+            };
+            let cells = keys.iter().map(fetch).collect();
+            return Box::new(move |driver| driver.on_fetched(cells));
+        }
         if let Effect::Decide(verdict) = &effect {
             proposal.borrow_mut().decide(verdict.clone());
         }
-        let is_decided = self.propose(node, &key, &proposal, on_offer).await.is_some();
+        let is_decided =
+            self.propose(node, &decision_key(lock.id()), &proposal, on_offer).await.is_some();
         Box::new(move |driver| match effect {
             _ if !is_decided => driver.on_overtaken(unknown()),
             Effect::Prepare => driver.on_prepared(&proposal.borrow()),
-            _ => driver.on_decided(proposal.borrow_mut().take_ending().verdict()),
+            _ => driver.on_decided(proposal.borrow_mut().take_ending().found(lock.attempt)),
         })
     }
 
-    /// One attempt at `node`. Its keys are unlocked in the background.
-    async fn attempt(self: Rc<Self>, node: usize, transaction: Transaction) -> Option<Results> {
-        let inbox = self.tasks.inbox();
-        let (this, reply, now) = (self.clone(), inbox.clone(), self.clock(node));
-        // The third node has lost its purge frontier.
-        let frontier = if node == 2 { Timestamp(0) } else { self.floor.get() };
-        let is_read = transaction.program.right() == Right::Read;
-        let term = Term {
-            time: Timestamp((now.as_micros() + self.unique()).max(frontier.0 + 1)),
-            incarnation: if is_read { Incarnation(!self.unique()) } else { self.incarnation(node) },
-        };
-        // A frontier in the future is older than all request IDs.
-        let age =
-            Duration::from_millis(if frontier == FUTURE { self.tasks.now.get() + LONG } else { 0 });
-        let is_admitted = is_read
-            || RequestHorizon::new(frontier, age).admits_attempt(transaction.id, term.time, now);
-        let driver = if is_admitted {
-            Driver::new(&transaction, term)
-        } else {
-            Driver::resolving(Lock::new(transaction.id, term), None)
-        };
+    /// Applies `change` to the schedule of `node`, and starts its groups a little later.
+    fn schedule(self: &Rc<Self>, node: usize, change: impl FnOnce(&mut Schedule<Queued>)) {
+        let (this, incarnation) = (self.clone(), self.incarnation(node));
+        change(self.schedules.borrow_mut().entry(incarnation).or_default());
         self.tasks.spawn(Some(node), async move {
-            let answer = |ended| {
-                let results = match ended {
-                    Answer::Decided(verdict) => Some(transaction.results_of(&verdict).unwrap()),
-                    Answer::Snapshot(cells, _) => Some(Results::Read(cells)),
-                    _ => None,
-                };
-                this.tasks.deliver(&reply, results);
-            };
-            this.drive(node, driver, Some((&transaction, term)), answer).await;
+            this.tasks.wait_ticks(this.below(1_000)).await;
+            while let Some((members, reserved)) =
+                { this.schedules.borrow_mut().get_mut(&incarnation).unwrap().next_group() }
+            {
+                this.tasks.spawn(Some(node), this.clone().run_group(node, members, reserved));
+            }
         });
-        self.tasks.receive(&inbox, LONG).await.flatten()
+    }
+
+    async fn run_group(self: Rc<Self>, node: usize, members: Vec<Queued>, reserved: Reserved) {
+        let ((first, manner, _), now) = (&members[0], self.clock(node));
+        let has_groups = self.tasks.now.get() >= self.finalized_at;
+        let is_lone =
+            members.len() == 1 && first.is_deduplicated() && (!has_groups || self.below(2) == 0);
+        let time = Timestamp((now.as_micros() + self.unique()).max(self.frontier(node).0 + 1));
+        let term = Term { time, incarnation: self.incarnation(node) };
+        let (form, id, proposal) = if is_lone {
+            (Form::Lone, first.id, Proposal::for_attempt(term))
+        } else {
+            (
+                Form::Group,
+                RequestId::from_parts(now, self.unique().into()),
+                Proposal::for_group(term),
+            )
+        };
+        let driver = has_groups.then(|| NodeIndex(node.try_into().unwrap()));
+        let holder = Holder {
+            lock: Lock::new(id, term),
+            driver,
+            waits: has_groups && *manner == Manner::Waiting,
+        };
+        let driver = Rc::new(RefCell::new(
+            if is_lone && !self.horizon(node).admits_attempt(id, time, now) {
+                Driver::looking_up(first.clone(), term)
+            } else {
+                let transactions =
+                    members.iter().map(|(transaction, ..)| transaction.clone()).collect();
+                Driver::new(holder, form, transactions, [0, 64][self.any_node() % 2])
+            },
+        ));
+        self.drivers.borrow_mut().entry(holder.lock).or_insert(driver.clone());
+        let answer = |member: usize, answer| self.tasks.deliver(&members[member].2, answer);
+        let mut reserved = Some(reserved);
+        let release = || {
+            reserved
+                .take()
+                .into_iter()
+                .for_each(|keys| self.schedule(node, |schedule| schedule.release(keys)))
+        };
+        self.drive(node, &driver, Some((holder.lock, Rc::new(proposal.into()))), answer, release)
+            .await;
+    }
+
+    /// One sending at `node`, with up to three attempts. Its keys are unlocked in the background.
+    async fn attempt(self: Rc<Self>, node: usize, transaction: Transaction) -> Option<Results> {
+        let (transaction, inbox) = (Arc::new(transaction), self.tasks.inbox());
+        for manner in [Manner::Quick, Manner::Waiting, Manner::Waiting] {
+            let manner =
+                if self.tasks.now.get() < self.finalized_at { Manner::Alone } else { manner };
+            let queued = (transaction.clone(), manner, inbox.clone());
+            self.schedule(node, |schedule| schedule.push(transaction.clone(), manner, queued));
+            let mut answer = self.tasks.receive(&inbox, LONG).await?;
+            if let Answer::Claimed(claim) = answer {
+                let (this, reply, follower) =
+                    (self.clone(), inbox.clone(), Driver::following(claim, transaction.clone()));
+                self.tasks.spawn(Some(node), async move {
+                    let answer = |_, answer| this.tasks.deliver(&reply, answer);
+                    this.drive(node, &follower.into(), None, answer, || {}).await;
+                });
+                answer = self.tasks.receive(&inbox, LONG).await?;
+            }
+            match answer {
+                Answer::Decided(results) => return Some(results),
+                Answer::Blocked(_) | Answer::Lost(_) => {}
+                Answer::Refused(failure) => {
+                    return Some(failure)
+                        .filter(|failure| *failure != Failure::expired_transaction())
+                        .map(|failure| panic!("{failure}"));
+                }
+                _ => break,
+            }
+        }
+        None
     }
 
     /// Reads `keys` twice, unless there is only one.
@@ -196,7 +287,9 @@ impl Cluster {
             (Transaction::new(id, program.clone()).unwrap(), None::<(u64, Results)>);
         let is_read = program.right() == Right::Read;
         for sends in 0..6 {
-            let (this, node) = (self.clone(), self.any_node());
+            // Most first sendings meet at one driver.
+            let (this, node) =
+                (self.clone(), if sends == 0 && self.below(3) > 0 { 0 } else { self.any_node() });
             let (results, may_repeat) = match &program {
                 Program::Writes(writes) if writes.len() == 1 => {
                     (self.call(node, 20_000, this.write_one(node, writes[0].clone())).await, false)

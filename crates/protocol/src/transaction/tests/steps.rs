@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::ids::Incarnation;
+use crate::ids::{Incarnation, NodeIndex};
 use crate::purge::{PurgeFrontier, Trimmed};
-use crate::record::{Note, Record, RoundId, Term, Verdict};
-use crate::redis::NoScripts;
+use crate::record::{Claim, Holder, Note, Record, RoundId, StoredResult, Term, Verdict};
 use crate::serial::{
     Action, Change, Needs, Next, Precondition, Proposal, Proposer, Step, StepReply, Work,
     may_use_reserve,
@@ -28,16 +27,17 @@ fn record(cell: Cell, note: Option<Note>) -> Record {
 }
 
 fn locked(cell: Cell) -> Record {
-    record(cell, Some(Note::Lock(Arc::new(lock(5, 9)))))
+    record(cell, Some(Note::Lock(Arc::new(Holder::new(lock(5, 9), None)))))
 }
 
 fn decision(cells: Vec<(Bytes, Cell)>) -> Record {
     let verdict = Verdict {
         attempt: term(2),
-        digest: 6,
+        is_v4: true,
         kept_until: WallTime::from_micros(8),
-        result: "r".into(),
+        results: vec![StoredResult { id: 0, digest: 6, encoded: "r".into() }],
         cells,
+        checked: Vec::new(),
     };
     record(missing(), Some(Note::Verdict(Arc::new(verdict))))
 }
@@ -148,33 +148,6 @@ fn a_purge_keeps_what_a_transaction_needs() {
 }
 
 #[test]
-fn a_checked_key_stays_locked_until_the_commit() {
-    let write =
-        |key: &'static str, action| KeyWrite::new(key.into(), Change::always(action), Bytes::new());
-    let program =
-        Program::Writes(vec![write("checked", Action::Read), write("deleted", Action::Delete)]);
-    let transaction = Transaction::new(RequestId(5), program).unwrap();
-    let (mut driver, mut effects) = (Driver::new(&transaction, term(9)), Vec::new());
-    while let Some(effect) = driver.next_effect() {
-        effects.push(format!("{effect:?}"));
-        match effect {
-            Effect::Prepare => driver.on_prepared(&Proposal::for_attempt(term(9))),
-            Effect::Send(ticket, _, Step::Lock(..), _) => {
-                driver.on_reply(ticket, Ok(StepReply::Locked(missing(), WallTime::default())))
-            }
-            Effect::Compute(cells, now) => {
-                driver.on_computed(transaction.program.compute(cells, now, &limits(), &NoScripts))
-            }
-            _ => {}
-        }
-    }
-    assert!(
-        effects.last().unwrap().starts_with("Decide") && !effects.concat().contains("Finish"),
-        "{effects:#?}"
-    );
-}
-
-#[test]
 fn only_locks_and_new_decisions_need_free_space() {
     let (plain, cells) = (record(value(3, "v"), None), vec![("k".into(), value(4, "w"))]);
     assert_eq!(may_use_reserve(&locked(value(3, "v")), &plain), None);
@@ -202,13 +175,39 @@ fn an_older_transaction_resolves_a_lock_sooner() {
 #[test]
 fn stored_locks_and_decisions_still_decode() {
     let expected = [locked(value(3, "v")), decision(vec![("k".into(), value(4, "w"))])];
-    let fixtures: Vec<_> = include_str!("notes.hex").split("\n\n").collect();
+    check_fixtures(include_str!("notes.hex"), &expected);
+}
+
+// format: record v5
+#[test]
+fn stored_groups_still_decode() {
+    let holder = Holder { lock: lock(5, 9), driver: Some(NodeIndex(3)), waits: true };
+    let kept_until = WallTime::from_micros(8);
+    let verdict = Verdict {
+        attempt: term(2),
+        is_v4: false,
+        kept_until,
+        results: vec![StoredResult { id: 4, digest: 6, encoded: "r".into() }],
+        cells: vec![("k".into(), value(4, "w"))],
+        checked: vec![("c".into(), Timestamp(1))],
+    };
+    let expected = [
+        record(value(3, "v"), Some(Note::Lock(holder.into()))),
+        record(missing(), Some(Note::Claim(Claim { holder, kept_until }.into()))),
+        record(missing(), Some(Note::Verdict(verdict.clone().into()))),
+        record(missing(), Some(Note::Verdict(verdict.done().into()))),
+    ];
+    check_fixtures(include_str!("groups.hex"), &expected);
+}
+
+fn check_fixtures(text: &str, expected: &[Record]) {
+    let fixtures: Vec<_> = text.split("\n\n").collect();
     assert_eq!(fixtures.len(), expected.len());
     for (hex, record) in fixtures.into_iter().zip(expected) {
         let hex: String = hex.split_whitespace().collect();
         let bytes = Bytes::from(hex::decode(&hex).unwrap());
         assert_eq!(format!("{:x}", record.encode()), hex);
-        assert_eq!(Record::decode(bytes.clone()), Ok(record));
+        assert_eq!(Record::decode(bytes.clone()).as_ref(), Ok(record));
         assert!((0..bytes.len()).all(|at| Record::decode(bytes.slice(..at)).is_err()));
     }
 }
@@ -227,10 +226,12 @@ fn a_key_that_joins_a_resolver_is_not_unlocked_beside_its_write() {
         effects.filter_map(finish).collect::<Vec<_>>()
     };
     let mut driver = Driver::resolving(lock(5, 2), None);
-    driver.on_decided(decision(vec![("written".into(), missing())]).verdict().cloned());
+    driver.on_decided(crate::serial::Found::Verdict(
+        decision(vec![("written".into(), missing())]).verdict().unwrap().clone(),
+    ));
     let [(ticket, _, true)] = finishes(&mut driver)[..] else { panic!("one write") };
     ["written", "checked"].into_iter().for_each(|key| driver.also_unlock(key.into()));
-    driver.on_reply(ticket, Ok(StepReply::Released));
+    driver.on_reply(ticket, Ok(StepReply::Finished));
     let [(_, key, false)] = &finishes(&mut driver)[..] else { panic!("one unlock") };
     assert_eq!(key, "checked");
 }

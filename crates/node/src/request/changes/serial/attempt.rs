@@ -1,34 +1,34 @@
 //! Executes the effects of a transaction's [`Driver`].
 //!
-//! Invariant: only locks and the prepare phase have the client's deadline. The later steps run even if no client waits for them.
+//! Invariant: only locks, claims and the prepare phase have the clients' deadline. The later steps run even if no client waits for them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
-use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::{Cell, Verdict};
-use atoll_protocol::redis::NoScripts;
-use atoll_protocol::serial::{Proposal, Step, StepReply};
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::record::{Cell, Lock, Verdict};
+use atoll_protocol::redis::{NoScripts, ScriptEngine};
+use atoll_protocol::serial::{Found, Proposal, Step, StepReply};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::{
-    Answer, Computed, Driver, Effect, Limits, Results, Ticket, Transaction, transaction_of,
+    Answer, BYTES_MAX, Driver, Effect, Job, JobResults, Ticket, transaction_of,
 };
-use atoll_protocol::types::Reply;
 use atoll_protocol::wire::{Failure, Invalid, QuorumKind};
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::transaction::Measurement;
+use super::outcome::SharedDriver;
+use super::sending::Member;
 use crate::request::changes::KeyChanges;
-use crate::request::coordinator::PutParams;
-use crate::request::coordinator::{Target, answer_of};
+use crate::request::coordinator::{Get, PutParams, Target, answer_of, not_applied, overloaded};
 use crate::runtime::env::BoxFuture;
+use crate::runtime::join::join_all;
 use crate::telemetry::Arrival;
 
 /// The timeout of each step after the locks: many rounds between any two regions.
@@ -44,32 +44,59 @@ const RESOLVE_TIMEOUT_MAX: Duration = Duration::from_secs(64);
 /// The pauses before a step is sent again.
 const RESEND: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// The values above which a program is computed outside the request threads.
+/// The values above which programs are computed outside the request threads.
 const LIGHT_BYTES: usize = 16 << 10;
+
+/// How long the programs of a group may run before the remaining ones leave for the next group: less than a round between regions.
+const COMPUTE_SLICE: Duration = Duration::from_millis(50);
+
+/// The time of a group's locks beside their network delay, above which some are stuck: many syncs of a busy disk.
+const SLOW_LOCKS: Duration = Duration::from_millis(250);
+
+/// The memory for the large values that groups have fetched: eight groups at their limit.
+pub(super) struct FetchMemory(Arc<Semaphore>);
 
 /// What the effects of one driver need.
 pub(super) struct Attempt<'a> {
     pub(super) node: &'a KeyChanges,
     pub(super) keyspace: &'a Keyspace,
     /// `None` for a resolver.
-    pub(super) own: Option<OwnAttempt<'a>>,
+    pub(super) own: Option<&'a OwnAttempt>,
     pub(super) timeout: StepTimeout,
 }
 
 /// The timeout of the steps of one attempt or resolver.
 pub(super) struct StepTimeout(Mutex<Duration>);
 
-/// The attempt of a transaction that this node drives.
-pub(super) struct OwnAttempt<'a> {
-    pub(super) transaction: &'a Arc<Transaction>,
-    pub(super) limits: &'a Limits,
-    pub(super) decision_key: &'a Target,
+/// An attempt that this node drives.
+pub(super) struct OwnAttempt {
+    pub(super) lock: Lock,
+    pub(super) members: Arc<[Arc<Member>]>,
+    pub(super) decision_key: Target,
     pub(super) proposal: Arc<Mutex<Proposal>>,
+    /// The deadline of its locks.
     pub(super) deadline: MonoTime,
-    pub(super) arrival: Arrival,
-    /// The reply of its Redis commands, which the decision does not store.
-    pub(super) reply: Mutex<Option<Reply>>,
-    pub(super) measurement: &'a Mutex<Option<Measurement>>,
+    pub(super) memory: Mutex<Option<OwnedSemaphorePermit>>,
+}
+
+/// Follows an attempt.
+pub(super) trait Observer: Send {
+    /// A member has its answer.
+    fn on_answer(&mut self, _member: usize, _answer: Answer) {}
+
+    /// A lock or claim is about to be sent.
+    fn on_locking(&mut self) {}
+
+    /// A step or a phase of the proposal has ended.
+    fn on_round(&mut self, _failure: Option<&Failure>) {}
+
+    /// The attempt has been decided or given up, and its finishes have begun. Called again after each later event.
+    fn on_decided(&mut self) {}
+
+    /// Further keys to unlock.
+    fn joined(&mut self) -> Vec<Bytes> {
+        Vec::new()
+    }
 }
 
 /// The result of an effect.
@@ -80,8 +107,16 @@ enum Event {
     Prepared,
     Decided,
     Overtaken(Failure),
-    Computed(Computed),
+    SlowLocks,
+    Fetched(Vec<Result<Cell, Failure>>),
+    Computed(JobResults),
     Replied(Ticket, Result<StepReply, Failure>),
+}
+
+impl Default for FetchMemory {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(8 * BYTES_MAX)))
+    }
 }
 
 impl StepTimeout {
@@ -94,106 +129,129 @@ impl StepTimeout {
         *current = timeout.max(*current);
     }
 
-    fn allow_for(&self, verdict: Option<&Arc<Verdict>>) {
-        let cells = verdict.into_iter().flat_map(|verdict| &verdict.cells);
-        let bytes: usize = cells
-            .filter_map(|(_, cell)| cell.body.typed_value())
-            .map(|(_, value)| value.len())
-            .sum();
+    fn allow_for(&self, verdict: &Verdict) {
+        let bytes: usize = verdict.cells.iter().map(|(_, cell)| cell.value_bytes()).sum();
         self.raise(STEP_TIMEOUT + Duration::from_millis(bytes as u64 * 1_000 / RATE_MIN));
     }
 }
 
 impl Attempt<'_> {
-    /// Runs `driver` to its end. `answer` gets its result as soon as there is one, and `joined` gives further keys to unlock.
-    pub(super) async fn run(
-        &self,
-        driver: &mut Driver,
-        answer: &mut (dyn FnMut(Answer) + Send),
-        joined: &mut (dyn FnMut() -> Vec<Bytes> + Send),
-    ) {
+    /// Runs the driver to its end.
+    pub(super) async fn run(&self, shared: &SharedDriver, observer: &mut dyn Observer) {
         let mut running = FuturesUnordered::<BoxFuture<'_, Event>>::new();
+        let (mut effects, mut event, mut slow) = (Vec::new(), None, None);
         loop {
-            while let Some(effect) = driver.next_effect() {
-                match effect {
-                    Effect::Answer(result) => answer(result),
-                    Effect::Prepare => {
-                        let (on_promise, promised) = oneshot::channel();
-                        let event = |sent: Result<_, _>| {
-                            sent.map_or(Event::Unpromised, |()| Event::Promised)
-                        };
-                        running.push(Box::pin(self.prepare(on_promise)));
-                        running.push(Box::pin(promised.map(event)));
-                    }
-                    effect => running.push(Box::pin(self.execute(effect))),
+            let is_decided = {
+                let mut driver = shared.driver.lock();
+                if let Some(event) = event.take() {
+                    observer.joined().into_iter().for_each(|key| driver.also_unlock(key));
+                    self.report(event, &mut driver);
                 }
+                effects.extend(std::iter::from_fn(|| driver.next_effect()));
+                driver.is_decided()
+            };
+            shared.changed.notify_waiters();
+            for effect in effects.drain(..) {
+                self.begin(effect, &running, observer);
             }
-            let Some(event) = running.next().await else { return };
-            joined().into_iter().for_each(|key| driver.also_unlock(key));
-            match event {
-                Event::Promised => driver.on_promised(),
-                Event::Unpromised => {}
-                Event::Prepared => driver.on_prepared(&self.own().proposal.lock()),
-                Event::Decided => {
-                    let verdict = self.own().proposal.lock().take_ending().verdict();
-                    self.timeout.allow_for(verdict.as_ref());
-                    driver.on_decided(verdict);
+            if is_decided {
+                observer.on_decided();
+            }
+            let timer = slow.get_or_insert_with(|| self.slow_locks());
+            event = Some(tokio::select! {
+                biased;
+                next = running.next() => {
+                    let Some(next) = next else { return };
+                    next
                 }
-                Event::Overtaken(failure) => driver.on_overtaken(failure),
-                Event::Computed(computed) => driver.on_computed(computed),
-                Event::Replied(ticket, result) => driver.on_reply(ticket, result),
+                () = timer, if !is_decided => {
+                    slow = None;
+                    Event::SlowLocks
+                }
+            });
+            match &event {
+                Some(Event::Prepared | Event::Replied(_, Ok(_))) => observer.on_round(None),
+                Some(Event::Overtaken(failure) | Event::Replied(_, Err(failure))) => {
+                    observer.on_round(Some(failure))
+                }
+                _ => {}
             }
         }
     }
 
-    fn own(&self) -> &OwnAttempt<'_> {
-        self.own.as_ref().expect("a resolver only sends steps")
+    /// Ends when the members that have their locks should go on without the others: after twice the time of a cold lock behind a finish.
+    fn slow_locks(&self) -> BoxFuture<'static, ()> {
+        match self.own.filter(|own| own.members.len() > 1) {
+            Some(own) => {
+                self.node.env.sleep(SLOW_LOCKS + self.node.round_trip(&own.decision_key) * 6)
+            }
+            None => Box::pin(std::future::pending()),
+        }
     }
 
-    async fn execute(&self, effect: Effect) -> Event {
+    fn begin<'a>(
+        &'a self,
+        effect: Effect,
+        running: &FuturesUnordered<BoxFuture<'a, Event>>,
+        observer: &mut dyn Observer,
+    ) {
         match effect {
+            Effect::Answer(member, answer) => observer.on_answer(member, answer),
             Effect::Send(ticket, key, step, sends) => {
-                let (env, timeout) = (&self.node.env, *self.timeout.0.lock());
-                let (began, result) = (env.mono(), self.send(key, &step, sends).await);
-                match &result {
-                    Ok(StepReply::Resolved(verdict)) => self.timeout.allow_for(verdict.as_ref()),
-                    Err(_)
-                        if matches!(step, Step::Resolve(_))
-                            && env.mono().since(began) >= timeout / 2 =>
-                    {
-                        self.timeout.raise(RESOLVE_TIMEOUT_MAX.min(timeout * 2))
-                    }
-                    _ => {}
+                if let Some(lock) = step.taken_lock() {
+                    observer.on_locking();
+                    self.node.env.note_lock(lock, &key);
                 }
-                Event::Replied(ticket, result)
+                running.push(Box::pin(
+                    self.send(key, step, sends).map(move |result| Event::Replied(ticket, result)),
+                ));
+            }
+            Effect::Prepare => {
+                let (on_promise, promised) = oneshot::channel();
+                let event =
+                    |sent: Result<_, _>| sent.map_or(Event::Unpromised, |()| Event::Promised);
+                running.push(Box::pin(self.propose(
+                    self.own().deadline,
+                    Event::Prepared,
+                    Some(on_promise),
+                )));
+                running.push(Box::pin(promised.map(event)));
             }
             Effect::Decide(verdict) => {
-                self.timeout.allow_for(verdict.as_ref());
+                verdict.iter().for_each(|verdict| self.timeout.allow_for(verdict));
                 self.own().proposal.lock().decide(verdict);
-                self.propose(self.step_deadline(), Event::Decided, None).await
+                running.push(Box::pin(self.propose(self.step_deadline(), Event::Decided, None)));
             }
-            Effect::Compute(cells, now) => {
-                let OwnAttempt { transaction, limits, deadline, reply, .. } = self.own();
-                let computed =
-                    self.node.compute_program(transaction, cells, now, limits, *deadline).await;
-                if let Results::Replied(replied) = &computed.results {
-                    *reply.lock() = Some(replied.clone());
-                }
-                Event::Computed(computed)
+            Effect::Fetch(keys, bytes) => {
+                running.push(Box::pin(self.fetch_all(keys, bytes).map(Event::Fetched)))
             }
-            _ => unreachable!("`run` takes the other effects"),
+            Effect::Compute(job) => running.push(Box::pin(self.compute(job).map(Event::Computed))),
+            _ => unreachable!("these are all effects"),
         }
     }
 
-    async fn prepare(&self, on_promise: oneshot::Sender<()>) -> Event {
-        let event = self.propose(self.own().deadline, Event::Prepared, Some(on_promise)).await;
-        if let Some(measure) = self.own().measurement.lock().take() {
-            measure(
-                if let Event::Overtaken(failure) = &event { Some(failure) } else { None },
-                self.node.env.mono(),
-            );
+    fn report(&self, event: Event, driver: &mut Driver) {
+        match event {
+            Event::Promised => driver.on_promised(),
+            Event::Unpromised => {}
+            Event::Prepared => driver.on_prepared(&self.own().proposal.lock()),
+            Event::Decided => {
+                let found = self.own().proposal.lock().take_ending().found(self.own().lock.attempt);
+                if let Found::Verdict(verdict) = &found {
+                    self.timeout.allow_for(verdict);
+                }
+                driver.on_decided(found);
+            }
+            Event::Overtaken(failure) => driver.on_overtaken(failure),
+            Event::SlowLocks => driver.on_slow_locks(),
+            Event::Fetched(cells) => driver.on_fetched(cells),
+            Event::Computed(results) => driver.on_computed(results),
+            Event::Replied(ticket, result) => driver.on_reply(ticket, result),
         }
-        event
+    }
+
+    fn own(&self) -> &OwnAttempt {
+        self.own.expect("a resolver only sends steps")
     }
 
     /// Runs the next phase of the attempt's proposal. It bypasses the key's queue, so that resolvers never wait for it.
@@ -212,49 +270,92 @@ impl Attempt<'_> {
             deadline,
             arrival,
         };
-        let proposed =
-            Box::pin(self.node.run_proposal(proposal, decision_key, params, on_offer)).await;
+        let proposed = self.node.run_proposal(proposal, decision_key, params, on_offer).await;
         proposed.map_or_else(Event::Overtaken, |_| success)
     }
 
-    async fn send(
-        &self,
-        key: Bytes,
-        step: &Step,
-        earlier_sends: u32,
-    ) -> Result<StepReply, Failure> {
-        let env = &self.node.env;
+    async fn send(&self, key: Bytes, step: Step, earlier_sends: u32) -> Result<StepReply, Failure> {
+        let (env, step) = (&self.node.env, Arc::new(step));
         if let Some(repeats) = earlier_sends.checked_sub(1) {
             env.sleep(env.jitter(RESEND.delay(repeats))).await;
         }
-        if let Some(lock) = step.taken_lock() {
-            env.note_lock(lock, &key);
-        }
-        let target = self
-            .node
-            .locate_by_id(self.keyspace.id, key)
-            .ok_or_else(|| Invalid::UnknownKeyspace { name: self.keyspace.name.clone() })?;
+        let target = self.node.locate_in(self.keyspace, key)?;
         let deadline =
-            if step.taken_lock().is_some() { self.own().deadline } else { self.step_deadline() };
-        // The driver still has the term of its decision key, so it proposes these steps itself.
+            if step.holder().is_some() { self.own().deadline } else { self.step_deadline() };
+        // No other node has the term of a new hidden key, so the driver proposes these steps itself if it is a replica.
         let hops = u8::from(
             self.own.is_some() && earlier_sends == 0 && transaction_of(&target.key).is_some(),
         );
-        let (shared, arrival) = (Arc::new(step.clone()), self.arrival());
+        let (arrival, timeout) = (self.arrival(), *self.timeout.0.lock());
         let decided = answer_of(|answer| {
-            self.node.send_step(target, shared, hops, deadline, arrival, answer)
+            self.node.send_step(target, step.clone(), hops, deadline, arrival, answer)
         });
-        let decided = decided.await.map_err(|_| Failure::nothing_acked(Level::Quorum))??;
-        step.reply(decided.reply.outcome, decided.record.as_ref()).ok_or_else(|| {
-            Failure::Internal { detail: "the proposer's reply to a step is malformed".to_owned() }
-        })
+        let decided = decided.await.unwrap_or(Err(Failure::nothing_acked(Level::Quorum)));
+        let reply = decided.and_then(|decided| {
+            step.reply(decided.reply.outcome, decided.record.as_ref()).ok_or_else(|| {
+                Failure::Internal {
+                    detail: "the proposer's reply to a step is malformed".to_owned(),
+                }
+            })
+        });
+        match (&reply, &*step) {
+            (Ok(StepReply::Found(Found::Verdict(verdict))), _) => self.timeout.allow_for(verdict),
+            (Err(_), Step::Resolve(_)) if env.mono().since(arrival.at) >= timeout / 2 => {
+                self.timeout.raise(RESOLVE_TIMEOUT_MAX.min(timeout * 2))
+            }
+            _ => {}
+        }
+        reply
+    }
+
+    async fn fetch_all(&self, keys: Vec<Bytes>, bytes: usize) -> Vec<Result<Cell, Failure>> {
+        let OwnAttempt { deadline, memory, .. } = self.own();
+        let wanted = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let reserving = self.node.transactions.memory.0.clone().acquire_many_owned(wanted);
+        let Some(Ok(reserved)) = self.node.env.until(*deadline, reserving).await else {
+            return vec![Err(overloaded(Limit::ReadMemory)); keys.len()];
+        };
+        *memory.lock() = Some(reserved);
+        join_all(keys.into_iter().map(|key| self.fetch(key))).await
+    }
+
+    /// Reads the cell under the attempt's lock. Every record with that lock has it, so the nearest replica usually suffices.
+    async fn fetch(&self, key: Bytes) -> Result<Cell, Failure> {
+        let (OwnAttempt { lock, deadline, .. }, local) = (self.own(), self.node.cluster.own_dc());
+        let target = self.node.locate_in(self.keyspace, key)?;
+        for level in [Level::One, Level::Quorum] {
+            let get = Get::plain(target.clone(), level, local, *deadline, self.arrival());
+            if let Ok(found) = self.node.coordinator.read_unsettled(get).await
+                && found.record.lock() == Some(*lock)
+                && let Some((_, cell)) = found.record.cells().next()
+            {
+                return Ok(cell.clone());
+            }
+        }
+        Err(not_applied(Failure::nothing_acked(Level::Quorum)))
+    }
+
+    async fn compute(&self, job: Job) -> JobResults {
+        let OwnAttempt { members, deadline, .. } = self.own();
+        let (members, env) = (members.clone(), self.node.env.clone());
+        let (has_script, bytes) = (job.has_script(), job.bytes());
+        let run = move |engine: &dyn ScriptEngine| {
+            let mut first = None;
+            let mut begin = |index: usize| {
+                let now = env.mono();
+                let is_in_time = now.since(*first.get_or_insert(now)) <= COMPUTE_SLICE;
+                let member = members.get(index).filter(|member| is_in_time && member.bind())?;
+                Some(&member.sending.request.limits)
+            };
+            job.run(&mut begin, engine)
+        };
+        self.node.run_programs(has_script.then_some(*deadline), bytes, run).await
     }
 
     fn arrival(&self) -> Arrival {
-        Arrival {
-            at: self.node.env.mono(),
-            trace: self.own.as_ref().and_then(|own| own.arrival.trace),
-        }
+        let members = self.own.into_iter().flat_map(|own| own.members.iter());
+        let trace = members.take(1).find_map(|first| first.sending.request.arrival.trace);
+        Arrival { at: self.node.env.mono(), trace }
     }
 
     fn step_deadline(&self) -> MonoTime {
@@ -263,39 +364,24 @@ impl Attempt<'_> {
 }
 
 impl KeyChanges {
-    /// Locates `key` in the latest topology; `None` if its keyspace has been dropped.
-    pub(super) fn locate_by_id(&self, keyspace: KeyspaceId, key: Bytes) -> Option<Target> {
-        let view = self.cluster.view();
-        let name = &view.in_use.by_id(keyspace)?.name;
-        Target::locate(&self.cluster, name, key)
-            .ok()
-            .filter(|target| target.keyspace.id == keyspace)
+    /// Locates `key` in the latest topology, unless its keyspace has been dropped.
+    pub(super) fn locate_in(&self, keyspace: &Keyspace, key: Bytes) -> Result<Target, Failure> {
+        let target = Target::locate(&self.cluster, &keyspace.name, key).ok();
+        let dropped = || Invalid::UnknownKeyspace { name: keyspace.name.clone() }.into();
+        target.filter(|target| target.keyspace.id == keyspace.id).ok_or_else(dropped)
     }
 
-    /// Runs the program of `transaction` on the cells of its keys.
-    pub(super) async fn compute_program(
+    /// Runs programs of this size on a thread that fits. Programs with scripts have the deadline for those.
+    pub(super) async fn run_programs<T: Send + 'static>(
         &self,
-        transaction: &Arc<Transaction>,
-        cells: Vec<Cell>,
-        now: WallTime,
-        limits: &Limits,
-        deadline: MonoTime,
-    ) -> Computed {
-        let bytes: usize = cells.iter().filter_map(|cell| cell.body.value()).map(Bytes::len).sum();
-        if !transaction.program.has_script() && bytes + transaction.payload.len() <= LIGHT_BYTES {
-            return transaction.program.compute(cells, now, limits, &NoScripts);
-        }
-        let (transaction, limits) = (transaction.clone(), limits.clone());
-        if transaction.program.has_script() {
-            self.scripts()
-                .with_engine(deadline, move |engine| {
-                    transaction.program.compute(cells, now, &limits, engine)
-                })
-                .await
-        } else {
-            self.env
-                .blocking(move || transaction.program.compute(cells, now, &limits, &NoScripts))
-                .await
+        scripts_until: Option<MonoTime>,
+        bytes: usize,
+        run: impl FnOnce(&dyn ScriptEngine) -> T + Send + 'static,
+    ) -> T {
+        match scripts_until {
+            Some(deadline) => self.scripts.with_engine(deadline, run).await,
+            None if bytes > LIGHT_BYTES => self.env.blocking(move || run(&NoScripts)).await,
+            None => run(&NoScripts),
         }
     }
 }

@@ -1,12 +1,27 @@
-//! Paxos for serial keys (`protocol::serial`): linearizable gets, proposals for the batches that a key's queue has collected, and transactions.
+//! Paxos for serial keys (`protocol::serial`): proposals for the batches of a key's queue, gets beside writers, and transactions.
 
 mod transaction;
+mod snapshot;
+mod common_driver;
+mod groups;
+mod read;
 mod resolver;
 mod attempt;
-mod read;
+mod outcome;
+mod sending;
 mod propose;
 mod moved;
 
+pub(crate) use outcome::AskDriver;
 pub(super) use resolver::Resolutions;
-pub(super) use transaction::Transactions;
-pub(crate) use transaction::{DriveTransaction, TransactionRequest};
+pub(crate) use sending::{Forwarded, TransactionRequest};
+pub(crate) use transaction::{DriveTransaction, Driven};
+
+/// The state of the transactions that this node drives or routes.
+#[derive(Default)]
+pub(super) struct Transactions {
+    groups: groups::Groups,
+    attempts: outcome::Attempts,
+    contention: common_driver::Contention,
+    memory: attempt::FetchMemory,
+}

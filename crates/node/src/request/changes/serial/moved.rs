@@ -48,15 +48,12 @@ impl KeyChanges {
 
     /// A linearizable get, except that it does not wait for a lock, which may be that of the proposal itself.
     async fn read_past_lock(&self, get: &Get) -> Result<GetAnswer, Failure> {
-        if get.target.view.topology.cluster_version() >= ClusterVersion::V7 {
-            let slot = self.coordinator.enter()?;
-            if let Ok(Ok(found)) =
-                answer_of(|answer| self.coordinator.begin_get(slot, get.clone(), answer)).await
-                && found.record.promise().is_none()
-                && (found.record.lock().is_some() || is_settled(&found.record, self.env.wall()))
-            {
-                return Ok(found);
-            }
+        if get.target.view.topology.cluster_version() >= ClusterVersion::V7
+            && let Ok(found) = self.coordinator.read_unsettled(get.clone()).await
+            && found.record.promise().is_none()
+            && (found.record.lock().is_some() || is_settled(&found.record, self.env.wall()))
+        {
+            return Ok(found);
         }
         self.coordinator.await_get(get.clone()).await
     }

@@ -13,11 +13,13 @@ use atoll_protocol::collections::sort;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::{Level, Responder, Tally};
+use atoll_protocol::record::Holder;
 use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{
     Computation, Decision, Ending, Next, Proposal, Run, Step, Work, context_of,
 };
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::RequestHorizon;
 use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
@@ -56,9 +58,11 @@ impl KeyChanges {
         now: MonoTime,
     ) -> Option<Blocked> {
         if batch.iter().any(|pending| pending.step.is_some()) {
-            // Finishes, then plain changes, and then the lock of the oldest transaction.
-            let lock_of = |pending: &Pending| pending.step.as_ref()?.taken_lock();
-            sort::by_key(&mut batch, |pending| (!pending.ends_transaction(), lock_of(pending)));
+            // Finishes, then plain changes, and then locks in arrival order. Before cluster version 8, the oldest transaction is first.
+            let rank = |holder: Holder| holder.driver.is_none().then_some(holder.lock);
+            sort::by_key(&mut batch, |pending| {
+                (!pending.ends_transaction(), pending.holder().map(rank))
+            });
         }
         let (proposal, target, params) = self.plan(&batch, now)?;
         if batch.iter().all(Pending::may_move) {
@@ -84,11 +88,11 @@ impl KeyChanges {
                 return None;
             }
         };
-        let Some(lock) = ending.lock().filter(|_| !changes.is_empty()) else {
+        let Some(holder) = ending.holder().filter(|_| !changes.is_empty()) else {
             changes.into_iter().for_each(|pending| self.hand_over(pending));
             return None;
         };
-        Some(Blocked { lock, changes, is_contended: ending.is_contended })
+        Some(Blocked { holder, changes, is_contended: ending.is_contended })
     }
 
     /// Answers the changes that have run, and returns the others.
@@ -152,9 +156,19 @@ impl KeyChanges {
         };
         let settings = last.target.view.topology.extended_settings(last.target.keyspace.id);
         let floor = settings.and_then(|settings| settings.version_floor).unwrap_or(0);
-        let proposal: Proposal =
-            Proposal::of(batch.iter().map(work).collect()).above(Timestamp(floor));
+        let mut proposal = Proposal::of(batch.iter().map(work).collect()).above(Timestamp(floor));
+        if batch.iter().any(|pending| matches!(pending.step.as_deref(), Some(Step::Claim(..)))) {
+            proposal = proposal.within(self.horizon_of(&last.target));
+        }
         Some((Arc::new(Mutex::new(proposal)), &last.target, params))
+    }
+
+    /// Tells which request IDs the local replica of the hidden key `target` may have forgotten.
+    pub(super) fn horizon_of(&self, target: &Target) -> RequestHorizon {
+        let (frontiers, partitions) = (self.replica.frontiers(), self.replica.partitions());
+        let (frontier, age) =
+            frontiers.timestamp_and_age(&target.stored, partitions, self.env.mono());
+        RequestHorizon::new(frontier, age)
     }
 
     /// Sends Paxos prepares and accepts until the changes are decided. Returns the decisions and the number of votes.

@@ -1,13 +1,114 @@
-//! Linearizable gets whose quorum read is not settled, and touches: the proposer decides a change that returns the cell.
+//! Linearizable gets whose quorum read is not settled, and touches.
+//!
+//! 1. If the record has a lock, the get asks the lock's driver. It waits for that one attempt at most, and delays no writer.
+//! 2. If it has only a promise, the get reads once more, because a round would take the writer's term.
+//! 3. Otherwise the proposer decides a change that returns the cell.
 
-use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::record::{Holder, Record};
+use atoll_protocol::serial::{Action, Change, is_settled};
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::transaction::KeyStatus;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
+use super::outcome::{DriverReply, Question};
 use crate::request::changes::{Decided, KeyChange, KeyChanges};
 use crate::request::coordinator::{Answer, Get, GetAnswer, not_applied};
+use crate::telemetry::Arrival;
+use crate::telemetry::counters::Counter;
 
 impl KeyChanges {
+    /// Completes `get`. `found` is the result of its quorum read, if that has one.
+    pub(in crate::request::changes) fn settle(
+        &self,
+        get: Get,
+        found: Option<GetAnswer>,
+        answer: Answer<GetAnswer>,
+    ) {
+        if get.ttl.is_some() || get.target.view.topology.cluster_version() < ClusterVersion::V8 {
+            return self.read_at_proposer(get, answer);
+        }
+        let (node, slot) = match self.coordinator.enter() {
+            Ok(slot) => (self.clone(), slot),
+            Err(failure) => return answer(Err(failure)),
+        };
+        self.tasks.spawn("settle-get", async move {
+            match node.read_beside_writer(&get, found).await {
+                Some(result) => answer(result),
+                None => {
+                    let arrival = Arrival { at: node.env.mono(), ..get.arrival };
+                    node.read_at_proposer(Get { arrival, ..get }, answer);
+                }
+            }
+            drop(slot);
+        });
+    }
+
+    /// Returns `None` if the get needs a round.
+    async fn read_beside_writer(
+        &self,
+        get: &Get,
+        mut found: Option<GetAnswer>,
+    ) -> Option<Result<GetAnswer, Failure>> {
+        let mut has_met_promise = false;
+        loop {
+            match found.map(|found| (found.record.holder(), found)) {
+                Some((_, found)) if is_settled(&found.record, self.env.wall()) => {
+                    return Some(Ok(found));
+                }
+                Some((Some(holder), found)) => {
+                    let (_, locked) = found.record.cells().next()?;
+                    let cell = match self.ask_for_value(get, holder).await {
+                        None => return Some(Err(Failure::locked(get.level))),
+                        Some(DriverReply::Status(KeyStatus::Kept)) => Some(locked.clone()),
+                        // The finish raises a version that a new floor has overtaken.
+                        Some(DriverReply::Status(KeyStatus::Written(cell)))
+                            if cell.timestamp > locked.timestamp =>
+                        {
+                            Some(cell)
+                        }
+                        Some(DriverReply::Status(_)) => return None,
+                        Some(DriverReply::Unlocked) => None,
+                    };
+                    if let Some(cell) = cell {
+                        let record = Record::proposing(found.record.accepted()?, cell, []);
+                        return is_settled(&record, self.env.wall())
+                            .then_some(Ok(GetAnswer { record, ..found }));
+                    }
+                }
+                // Its value has expired.
+                Some((None, found)) if found.record.promise().is_none() => return None,
+                _ if std::mem::replace(&mut has_met_promise, true) => return None,
+                _ => {}
+            }
+            let arrival = Arrival { at: self.env.mono(), ..get.arrival };
+            found = match self.coordinator.read_unsettled(Get { arrival, ..get.clone() }).await {
+                Ok(found) => Some(found),
+                Err(Failure::Unavailable { .. }) => None,
+                Err(failure) => return Some(Err(failure)),
+            };
+        }
+    }
+
+    /// Asks the driver of the lock on the key of `get`. Returns `None` if the get must give up, a little before its deadline.
+    async fn ask_for_value(&self, get: &Get, holder: Holder) -> Option<DriverReply> {
+        // The proposer times a lock that names no driver.
+        if holder.driver.is_none() {
+            return Some(DriverReply::Status(KeyStatus::Unknown));
+        }
+        let (Get { target, deadline, read_at, .. }, since) = (get, self.env.mono());
+        let question = || Question::Value(target.key.clone(), *read_at);
+        let latest = since.after(deadline.since(since) * 7 / 8);
+        let reply = self.env.until(latest, self.ask_driver(holder, since, &question)).await;
+        if matches!(reply, None | Some(DriverReply::Status(KeyStatus::Unknown))) {
+            self.resolve(target.keyspace.id, holder, Some(target.key.clone()), since);
+        }
+        if reply.is_none() {
+            self.counters.increment(Counter::LockTimeouts);
+        }
+        reply
+    }
+
     pub(in crate::request::changes) fn read_at_proposer(
         &self,
         get: Get,

@@ -1,26 +1,31 @@
-//! Resolves the attempts of other drivers whose locks or unfinished decisions have stayed too long.
+//! Resolves the attempts of other drivers whose locks or unfinished decisions are in the way, once they are no longer working.
 //!
 //! Invariant: a node runs one task for each such attempt, however many keys it has locked. The task ends only when the keys are
 //! unlocked, or their keyspace dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::record::Lock;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::record::{Holder, Lock};
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Token;
 use atoll_protocol::transaction::Driver;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::attempt::{Attempt, StepTimeout};
+use super::attempt::{Attempt, Observer, StepTimeout};
+use super::outcome::{DriverReply, Question, SharedDriver};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::changes::KeyChanges;
 use crate::telemetry::counters::Counter;
 
-/// The most resolutions at once. Further locks are resolved when they are met again.
-const RUNNING_MAX: usize = 1_024;
+/// The most attempts that are watched or resolved at once. Further locks are resolved when they are met again.
+const RUNNING_MAX: usize = 4_096;
 
 /// The pauses between the tries of one resolution.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
@@ -35,20 +40,56 @@ type Subject = (KeyspaceId, Lock);
 pub(in crate::request::changes) struct Resolutions(Mutex<BTreeMap<Subject, Resolution>>);
 
 struct Resolution {
-    began: MonoTime,
+    /// `None` while the driver is working.
+    began: Option<MonoTime>,
     /// The keys that are not unlocked yet. An unfinished decision has none.
     keys: BTreeSet<Bytes>,
 }
 
+/// Gives one try of a resolution the keys that it does not have yet.
+struct Joining<'a> {
+    resolutions: &'a Resolutions,
+    subject: Subject,
+    taken: BTreeSet<Bytes>,
+}
+
+impl Resolutions {
+    fn keys(&self, subject: Subject) -> BTreeSet<Bytes> {
+        self.0.lock().get(&subject).map(|resolution| resolution.keys.clone()).unwrap_or_default()
+    }
+
+    /// Forgets the `unlocked` keys. Returns true, and forgets the resolution, if none is left.
+    fn is_over(&self, subject: Subject, unlocked: &BTreeSet<Bytes>) -> bool {
+        let mut running = self.0.lock();
+        let is_over = running.get_mut(&subject).is_none_or(|resolution| {
+            resolution.keys.retain(|key| !unlocked.contains(key));
+            resolution.keys.is_empty()
+        });
+        if is_over {
+            running.remove(&subject);
+        }
+        is_over
+    }
+}
+
+impl Observer for Joining<'_> {
+    fn joined(&mut self) -> Vec<Bytes> {
+        let running = self.resolutions.0.lock();
+        let keys = running.get(&self.subject).into_iter().flat_map(|resolution| &resolution.keys);
+        keys.filter(|key| self.taken.insert((*key).clone())).cloned().collect()
+    }
+}
+
 impl KeyChanges {
-    /// Begins to resolve the attempt of `lock`, and to remove that lock from `key`.
+    /// Sees to it that the attempt of `holder` ends, and that its lock leaves `key`. It has been in the way `since` then.
     pub(in crate::request::changes) fn resolve(
         &self,
         keyspace: KeyspaceId,
-        lock: Lock,
+        holder: Holder,
         key: Option<Bytes>,
+        since: MonoTime,
     ) {
-        let subject = (keyspace, lock);
+        let subject = (keyspace, holder.lock);
         {
             let mut running = self.resolutions.0.lock();
             if let Some(resolution) = running.get_mut(&subject) {
@@ -57,24 +98,23 @@ impl KeyChanges {
             if running.len() >= RUNNING_MAX {
                 return;
             }
-            running.insert(
-                subject,
-                Resolution { began: self.env.mono(), keys: key.into_iter().collect() },
-            );
+            running.insert(subject, Resolution { began: None, keys: key.into_iter().collect() });
         }
-        self.counters.increment(Counter::TransactionsResolved);
         let node = self.clone();
         self.tasks.spawn_until_stopped("resolve-transaction", async move {
-            Box::pin(node.keep_resolving(subject)).await;
-            node.report_stuck_locks();
+            if !node.ends_by_itself(subject, holder, since).await {
+                Box::pin(node.keep_resolving(subject)).await;
+                node.report_stuck_locks();
+            }
         });
     }
 
     /// The keyspace of each lock that this node has been unable to remove for a while.
     pub(crate) fn stuck_locks(&self) -> Vec<KeyspaceId> {
         let (running, now) = (self.resolutions.0.lock(), self.env.mono());
-        let stuck =
-            running.iter().filter(|(_, resolution)| now.since(resolution.began) >= STUCK_AFTER);
+        let stuck = running.iter().filter(|(_, resolution)| {
+            resolution.began.is_some_and(|began| now.since(began) >= STUCK_AFTER)
+        });
         stuck
             .flat_map(|((keyspace, _), resolution)| {
                 std::iter::repeat_n(*keyspace, resolution.keys.len())
@@ -96,40 +136,58 @@ impl KeyChanges {
         conditions.raise(ConditionKind::LocksStuck, "", detail);
     }
 
+    fn keyspace_by_id(&self, id: KeyspaceId) -> Option<Arc<Keyspace>> {
+        self.cluster.view().in_use.by_id(id).cloned()
+    }
+
+    /// Waits while the driver is working. Returns true if it has removed its lock from all keys that were met here.
+    async fn ends_by_itself(&self, subject: Subject, holder: Holder, since: MonoTime) -> bool {
+        let token = |key: &Bytes| Token::of_key(subject.0, key);
+        let question = || Question::End(self.resolutions.keys(subject).iter().map(token).collect());
+        if seeded_bug(Mutant::WorkingDriverResolved)
+            || self.ask_driver(holder, since, &question).await != DriverReply::Unlocked
+        {
+            return false;
+        }
+        // A lock can arrive after its finish, and this replica can have missed the finish.
+        let (keyspace, mut unlocked) = (self.keyspace_by_id(subject.0), BTreeSet::new());
+        for key in self.resolutions.keys(subject) {
+            let target =
+                keyspace.as_ref().and_then(|keyspace| self.locate_in(keyspace, key.clone()).ok());
+            let stored = match &target {
+                Some(target) => self.coordinator.own_record(target).await.ok().flatten(),
+                None => None,
+            };
+            unlocked.extend(
+                (stored.and_then(|record| record.lock()) != Some(holder.lock)).then_some(key),
+            );
+        }
+        self.resolutions.is_over(subject, &unlocked)
+    }
+
     async fn keep_resolving(&self, subject: Subject) {
-        let (env, running, (id, lock)) = (&self.env, &self.resolutions.0, subject);
+        let (env, resolutions, (id, lock)) = (&self.env, &self.resolutions, subject);
+        self.counters.increment(Counter::TransactionsResolved);
+        if let Some(resolution) = resolutions.0.lock().get_mut(&subject) {
+            resolution.began = Some(env.mono());
+        }
         let (mut pause, mut timeout) = (Duration::ZERO, StepTimeout::new());
         loop {
-            let Some(keyspace) = self.cluster.view().in_use.by_id(id).cloned() else {
-                return drop(running.lock().remove(&subject));
+            let Some(keyspace) = self.keyspace_by_id(id) else {
+                return drop(resolutions.0.lock().remove(&subject));
             };
-            let mut taken = BTreeSet::new();
-            let mut joined = || {
-                let running = running.lock();
-                let keys =
-                    running.get(&subject).into_iter().flat_map(|resolution| &resolution.keys);
-                keys.filter(|key| taken.insert((*key).clone())).cloned().collect::<Vec<_>>()
-            };
-            let (mut driver, attempt) = (
-                Driver::resolving(lock, joined()),
-                Attempt { node: self, keyspace: &keyspace, own: None, timeout },
-            );
-            attempt.run(&mut driver, &mut drop, &mut joined).await;
+            let mut joining = Joining { resolutions, subject, taken: BTreeSet::new() };
+            let resolver = SharedDriver::new(Driver::resolving(lock, joining.joined()));
+            let attempt = Attempt { node: self, keyspace: &keyspace, own: None, timeout };
+            attempt.run(&resolver, &mut joining).await;
             timeout = attempt.timeout;
-            if driver.is_complete() {
-                let mut running = running.lock();
-                let left = running.get_mut(&subject).map_or(0, |resolution| {
-                    resolution.keys.retain(|key| !taken.contains(key));
-                    resolution.keys.len()
-                });
-                if left == 0 {
-                    return drop(running.remove(&subject));
-                }
-                continue;
+            if !resolver.driver.lock().is_complete() {
+                self.report_stuck_locks();
+                pause = RETRY.after(pause);
+                env.sleep(env.jitter(pause)).await;
+            } else if resolutions.is_over(subject, &joining.taken) {
+                return;
             }
-            self.report_stuck_locks();
-            pause = RETRY.after(pause);
-            env.sleep(env.jitter(pause)).await;
         }
     }
 }

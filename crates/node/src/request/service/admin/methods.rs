@@ -21,7 +21,7 @@ use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::{ChangeError, MayVote};
 use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
-use crate::request::changes::DriveTransaction;
+use crate::request::changes::{AskDriver, DriveTransaction};
 use crate::request::console_logins::UseToken;
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
@@ -72,7 +72,10 @@ pub(super) const METHODS: &[Route] = &[
         answer_handover(&call.reports.parts.deps, call.from, call.deadline).await
     }),
     from_peer!(|drive: DriveTransaction, call| {
-        transaction::drive(call.reports, drive, call.payload, call.deadline).await
+        transaction::drive(call.reports, call.from, drive, call.payload, call.deadline).await
+    }),
+    from_peer!(|_: AskDriver, call| {
+        call.reports.parts.key_changes.answer_peer(call.from, &call.payload).await
     }),
     from_peer!(|_: AskReplica, call| {
         call.reports.parts.feeds().answer_peer(&call.payload, call.planned, call.deadline).await?

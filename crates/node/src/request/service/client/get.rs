@@ -94,7 +94,11 @@ impl ClientService {
         let target = Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key.clone())?;
         let at_least = check_session(&target, get.at_least.as_ref())?;
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
-        Ok(Get { target, level: get.level, local, at_least, ttl, deadline, arrival })
+        Ok(Get {
+            at_least,
+            ttl,
+            ..Get::plain(target, get.level, local, deadline, arrival).for_client()
+        })
     }
 
     #[cold]

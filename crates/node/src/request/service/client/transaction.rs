@@ -22,7 +22,6 @@ use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
 use super::redis::{OpenDatabase, RedisService};
 use crate::request::accounts::Slot;
-use crate::request::coordinator::Source;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::transaction::run;
@@ -69,15 +68,9 @@ impl ClientService {
             parking_lot::Mutex::new(reply_to.slot.as_mut().map(Slot::take_measurement));
         let run = || async {
             let measurement = measurement.lock().take();
-            let (keyspace, results) = run(
-                &self.admin.reports,
-                &call.keyspace,
-                transaction.clone(),
-                params,
-                Source::Client,
-                measurement,
-            )
-            .await?;
+            let (keyspace, results) =
+                run(&self.admin.reports, &call.keyspace, transaction.clone(), params, measurement)
+                    .await?;
             let results = encode_payload(&results)
                 .map_err(|error| Failure::Internal { detail: error.to_string() })?;
             Ok((TransactionReply::new(keyspace), results))
@@ -133,9 +126,7 @@ impl RedisService {
         service.parts.deps.replica.pacer().note_request(params.arrival.at);
         let params =
             RequestParams { expected: Some(ExpectedKeyspace::of(&open.keyspace)), ..params };
-        let result =
-            run(&service.admin.reports, name, transaction, params, Source::Client, measurement)
-                .await;
+        let result = run(&service.admin.reports, name, transaction, params, measurement).await;
         service.parts.record_latency(kind, params.arrival.at, result.as_ref().err());
         self.release(slot, client, result.as_ref().err());
         match result?.1 {

@@ -1,0 +1,328 @@
+//! Forms groups of the transactions that wait at this driver (`protocol::transaction::Schedule`), and runs an attempt for each.
+//!
+//! Invariant: a group never waits to fill. Within one datacenter, transactions wait briefly while two other groups are locking,
+//! so that groups grow with the load.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::put::Liveness;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::{Holder, Lock, Term};
+use atoll_protocol::serial::Proposal;
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::transaction::{Answer, Driver, Form, Manner, Reserved, Schedule, decision_key};
+use atoll_protocol::types::RequestId;
+use atoll_protocol::version::Timestamp;
+use atoll_protocol::wire::{ErrorCode, Failure};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::attempt::{Attempt, Observer, OwnAttempt, StepTimeout};
+use super::outcome::SharedDriver;
+use super::sending::{Member, Sending};
+use crate::request::changes::KeyChanges;
+use crate::request::coordinator::Target;
+use crate::telemetry::counters::Counter;
+
+/// The groups of one keyspace that lock at once, within one datacenter: one can sync while the other uses the processor.
+const LOCKING_MAX: usize = 2;
+
+/// A group that takes longer than this is not waiting for the processor, and delays no other: a few syncs.
+const LOCKING_TIME: Duration = Duration::from_millis(5);
+
+/// The random IDs that a driver tries for a decision key in one of its partitions. It needs about as many as the cluster has nodes.
+const ID_TRIES_MAX: usize = 1 << 14;
+
+/// The tries in which that partition must also have a live majority, and no doubts.
+const HEALTHY_ID_TRIES: usize = 256;
+
+/// The transactions that wait at this driver, by keyspace.
+#[derive(Default)]
+pub(super) struct Groups(Mutex<BTreeMap<KeyspaceId, Lane>>);
+
+#[derive(Default)]
+struct Lane {
+    schedule: Schedule<Queued>,
+    /// When the groups that count against [`LOCKING_MAX`] began.
+    locking: Vec<MonoTime>,
+    has_timer: bool,
+}
+
+type Queued = (Arc<Member>, oneshot::Sender<Answer>);
+
+/// A running group. It returns its keys to the schedule once it is decided.
+struct Running {
+    node: KeyChanges,
+    keyspace: Arc<Keyspace>,
+    began: MonoTime,
+    reserved: Option<Reserved>,
+}
+
+/// Passes the progress of an attempt to its members, and to the gets that ask about it.
+struct Progress<'a> {
+    running: Running,
+    own: &'a OwnAttempt,
+    driver: &'a Arc<SharedDriver>,
+    answers: Vec<Option<oneshot::Sender<Answer>>>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Begun,
+    Locking,
+    Measured,
+}
+
+impl Groups {
+    /// Whether a transaction of this driver has `key`, or waits for it.
+    pub(super) fn is_busy(&self, keyspace: KeyspaceId, key: &Bytes) -> bool {
+        self.0.lock().get(&keyspace).is_some_and(|lane| lane.schedule.is_busy(key))
+    }
+}
+
+impl Running {
+    fn release(&mut self) {
+        let Some(reserved) = self.reserved.take() else { return };
+        self.node.start_groups(&self.keyspace, |lane| {
+            lane.schedule.release(reserved);
+            if let Some(index) = lane.locking.iter().position(|began| *began == self.began) {
+                lane.locking.swap_remove(index);
+            }
+        });
+    }
+}
+
+impl Observer for Progress<'_> {
+    fn on_answer(&mut self, member: usize, answer: Answer) {
+        let above = self.own.proposal.lock().refused_until().max(self.own.lock.attempt.time);
+        if let Some((member, sender)) =
+            self.own.members.get(member).zip(self.answers.get_mut(member).and_then(Option::take))
+        {
+            member.sending.above.store(above.0, Ordering::Relaxed);
+            // Sending fails only if the member has withdrawn, or its deadline has passed.
+            drop(sender.send(answer));
+        }
+    }
+
+    fn on_locking(&mut self) {
+        if self.stage == Stage::Begun {
+            self.stage = Stage::Locking;
+            self.running.node.transactions.attempts.add(self.own.lock, self.driver.clone());
+        }
+    }
+
+    fn on_round(&mut self, failure: Option<&Failure>) {
+        if self.stage != Stage::Locking {
+            return;
+        }
+        self.stage = Stage::Measured;
+        let now = self.running.node.env.mono();
+        let failure = failure.filter(|failure| failure.code() != Some(ErrorCode::Locked));
+        for request in self.own.members.iter().map(|member| &member.sending.request) {
+            let has_waited = self.running.began.since(request.arrival.at) > 2 * LOCKING_TIME;
+            if let Some(measure) = request.measurement.lock().take().filter(|_| !has_waited) {
+                measure(failure, now);
+            }
+        }
+    }
+
+    fn on_decided(&mut self) {
+        self.running.release();
+    }
+}
+
+impl KeyChanges {
+    /// Runs one attempt of `sending`, in the next group that can take it.
+    pub(super) async fn run_in_group(&self, sending: &Arc<Sending>, manner: Manner) -> Answer {
+        let request = &sending.request;
+        let manner = if self.has_groups() { manner } else { Manner::Alone };
+        let (member, (sender, mut answered)) =
+            (Arc::new(Member::new(sending.clone(), manner)), oneshot::channel());
+        self.start_groups(&request.keyspace, |lane| {
+            lane.schedule.push(request.transaction.clone(), manner, (member.clone(), sender));
+        });
+        let answer = match self.env.until(request.withdrawal(), &mut answered).await {
+            None if member.bind() => return Answer::Refused(Failure::locked(Level::Quorum)),
+            None => self.env.until(request.deadline, answered).await,
+            answer => answer,
+        };
+        answer.and_then(Result::ok).unwrap_or(Answer::Unknown)
+    }
+
+    /// Whether all nodes know claims, and locks that name their drivers.
+    pub(super) fn has_groups(&self) -> bool {
+        self.cluster.view().topology.cluster_version() >= ClusterVersion::V8
+    }
+
+    /// Applies `change` to the lane of `keyspace`, and starts the groups that can run.
+    fn start_groups(&self, keyspace: &Arc<Keyspace>, change: impl FnOnce(&mut Lane)) {
+        let (now, is_paced) = (self.env.mono(), !spans_datacenters(keyspace));
+        let mut lanes = self.transactions.groups.0.lock();
+        let (lane, mut groups) = (lanes.entry(keyspace.id).or_default(), Vec::new());
+        change(lane);
+        lane.locking.retain(|began| now.since(*began) < LOCKING_TIME);
+        while lane.locking.len() < LOCKING_MAX
+            && let Some(group) = lane.schedule.next_group()
+        {
+            groups.push(group);
+            lane.locking.extend(is_paced.then_some(now));
+        }
+        let is_held = lane.schedule.has_ready() && !std::mem::replace(&mut lane.has_timer, true);
+        let due =
+            lane.locking.iter().min().filter(|_| is_held).map(|began| began.after(LOCKING_TIME));
+        if lane.schedule.is_idle() && !lane.has_timer {
+            lanes.remove(&keyspace.id);
+        }
+        drop(lanes);
+        for (members, reserved) in groups {
+            let running = Running {
+                node: self.clone(),
+                keyspace: keyspace.clone(),
+                began: now,
+                reserved: Some(reserved),
+            };
+            self.tasks.spawn("transaction-group", Box::pin(running.run(members)));
+        }
+        if let Some(due) = due {
+            let (node, keyspace) = (self.clone(), keyspace.clone());
+            self.tasks.spawn("transaction-pacing", async move {
+                node.env.sleep_until(due).await;
+                node.start_groups(&keyspace, |lane| lane.has_timer = false);
+            });
+        }
+    }
+
+    /// The attempt of `members`, which are not empty, with its driver.
+    fn plan_attempt(
+        &self,
+        keyspace: &Keyspace,
+        members: Vec<Arc<Member>>,
+    ) -> Result<(OwnAttempt, Driver), Failure> {
+        let requests = || members.iter().map(|member| &member.sending.request);
+        let first = members.first().expect("a group has a member");
+        let (own, transaction) = (self.cluster.own(), &first.sending.request.transaction);
+        let has_groups = members.len() > 1 || self.has_groups();
+        let is_lone = members.len() == 1 && transaction.is_deduplicated();
+        let hidden =
+            is_lone.then(|| self.locate_in(keyspace, decision_key(transaction.id))).transpose()?;
+        let (form, (id, target)) = match hidden
+            .filter(|hidden| hidden.replicas.is_complete(own) || !has_groups)
+        {
+            Some(hidden) => (Form::Lone, (transaction.id, hidden)),
+            None => {
+                (Form::Group, self.new_decision_key(keyspace, first.sending.request.arrival.at)?)
+            }
+        };
+        let above = members.iter().map(|member| member.sending.above.load(Ordering::Relaxed)).max();
+        let used = Timestamp(above.unwrap_or(0))
+            .max(self.replica.frontiers().term_floor(&target.stored, self.replica.partitions()).0)
+            .max(self.coordinator.unstored_promise(id).unwrap_or_default());
+        let now = self.env.wall();
+        let time = Timestamp(now.as_micros().max(used.0.saturating_add(1)));
+        let term = Term { time, incarnation: self.replica.incarnation() };
+        let mut holder = Holder::new(Lock::new(id, term), has_groups.then_some(own));
+        holder.waits = first.manner == Manner::Waiting;
+        let driver =
+            if form == Form::Lone && !self.horizon_of(&target).admits_attempt(id, time, now) {
+                Driver::looking_up(transaction.clone(), term)
+            } else {
+                let transactions = requests().map(|request| request.transaction.clone()).collect();
+                Driver::new(holder, form, transactions, self.env.thresholds().inline_value_bytes)
+            };
+        let proposal = if form == Form::Lone {
+            Proposal::for_attempt(term)
+        } else {
+            Proposal::for_group(term)
+        };
+        let own = OwnAttempt {
+            lock: holder.lock,
+            deadline: requests().map(|request| request.lock_deadline()).max().unwrap_or_default(),
+            members: members.into(),
+            decision_key: target,
+            proposal: Arc::new(Mutex::new(proposal)),
+            memory: Mutex::default(),
+        };
+        Ok((own, driver))
+    }
+
+    /// A new ID whose decision key this node replicates. Its time is `arrival`, which orders the groups that wait for each other.
+    fn new_decision_key(
+        &self,
+        keyspace: &Keyspace,
+        arrival: MonoTime,
+    ) -> Result<(RequestId, Target), Failure> {
+        let (env, own) = (&self.env, self.cluster.own());
+        let waited = u64::try_from(env.mono().since(arrival).as_micros()).unwrap_or(u64::MAX);
+        let created = WallTime::from_micros(env.wall().as_micros().saturating_sub(waited));
+        for tries in 0..ID_TRIES_MAX {
+            let id = RequestId::from_parts(
+                created,
+                u128::from(env.random_u64()) << 64 | u128::from(env.random_u64()),
+            );
+            let target = self.locate_in(keyspace, decision_key(id))?;
+            let is_healthy = || {
+                let is_alive = |(node, _): &(_, _)| {
+                    *node == own || self.peers.liveness(*node) == Liveness::Alive
+                };
+                target.replicas.complete().filter(is_alive).count() * 2
+                    > target.replicas.complete().count()
+                    && !self.cluster.is_in_doubt(keyspace.id, Some(target.partition))
+            };
+            if target.replicas.is_complete(own) && (tries >= HEALTHY_ID_TRIES || is_healthy()) {
+                return Ok((id, target));
+            }
+        }
+        Err(self.coordinator.not_serving("its partitions have moved to other nodes"))
+    }
+}
+
+impl Running {
+    async fn run(mut self, mut queued: Vec<Queued>) {
+        let (node, keyspace) = (self.node.clone(), self.keyspace.clone());
+        let is_late =
+            |(member, _): &mut Queued| member.sending.request.lock_deadline() <= self.began;
+        for (_, sender) in queued.extract_if(.., is_late) {
+            drop(sender.send(Answer::Refused(Failure::locked(Level::Quorum))));
+        }
+        if queued.is_empty() {
+            return self.release();
+        }
+        let (members, senders): (_, Vec<_>) = queued.into_iter().unzip();
+        let (own, driver) = match node.plan_attempt(&keyspace, members) {
+            Ok((own, driver)) => (own, SharedDriver::new(driver)),
+            Err(failure) => {
+                senders
+                    .into_iter()
+                    .for_each(|sender| drop(sender.send(Answer::Refused(failure.clone()))));
+                return self.release();
+            }
+        };
+        node.counters.increment(Counter::TransactionGroups);
+        let answers = senders.into_iter().map(Some).collect();
+        let mut progress =
+            Progress { running: self, own: &own, driver: &driver, answers, stage: Stage::Begun };
+        let attempt = Attempt {
+            node: &node,
+            keyspace: &keyspace,
+            own: Some(&own),
+            timeout: StepTimeout::new(),
+        };
+        attempt.run(&driver, &mut progress).await;
+        if progress.stage != Stage::Begun {
+            node.transactions.attempts.end(own.lock, &driver, node.env.mono());
+        }
+    }
+}
+
+/// Whether a round of `keyspace` may cross datacenters.
+pub(super) fn spans_datacenters(keyspace: &Keyspace) -> bool {
+    keyspace.replication_factor.values().filter(|factor| **factor > 0).count() > 1
+}
