@@ -452,6 +452,21 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     PromisesNotCopied = "promises-not-copied", "serial scylladb#5251", "P1", Tests("atoll_protocol", "serial::"),
         "a new owner votes in a superseded term";
 
+    /// An offer without its value takes the value of any stored round (`record/operand.rs`).
+    /// Circumstance: a replica has missed the base round, or has lost it with a table.
+    OperandOnAnyBase = "operand-on-any-base", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "a lock brings back an overwritten value";
+
+    /// Joining two operands drops the promise of the older one (`record/operand.rs`).
+    /// Circumstance: a replica stores two outvoted rounds that keep a large value.
+    OperandDropsPromise = "operand-drops-promise", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "a replica breaks its promise";
+
+    /// A vote for some keys of a batch counts for all of them (`put/batch.rs`).
+    /// Circumstance: a replica refuses one key of a batch, or reads it from disk.
+    VoteCountsForBatch = "vote-counts-for-batch", "serial Atoll design", "P1", Tests("atoll_protocol", "each_member_of_a_batch"),
+        "a write is acknowledged without a majority";
+
     /// A replica stores a value of an old Paxos ballot after it has purged that value's deletion (`protocol::serial`).
     /// Circumstance: a copy of the value is delayed.
     OldTermAfterPurge = "old-term-after-purge", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),

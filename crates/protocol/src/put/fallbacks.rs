@@ -12,7 +12,7 @@ use crate::ids::{DcIndex, NodeIndex};
 use crate::time::MonoTime;
 
 /// The fallbacks of one put, indexed by the replica's position (slot) in the plan.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Fallbacks {
     slots: Vec<Option<Fallback>>,
     /// Fallbacks that have not been used, with their datacenters.

@@ -26,6 +26,7 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5–4.6; one copy per remote datacenter with direct acks follows
 //! Cassandra; the split of core and process follows Riak.
 
+mod batch;
 mod decision;
 mod relays;
 mod fallbacks;
@@ -45,6 +46,7 @@ use crate::time::MonoTime;
 use fallbacks::Fallbacks;
 use relays::Relay;
 
+pub use batch::{BatchMachine, Members};
 pub use decision::{Fitness, Origin, PutDecision, PutFacts, ReadFirst, decide};
 pub use interface::{Liveness, Miss, PutEffect, PutError, PutInput, PutOutcome, PutPlan, Replica};
 pub(crate) use interface::{count_replicas, down};
@@ -68,7 +70,7 @@ enum Stage {
 }
 
 /// The state of one put.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PutMachine {
     plan: PutPlan,
     states: SmallVec<[ReplicaState; 16]>,

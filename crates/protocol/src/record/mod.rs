@@ -29,6 +29,7 @@ mod entry;
 mod ledger;
 mod lineage;
 mod note;
+mod operand;
 mod paxos;
 mod pieces;
 mod put;
@@ -60,6 +61,7 @@ pub(crate) use ledger::{
 pub(crate) use lineage::{ExpiredFields, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin};
 pub use note::{Claim, Holder, Lock, Verdict};
 pub(crate) use note::{Note, StoredResult};
+pub use operand::Operand;
 pub use paxos::{ROUNDS_MAX, RoundId, Term};
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
 pub use typed::{TAG_BYTES, TypedBody, ValueType};

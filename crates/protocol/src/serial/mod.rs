@@ -19,6 +19,7 @@ mod contention;
 mod proposal;
 mod batch;
 mod acceptor;
+mod frame;
 mod step;
 mod context;
 mod change;
@@ -30,6 +31,7 @@ pub use batch::{Computation, Run, Work};
 pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
 pub use contention::Contention;
 pub use context::{condition_of, context_of, stale_context};
+pub use frame::{pack_offers, unpack_offers};
 pub use proposal::{Decision, Ending, Next, Proposal, Proposer};
 pub use step::{Found, Locked, Needs, Step, StepReply, may_use_reserve};
 

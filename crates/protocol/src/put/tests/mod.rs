@@ -1,5 +1,6 @@
 //! Text scenarios (`scenarios.txt`), and all orders of replica outcomes in small clusters.
 
+mod batch;
 mod decision;
 mod joint;
 mod relays;

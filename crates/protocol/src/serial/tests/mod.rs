@@ -3,6 +3,7 @@
 mod computations;
 mod contexts;
 mod lease;
+mod operands;
 mod records;
 mod rounds;
 
