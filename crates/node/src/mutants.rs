@@ -438,7 +438,7 @@ atoll_seeded_bug::mutants! {
     SiblingSumsShown = "sibling-sums-shown", "types Atoll design", "P3", Tests("scenarios", "data_types::both_sides"),
         "a read returns each region's partial sum instead of the total";
 
-    /// A replica that refuses a put from an earlier epoch gets no hint (`request/coordinator/running_put.rs`).
+    /// A replica that refuses a put from an earlier epoch gets no hint (`request/coordinator/missed.rs`).
     /// Circumstance: a delayed copy arrives after its partition was sealed for a move.
     OutdatedPutLeavesNoHint = "outdated-put-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_refused_put_leaves_a_hint"),
         "a replica stays stale until the next anti-entropy cycle";
@@ -448,7 +448,7 @@ atoll_seeded_bug::mutants! {
     LateMintLeavesNoHint = "late-mint-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_record_minted_after"),
         "a write stays on one replica until the next anti-entropy cycle";
 
-    /// A replica that abstains from a Paxos vote gets no hint (`request/coordinator/running_put.rs`).
+    /// A replica that abstains from a Paxos vote gets no hint (`request/coordinator/running_offers.rs`).
     /// Circumstance: its link is too full for a vote with a record, and anti-entropy is paused.
     AbstentionLeavesNoHint = "abstention-leaves-no-hint", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::the_lag_ends_after_abstentions"),
         "the replication lag keeps growing";
@@ -478,6 +478,16 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: an accept request from an older term arrives after a prepare request.
     CachedRoundHidesPromise = "cached-round-hides-promise", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
         "a replica breaks its promise";
+
+    /// A record is stored without its value although it replaces the write of that value (`store/replica/stripe/serial`).
+    /// Circumstance: a write of a large value and its lock share a batch.
+    OperandOnUnstoredBase = "operand-on-unstored-base", "Atoll design", "P1", Tests("atoll_node", "an_operand_is_stored_only_on_its_base"),
+        "a replica loses an accepted value";
+
+    /// A vote on a prepare that names a round never returns the replica's record (`store/replica/stripe/serial`).
+    /// Circumstance: the proposer has missed the latest round.
+    PromiseHidesLaterRound = "promise-hides-later-round", "Atoll design", "P1", Tests("atoll_node", "a_promise_returns_only"),
+        "a new proposer overwrites an acknowledged write";
 
     /// Ingesting a bulk transfer does not invalidate the cached Paxos rounds (`store/replica/stripe/write`).
     /// Circumstance: the transfer contains a serial record from a later term.

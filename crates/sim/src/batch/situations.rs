@@ -85,6 +85,8 @@ pub const KNOWN: &[&str] = &[
     "node stopped itself",
     "node that joined answered",
     "node that joined answered a scan",
+    "offer sent without its value",
+    "offers of several keys in one frame",
     "older record not sent",
     "bulk transfer sent",
     "bulk transfer damaged",

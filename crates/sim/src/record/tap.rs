@@ -13,7 +13,8 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::get::batch;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::serial::Vote;
+use atoll_protocol::record::Operand;
+use atoll_protocol::serial::{Vote, unpack_offers};
 use atoll_protocol::wan::Channel;
 use atoll_protocol::wire::{
     self, ApplyOutcome, Kind, PeerNotice, PeerReply, PeerRequest, Reply, Request,
@@ -262,16 +263,27 @@ impl TapLink {
         self.watch.lock().on_notice_sent(&notice, frame);
         match notice {
             PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to } => {
-                let Some(id) = self.recorder.sight_bytes(keyspace, &key, &frame.payload) else {
-                    return;
-                };
-                if !relay_to.is_empty() {
-                    self.recorder.reach("record relayed to another datacenter");
-                }
-                let before = self.recorder.state().applies.insert((coordinator, operation), id);
-                if before.is_some_and(|before| before != id) {
-                    let detail = format!("node {} used {operation:?} for two keys", coordinator.0);
-                    self.recorder.find("I10/P1 an operation id names one put", detail);
+                let offers = unpack_offers(operation, &frame.payload)
+                    .inspect(|_| self.recorder.reach("offers of several keys in one frame"));
+                for (operation, key, record) in
+                    offers.unwrap_or_else(|| vec![(operation, key, frame.payload.clone())])
+                {
+                    let operand = Operand::decode(record.clone());
+                    if operand.is_ok_and(|operand| operand.head().accepted().is_some()) {
+                        self.recorder.reach("offer sent without its value");
+                    }
+                    let Some(id) = self.recorder.sight_bytes(keyspace, &key, &record) else {
+                        continue;
+                    };
+                    if !relay_to.is_empty() {
+                        self.recorder.reach("record relayed to another datacenter");
+                    }
+                    let before = self.recorder.state().applies.insert((coordinator, operation), id);
+                    if before.is_some_and(|before| before != id) {
+                        let detail =
+                            format!("node {} used {operation:?} for two keys", coordinator.0);
+                        self.recorder.find("I10/P1 an operation id names one put", detail);
+                    }
                 }
             }
             PeerNotice::Applied { operation, outcome: ApplyOutcome::Durable } => {

@@ -165,6 +165,10 @@ pub(super) fn thresholds(plan @ Plan { knobs, seed, .. }: &Plan) -> Thresholds {
     if let Some(bytes) = knobs.key_index_bytes {
         thresholds.key_index_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
+    // The values of simulated clients are short.
+    if !seed.is_multiple_of(4) {
+        thresholds.operand_bytes_min = 0;
+    }
     if damages_tables(plan) {
         thresholds.scrub_cycle_min = REPAIR_CYCLE;
     }

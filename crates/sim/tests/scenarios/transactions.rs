@@ -21,6 +21,14 @@ fn transactions_survive_their_drivers() {
     scenario.run().all_had(&["transaction committed", "transaction repeated", "atomic read"]);
 }
 
+#[test]
+fn locks_travel_together_and_without_their_values() {
+    let scenario = transacting(Scenario::nodes(3)).seeds(1..=3).during(2_000..3_000, kill(2));
+    scenario
+        .run()
+        .all_had(&["offers of several keys in one frame", "offer sent without its value"]);
+}
+
 /// Every sending of a request ID asks for the term just above the purge frontier. The simulator asserts that their locks differ.
 #[test]
 #[ignore = "slow"]

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::put::PutInput;
+use atoll_protocol::put::{PutInput, PutMachine};
 use atoll_protocol::record::Record;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wan::{Class, Scope, Traffic};
@@ -71,14 +71,6 @@ impl RunningPut {
         self.handle(&mut run, PutInput::Tick);
     }
 
-    /// Reports the transmission progress of the copies to the machine.
-    pub(super) fn observe_copies(&self, run: &mut Run<PutOperation>) {
-        let inner = &self.coordinator.inner;
-        run.machine
-            .observe(inner.env.mono(), |node, class| inner.peers.relay_progress(node, class));
-        self.probe_relays(run);
-    }
-
     /// Sends `notice` to the replica `to`, and returns whether it was queued. A failure is also reported to the state machine.
     pub(super) fn send(
         &self,
@@ -137,19 +129,12 @@ impl RunningPut {
             run.state.sent_as_delta.push((to, notice, next));
         }
         run.machine.track(to, class, inner.env.mono());
-        self.probe_relays(run);
+        self.coordinator.probe_relays(&run.machine);
     }
 
-    fn probe_relays(&self, run: &Run<PutOperation>) {
-        let inner = &self.coordinator.inner;
-        run.machine.to_probe(inner.env.mono()).into_iter().for_each(|node| inner.peers.probe(node));
-    }
-
-    /// Whether this node and the relay keep the record as the base for the next delta. Serial keys do not need that: their
-    /// replicas agree on the stored record, which serves as the base.
+    /// Whether this node and the relay keep the record as the base for the next delta.
     fn is_kept_as_base(&self) -> bool {
-        let minted = self.own_mint();
-        minted.bytes.len() >= DELTA_BASE_BYTES_MIN && !minted.record.is_serial()
+        self.own_mint().bytes.len() >= DELTA_BASE_BYTES_MIN
     }
 
     /// The delta for the relay `to`; `None` if it gets the whole record.
@@ -211,6 +196,18 @@ impl RunningPut {
 }
 
 impl super::Coordinator {
+    /// Reports the transmission progress of the copies to `machine`.
+    pub(super) fn observe_copies(&self, machine: &mut PutMachine) {
+        let inner = &self.inner;
+        machine.observe(inner.env.mono(), |node, class| inner.peers.relay_progress(node, class));
+        self.probe_relays(machine);
+    }
+
+    pub(super) fn probe_relays(&self, machine: &PutMachine) {
+        let inner = &self.inner;
+        machine.to_probe(inner.env.mono()).into_iter().for_each(|node| inner.peers.probe(node));
+    }
+
     /// The bases of the deltas that this node receives as a relay.
     pub(in crate::request) fn received_records(&self) -> &delta::ReceivedRecords {
         &self.inner.received_records

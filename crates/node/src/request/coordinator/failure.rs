@@ -6,10 +6,11 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::put::PutError;
 use atoll_protocol::quorum::{Level, Shortfall, Tally};
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::Failure;
+use atoll_protocol::wire::{Failure, Invalid};
 
 use super::{Coordinator, Get, Target, quorum_spec};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::replica::MintError;
 
 /// The failure of a request that was not begun because `limit` was reached.
 pub(crate) fn overloaded(limit: Limit) -> Failure {
@@ -66,6 +67,23 @@ pub(crate) fn not_applied(failure: Failure) -> Failure {
 }
 
 impl Coordinator {
+    /// The failure of a put or offer whose record was not minted.
+    pub(super) fn not_minted(&self, error: MintError, level: Level) -> Failure {
+        match error {
+            MintError::TooManySiblings { siblings } => {
+                Invalid::TooManySiblings { got: siblings }.into()
+            }
+            MintError::Context { detail } => Invalid::Context { detail }.into(),
+            MintError::Expired => Failure::nothing_acked(level),
+            // This write may combine several requests, and the others are still valid. So return a failure that clients retry.
+            MintError::RequestExpired => self.not_serving(
+                "a request ID for the key expired just before the write; retry, and check the clocks if this persists",
+            ),
+            MintError::NotReplaced(failure) => *failure,
+            MintError::Storage { detail } => Failure::Storage { detail },
+        }
+    }
+
     /// The failure of a write that could not be forwarded to any replica.
     pub(crate) fn no_coordinator(&self, target: &Target, level: Level) -> Failure {
         self.blame_lag(target, unavailable(target, level, self.requirement(target, level)))

@@ -12,6 +12,7 @@
 //! 3. One driver runs both machines until they are closed (`driver.rs`); `running_put.rs` and `running_get.rs` carry out
 //!    their effects. An operation is not a task: the thread that receives an answer moves it on.
 //! 4. Gets with the same replicas are read together, and need a machine only if their replicas differ or are late (`batch`).
+//! 5. Paxos offers with the same replicas share one operation (`offer.rs`).
 //!
 //! Invariants
 //! - An operation is owned here, not by the client's connection: a client that goes away loses only its
@@ -34,8 +35,11 @@ mod speculate;
 mod touch;
 mod detached_get;
 mod running_get;
+mod offer_copies;
+mod running_offers;
 mod copies;
 mod running_put;
+mod missed;
 mod replan;
 mod driver;
 mod report;
@@ -127,6 +131,7 @@ struct Inner {
     counters: Counters,
     changing_gets: OnceLock<Weak<dyn ChangingGets>>,
     unstored: offer::UnstoredPromises,
+    open_batches: offer::OpenBatches,
     read_memory: ReadMemory,
     waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
@@ -171,6 +176,7 @@ impl Coordinator {
             counters,
             changing_gets: OnceLock::new(),
             unstored: offer::UnstoredPromises::default(),
+            open_batches: Sharded::new(sizing),
             waiting_gets: batch::WaitingGets::new(sizing),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),

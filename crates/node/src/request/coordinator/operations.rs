@@ -1,4 +1,4 @@
-//! The table of puts in flight, which routes acknowledgements to them.
+//! The table of puts and offers in flight, which routes acknowledgements and votes to them.
 //!
 //! A put is registered from the minting of its record until its hints have been handed off. Acknowledgements for unregistered
 //! puts are dropped.
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::collections::VecMap;
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
-use atoll_protocol::put::PutInput;
+use atoll_protocol::put::{Members, PutInput};
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::Vote;
 use atoll_protocol::time::WallTime;
@@ -19,18 +19,23 @@ use atoll_protocol::wire::ApplyOutcome;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::running_offers::RunningOffers;
 use super::running_put::RunningPut;
 use super::slots::Slots;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 
+/// The number of consecutive IDs of a batch of offers.
+const BATCH_IDS: u64 = Members::MAX as u64;
+
 /// The operations of one coordinator.
 pub struct Operations {
     next: AtomicU64,
     pub(super) slots: Slots,
     puts: Sharded<BTreeMap<OperationId, Arc<RunningPut>>>,
-
+    /// The batches of offers, by their IDs divided by [`BATCH_IDS`].
+    offers: Sharded<BTreeMap<u64, Arc<RunningOffers>>>,
     /// Counts the replacements of peers' data directories. Gets are not registered here and get no notification, so they compare
     /// this count before they trust a reply.
     replacements: AtomicU64,
@@ -47,7 +52,7 @@ impl Operations {
             next: AtomicU64::new(first),
             slots: Slots::default(),
             puts: Sharded::new(sizing),
-
+            offers: Sharded::new(sizing),
             replacements: AtomicU64::default(),
             replaced: Mutex::default(),
         }
@@ -73,22 +78,32 @@ impl Operations {
         }
     }
 
-    /// Replica `from` has voted on a Paxos prepare or accept. `record` is its own, or empty.
-    pub fn on_voted(&self, from: NodeIndex, operation: OperationId, vote: Vote, record: Bytes) {
-        let put = self.puts.lock(operation.0).get(&operation).cloned();
-        match (put, (!record.is_empty()).then(|| Record::decode(record)).transpose()) {
-            (Some(put), Ok(record)) => put.take_vote(from, vote, record.as_ref()),
-            (Some(put), Err(_)) => put.take_vote(from, Vote::Abstained, None),
-
-            (None, _) => {}
+    /// Replica `from` has voted alike on the Paxos prepares or accepts `offers`. `record` is its own, or empty.
+    pub fn on_voted(
+        &self,
+        from: NodeIndex,
+        offers: impl Iterator<Item = OperationId>,
+        vote: Vote,
+        record: Bytes,
+    ) {
+        let (vote, record) = match (!record.is_empty()).then(|| Record::decode(record)).transpose()
+        {
+            Ok(record) => (vote, record),
+            Err(_) => (Vote::Abstained, None),
+        };
+        let mut offers = offers.map(place_of).peekable();
+        while let Some((number, first)) = offers.next() {
+            let others = std::iter::from_fn(|| offers.next_if(|(next, _)| *next == number));
+            let members = others.map(|(_, member)| member).chain([first]).collect();
+            if let Some(batch) = self.batch(number) {
+                batch.take_votes(from, members, vote, record.as_ref());
+            }
         }
     }
 
     /// Handles a lost connection: outstanding acknowledgements from `peer` may never arrive.
     pub fn on_peer_lost(&self, peer: NodeIndex) {
-        for put in self.puts() {
-            put.take(PutInput::Failed { from: peer });
-        }
+        self.tell_all(PutInput::Failed { from: peer });
     }
 
     /// Handles the replacement of `peer`'s data directory: writes that it acknowledged may be lost.
@@ -96,9 +111,7 @@ impl Operations {
         let mut replaced = self.replaced.lock();
         replaced.insert(peer, self.replacements.fetch_add(1, Ordering::AcqRel) + 1);
         drop(replaced);
-        for put in self.puts() {
-            put.take(PutInput::Replaced { from: peer });
-        }
+        self.tell_all(PutInput::Replaced { from: peer });
     }
 
     /// How often a peer's data directory was replaced.
@@ -111,27 +124,39 @@ impl Operations {
         self.replaced.lock().iter().filter(|(_, at)| **at > count).map(|(peer, _)| *peer).collect()
     }
 
-    /// Tells a put that the relay `from` could not apply its delta, so that it sends the record again.
+    /// Tells a put or offer that `from` could not apply its delta or operand, so that it sends the record again.
     pub(crate) fn on_base_missing(&self, from: NodeIndex, operation: OperationId) {
         let put = self.puts.lock(operation.0).get(&operation).cloned();
         if let Some(put) = put {
-            put.on_base_missing(from);
+            return put.on_base_missing(from);
+        }
+        let (number, member) = place_of(operation);
+        if let Some(batch) = self.batch(number) {
+            batch.on_base_missing(from, member);
         }
     }
 
     /// The replicas that have not acknowledged a put, each with the write time of that put.
     pub(super) fn unacknowledged(&self) -> Vec<(NodeIndex, WallTime)> {
-        self.puts().iter().flat_map(|put| put.unacknowledged()).collect()
+        let offers = snapshot(&self.offers).into_iter().flat_map(|batch| batch.unacknowledged());
+        snapshot(&self.puts).iter().flat_map(|put| put.unacknowledged()).chain(offers).collect()
     }
 
     /// The write time of each put, and the datacenters that are not known to store it.
     pub(super) fn unstored(&self) -> Vec<(WallTime, Vec<DcIndex>)> {
-        self.puts().iter().map(|put| put.unstored()).collect()
+        let offers = snapshot(&self.offers).into_iter().flat_map(|batch| batch.unstored());
+        snapshot(&self.puts).iter().map(|put| put.unstored()).chain(offers).collect()
     }
 
     /// An id that no other operation has.
     pub(super) fn next_id(&self) -> OperationId {
         OperationId(self.next.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The first of [`BATCH_IDS`] unused ids, which is a multiple of that number.
+    pub(super) fn next_batch_id(&self) -> OperationId {
+        let unused = self.next.fetch_add(2 * BATCH_IDS, Ordering::Relaxed);
+        OperationId(unused.wrapping_add(BATCH_IDS) / BATCH_IDS * BATCH_IDS)
     }
 
     /// Routes replies for operation `id` to `put`.
@@ -143,8 +168,34 @@ impl Operations {
         self.puts.lock(id.0).remove(&id);
     }
 
-    /// A snapshot of all puts. A put locks this map while holding its own lock, so the map must be released before locking a put.
-    fn puts(&self) -> Vec<Arc<RunningPut>> {
-        self.puts.each().flat_map(|puts| puts.values().cloned().collect::<Vec<_>>()).collect()
+    /// Routes votes to `batch`.
+    pub(super) fn register_offers(&self, batch: Arc<RunningOffers>) {
+        let (number, _) = place_of(batch.operation.id);
+        self.offers.lock(number / 2).insert(number, batch);
     }
+
+    pub(super) fn unregister_offers(&self, id: OperationId) {
+        let (number, _) = place_of(id);
+        self.offers.lock(number / 2).remove(&number);
+    }
+
+    /// Consecutive batches differ by two in their numbers, so half of the number selects the shard.
+    fn batch(&self, number: u64) -> Option<Arc<RunningOffers>> {
+        self.offers.lock(number / 2).get(&number).cloned()
+    }
+
+    fn tell_all(&self, input: PutInput) {
+        snapshot(&self.puts).iter().for_each(|put| put.take(input));
+        snapshot(&self.offers).iter().for_each(|batch| batch.take((Members::ALL, input)));
+    }
+}
+
+/// The number of an offer's batch, and its number in that batch.
+fn place_of(offer: OperationId) -> (u64, usize) {
+    (offer.0 / BATCH_IDS, usize::try_from(offer.0 % BATCH_IDS).unwrap_or_default())
+}
+
+/// All operations of a table. An operation locks the table while holding its own lock, so the table must be released first.
+fn snapshot<K, T: Clone>(table: &Sharded<BTreeMap<K, T>>) -> Vec<T> {
+    table.each().flat_map(|shard| shard.values().cloned().collect::<Vec<_>>()).collect()
 }

@@ -20,16 +20,13 @@ use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
 use atoll_protocol::record::{CellBody, Record};
-use atoll_protocol::serial::{Proposal, Vote};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wan::Class;
-use atoll_protocol::wire::{Acknowledged, Extended, Failure, Invalid, PeerNotice};
+use atoll_protocol::wire::{Acknowledged, Extended, Failure, PeerNotice};
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use super::Target;
 use super::driver::{Machine, Operation, Run, Running};
@@ -40,9 +37,7 @@ use super::request::PutParams;
 use super::timeline::{CallKind, CallOutcome};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::delta::Chain;
-use crate::store::replica::{
-    MintError, MintRequest, Minted, Minter, Replica, StoredKey, WriteOutcome,
-};
+use crate::store::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
 use crate::telemetry::counters::Counter;
 
 /// One put.
@@ -59,8 +54,6 @@ pub(super) struct PutOperation {
     is_deletion: bool,
     /// The record, once there is one. Set with the [`Run`] locked.
     minted: OnceLock<Minted>,
-    /// For a serial key, the Paxos proposal that sends this record. Acknowledgements then count as votes.
-    proposal: Option<Arc<Mutex<Proposal>>>,
 }
 
 /// A put's mutable state outside the machine.
@@ -68,8 +61,6 @@ pub(super) struct PutOperation {
 pub(super) struct PutState {
     /// The outcome of the local write, once known.
     pub(super) own: Option<WriteOutcome>,
-    /// Told when the local replica has taken a Paxos prepare.
-    on_offer: Option<oneshot::Sender<()>>,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
     /// The put's write time, assigned when it is minted. It is strictly increasing, and so also orders this node's writes.
@@ -104,30 +95,12 @@ impl PutOperation {
         body: &CellBody,
     ) -> Self {
         let (kind, is_deletion, minted) = (target.kind, body.is_deletion(), OnceLock::new());
-        Self { id, target, params, kind, context, is_deletion, minted, proposal: None }
-    }
-
-    /// The next Paxos prepare or accept of `proposal`.
-    pub(super) fn offering(
-        id: OperationId,
-        target: Target,
-        params: PutParams,
-        proposal: Arc<Mutex<Proposal>>,
-    ) -> Self {
-        let put = Self::new(id, target, params, Context::default(), &CellBody::Tombstone);
-        Self { proposal: Some(proposal), ..put }
+        Self { id, target, params, kind, context, is_deletion, minted }
     }
 
     /// Copies this put for a retry with a new `id` and new owners.
     fn again(&self, id: OperationId, target: Target) -> Self {
-        Self {
-            id,
-            target,
-            context: self.context.clone(),
-            minted: OnceLock::new(),
-            proposal: None,
-            ..*self
-        }
+        Self { id, target, context: self.context.clone(), minted: OnceLock::new(), ..*self }
     }
 }
 
@@ -171,10 +144,7 @@ impl Operation for PutOperation {
         let (operation, keyspace) = (*operation, target.keyspace.id);
         match effect {
             PutEffect::Send { to, relay_to } => {
-                let trace = run.timeline.ask(CallKind::Apply, to, None);
-                for &neighbour in &relay_to {
-                    run.timeline.ask(CallKind::Apply, neighbour, Some(to));
-                }
+                let trace = run.timeline.ask_with_relay(to, &relay_to);
                 put.send_copy(run, to, relay_to, trace);
             }
             PutEffect::Hold { to, owner } => {
@@ -190,10 +160,6 @@ impl Operation for PutOperation {
             }
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
-            // Do not replan a failed Paxos prepare or accept here, because its proposal decides how to retry it.
-            PutEffect::Finish(Err(error)) if put.operation.proposal.is_some() => {
-                run.answer(Err(put_failure(error, target, put.operation.params.level)))
-            }
             PutEffect::Finish(Err(error)) => {
                 let PutParams { level, deadline, .. } = put.operation.params;
                 let (failure, first) = (put_failure(error, target, level), put.clone());
@@ -219,7 +185,7 @@ impl Operation for PutOperation {
 
     fn on_timer(put: &Arc<RunningPut>, run: &mut Run<Self>) {
         if put.operation.minted.get().is_some() {
-            put.observe_copies(run);
+            put.coordinator.observe_copies(&mut run.machine);
             return put.handle(run, PutInput::Tick);
         }
         // If the record is minted later, hints deliver it.
@@ -235,68 +201,12 @@ impl Operation for PutOperation {
 impl RunningPut {
     /// Starts the put by asking the local replica to mint its record.
     pub(super) fn begin(self: &Arc<Self>, request: MintRequest) {
-        self.submit(|replica, key| replica.mint(key, request, self.clone()));
-    }
-
-    /// Starts the next Paxos prepare or accept of `proposal` at the local replica.
-    pub(super) fn begin_offer(
-        self: &Arc<Self>,
-        proposal: Arc<Mutex<Proposal>>,
-        on_offer: Option<oneshot::Sender<()>>,
-    ) {
-        if on_offer.is_some() {
-            self.lock().state.on_offer = on_offer;
-        }
-        self.submit(|replica, key| {
-            replica.offer(key, proposal, self.operation.params.deadline, self.clone())
-        });
-    }
-
-    /// Counts a replica's vote on a Paxos prepare or accept. The round fails as soon as one replica reports a later term (Paxos
-    /// ballot), because waiting for the other replicas would only delay the next prepare.
-    pub(super) fn take_vote(
-        self: &Arc<Self>,
-        from: NodeIndex,
-        vote: Vote,
-        record: Option<&Record>,
-    ) {
-        let Some(proposal) = &self.operation.proposal else { return };
-        if let Vote::Ended(time) = vote {
-            // End the Paxos terms locally too. Otherwise a majority could continue in a term that the voting replica will never
-            // accept.
-            self.coordinator
-                .inner
-                .replica
-                .frontiers()
-                .end_terms(self.operation.target.partition, time);
-        }
-        let mut run = self.lock();
-        if !run.is_answered() {
-            proposal.lock().on_vote(vote, record);
-        }
-        if matches!(vote, Vote::Outvoted(_) | Vote::Ended(_))
-            && let Some(answer) = run.take_answer(None)
-        {
-            answer(Err(self.nothing_acked()));
-        }
-        // A replica that answers `Outvoted` has still stored the record. Count that as an acknowledgement, so it gets no hint.
-        let input = match vote {
-            Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
-            Vote::Abstained if seeded_bug(Mutant::AbstentionLeavesNoHint) => {
-                PutInput::Refused { from }
-            }
-            Vote::Ended(_) | Vote::Abstained => PutInput::Failed { from },
-        };
-        self.handle(&mut run, input);
-    }
-
-    fn submit(self: &Arc<Self>, enqueue: impl FnOnce(&Replica, StoredKey) -> Result<(), Limit>) {
         let mut run = self.lock();
         run.wake_at(self.operation.params.deadline);
         self.set_timer(&mut run);
         drop(run);
         let stored = self.operation.target.stored.clone();
-        if let Err(limit) = enqueue(&self.coordinator.inner.replica, stored) {
+        if let Err(limit) = self.coordinator.inner.replica.mint(stored, request, self.clone()) {
             self.fail_unminted(&mut self.lock(), overloaded(limit));
         }
     }
@@ -338,44 +248,16 @@ impl RunningPut {
         run.machine.unacknowledged().map(|node| (node, run.state.stamp)).collect()
     }
 
-    /// Schedules delivery to the replicas that missed the record. A hint stores only the key, so it requires the record to be
-    /// durable here. Otherwise anti-entropy compares the partition, as it does after a refusal by an overloaded or full replica.
+    /// Schedules delivery to the replicas that missed the record, once the local write has an outcome.
     fn hint_missed_replicas(&self, run: &mut Run<PutOperation>) {
-        let Some(own) = run.state.own else { return };
-        let (handoff, stored) = (&self.coordinator.inner.handoff, &self.operation.target.stored);
+        let (Some(own), target) = (run.state.own, &self.operation.target) else { return };
+        let (key, planned, stamp) = (&target.stored, target.planned(), run.state.stamp);
         for (owner, miss) in run.state.missed.drain(..) {
-            let is_outdated =
-                self.coordinator.inner.peers.is_outdated(self.operation.target.planned())
-                    && !seeded_bug(Mutant::OutdatedPutLeavesNoHint);
-            if own == WriteOutcome::Durable && (miss == Miss::Unheard || is_outdated) {
-                handoff.miss_at(owner, stored, run.state.stamp);
-            } else {
-                handoff.compare_since(owner, stored, run.state.stamp);
-            }
+            self.coordinator.deliver_later(owner, key, planned, stamp, own, miss);
         }
-    }
-
-    /// Schedules delivery of a record that was sent to no replica, because it was minted after a timeout or a topology change.
-    fn miss_all_replicas(&self, run: &mut Run<PutOperation>) {
-        let (inner, own) = (&self.coordinator.inner, self.coordinator.inner.cluster.own());
-        // A former replica drops the record with its partition. Sending it could restore cells that were purged since.
-        let is_replica = |target: &Target| {
-            target.replicas.is_complete(own)
-                && !inner.cluster.has_handed_over(target.keyspace.id, target.partition)
-        };
-        let current = self.coordinator.relocate(&self.operation.target).filter(is_replica);
-        let Some(Target { replicas, .. }) = current else { return };
-        let peers = replicas.nodes.iter().map(|&(node, _)| node).filter(|node| *node != own);
-        run.state.missed.extend(peers.map(|peer| (peer, Miss::Unheard)));
-        run.state.stamp = inner.handoff.stamp();
-        self.hint_missed_replicas(run);
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
-        // A Paxos proposer needs only the number of acknowledgements. It builds the context for each of its changes itself.
-        if self.operation.proposal.is_some() {
-            return Acknowledged { context: Bytes::new(), siblings: 1, acked, held };
-        }
         let record = &self.own_mint().record;
         let cells = record.sibling_count();
         Acknowledged {
@@ -407,23 +289,6 @@ impl RunningPut {
         record.context_of_put(context)
     }
 
-    /// The failure of a put whose record was not minted.
-    fn not_minted(&self, error: MintError) -> Failure {
-        match error {
-            MintError::TooManySiblings { siblings } => {
-                Invalid::TooManySiblings { got: siblings }.into()
-            }
-            MintError::Context { detail } => Invalid::Context { detail }.into(),
-            MintError::Expired => self.nothing_acked(),
-            // This write may combine several requests, and the others are still valid. So return a failure that clients retry.
-            MintError::RequestExpired => self.coordinator.not_serving(
-                "a request ID for the key expired just before the write; retry, and check the clocks if this persists",
-            ),
-            MintError::NotReplaced(failure) => *failure,
-            MintError::Storage { detail } => Failure::Storage { detail },
-        }
-    }
-
     /// The failure of a put that timed out waiting for the local replica.
     fn nothing_acked(&self) -> Failure {
         Failure::nothing_acked(self.operation.params.level)
@@ -443,7 +308,10 @@ impl Minter for RunningPut {
         let mut run = self.lock();
         let minted = match minted {
             Ok(minted) => minted,
-            Err(error) => return self.fail_unminted(&mut run, self.not_minted(error)),
+            Err(error) => {
+                let failure = self.coordinator.not_minted(error, self.operation.params.level);
+                return self.fail_unminted(&mut run, failure);
+            }
         };
         // The put has timed out, and the client has been answered.
         if run.is_answered() {
@@ -451,16 +319,6 @@ impl Minter for RunningPut {
         }
         if !self.coordinator.admits_own(&self.operation.target) {
             return self.fail_unminted(&mut run, self.nothing_acked());
-        }
-        if minted.record.is_serial() {
-            let phase = minted
-                .record
-                .accepted()
-                .map_or(Counter::SerialPrepares, |_| Counter::SerialAccepts);
-            self.coordinator.inner.counters.increment(phase);
-            if let Some(on_offer) = run.state.on_offer.take() {
-                _ = on_offer.send(());
-            }
         }
         self.operation.minted.get_or_init(|| minted);
         run.state.stamp = self.coordinator.inner.handoff.stamp();
@@ -480,12 +338,6 @@ impl Minter for RunningPut {
         if let Some(span) = run.timeline.open_own(from) {
             self.coordinator.inner.tracer.record_sync(&span);
         }
-        if outcome == WriteOutcome::Refused
-            && let Some(term) =
-                self.operation.minted.get().and_then(|minted| minted.record.promise())
-        {
-            self.coordinator.inner.unstored.note(&self.operation.target.key, term);
-        }
         let is_admitted = self.coordinator.admits_own(&self.operation.target);
         let input = match outcome {
             WriteOutcome::Durable if is_admitted => PutInput::Acked { from },
@@ -494,7 +346,7 @@ impl Minter for RunningPut {
         if self.operation.minted.get().is_some() {
             self.handle(&mut run, input);
         } else if !seeded_bug(Mutant::LateMintLeavesNoHint) {
-            self.miss_all_replicas(&mut run);
+            self.coordinator.deliver_unsent(&self.operation.target, outcome);
         }
     }
 }

@@ -121,6 +121,19 @@ impl Timeline {
         self.open_step(index).map(|span| span.context())
     }
 
+    /// Records a copy for `to`, and for the replicas that it forwards it to. Returns the trace context to send.
+    pub(super) fn ask_with_relay(
+        &mut self,
+        to: NodeIndex,
+        relay_to: &[NodeIndex],
+    ) -> Option<TraceContext> {
+        let trace = self.ask(CallKind::Apply, to, None);
+        for &neighbour in relay_to {
+            self.ask(CallKind::Apply, neighbour, Some(to));
+        }
+        trace
+    }
+
     /// Records the reply of `node`. It completes all pending calls to that node, including retries through other relays.
     pub(super) fn hear(&mut self, node: NodeIndex, outcome: CallOutcome) {
         let answered = self.micros();

@@ -20,6 +20,8 @@ pub struct Thresholds {
     pub listed_nodes_max: usize,
     /// The key index's memory limit for one keyspace.
     pub key_index_bytes_max: usize,
+    /// A Paxos round that keeps a value of more than this size is sent and stored without it.
+    pub operand_bytes_min: usize,
     /// The minimum duration of a scrub cycle, so that a small store is not read constantly.
     pub scrub_cycle_min: Duration,
     /// The largest value that the reply to a lock includes. The driver reserves memory for larger ones, and reads them afterwards.
@@ -36,6 +38,8 @@ impl Thresholds {
         listed_nodes_max: 8,
         // Enough for about 30,000 short keys.
         key_index_bytes_max: 4 << 20,
+        // A smaller value costs less to write than its merge costs each read.
+        operand_bytes_min: 4 << 10,
         scrub_cycle_min: Duration::from_mins(10),
         inline_value_bytes: 4 << 10,
         founding_version_max: ClusterVersion::LATEST,

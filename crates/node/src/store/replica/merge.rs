@@ -2,7 +2,7 @@
 //!
 //! Cost: nothing is copied if the newest record contains or supersedes all cells of the others.
 
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Operand, Record};
 use atoll_storage::{MergeError, MergeOperator};
 use bytes::Bytes;
 
@@ -19,6 +19,11 @@ impl MergeOperator for JoinRecords {
         existing: Option<&Bytes>,
         operands: &[Bytes],
     ) -> Result<Bytes, MergeError> {
+        let oldest_first = || existing.into_iter().chain(operands);
+        if oldest_first().any(|entry| Operand::is_encoded(entry)) {
+            return Operand::join(oldest_first())
+                .map_err(|error| MergeError::new(error.to_string()));
+        }
         // Start with the newest record. It usually covers the others, because its writer had read them, and then needs no copy.
         let mut newest_first = operands.iter().rev().chain(existing);
         let Some(newest) = newest_first.next() else {

@@ -107,6 +107,7 @@ pub(crate) use range::LOCKED_DIGEST;
 pub use read::ReadSource;
 pub(crate) use remains::PeerRecord;
 pub use serial::Ballot;
+pub(crate) use serial::{OfferResults, Offered, Offers, Proposing};
 pub use signal::WriteSignal;
 pub(crate) use spans::{Span, SpanLists};
 pub use stripe::Applied;
@@ -141,6 +142,7 @@ struct Inner {
     engine: Arc<Engine>,
     partitions: Partitions,
     counters: Counters,
+    operand_bytes_min: usize,
     /// The number of keys, over all stripes, with a minted record that the engine rejected.
     unwritten: AtomicUsize,
     /// The current incarnation and its counters. Only a partition's stripe writes that partition's counter.
@@ -223,6 +225,9 @@ pub enum ReplicaError {
     /// The stored data is damaged; try another replica.
     #[error("{0}")]
     Damaged(String),
+    /// An offer came without its value, and this replica lacks the round that has it.
+    #[error("the base of the offer is missing")]
+    BaseMissing,
     /// A memory-only read missed. This is not a fault.
     #[error("the record is not in memory")]
     NotInMemory,
@@ -263,6 +268,7 @@ impl Replica {
         let sizes = sizes::Samples::new(env.machine_wall().as_micros(), partitions, count);
         let frontiers = Frontiers::sized(state.frontiers, sizing, env.mono());
         let inner = Arc::new(Inner {
+            operand_bytes_min: env.thresholds().operand_bytes_min,
             env,
             engine,
             partitions,
@@ -475,7 +481,7 @@ impl Replica {
         fits.then_some(()).ok_or(Limit::StripeQueue)
     }
 
-    fn stripe_of(&self, partition: Partition) -> usize {
+    pub(crate) fn stripe_of(&self, partition: Partition) -> usize {
         partition.0 as usize % self.stripes.len().max(1)
     }
 

@@ -132,6 +132,7 @@ impl Inner {
             let page = indexed.unwrap_or_else(|| engine.scan(range, limit, &takes, None));
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
+                let record = super::read::whole(record)?;
                 let is_flagged = keyspace.is_serial() && *told != Told::Digests;
                 let digest =
                     if is_flagged { self.serial_digest(&record) } else { record_digest(&record) };

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use atoll_protocol::limits::Limit;
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Operand, Record};
 use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 
@@ -87,7 +87,8 @@ impl Replica {
         key: &StoredKey,
     ) -> Result<Option<(Bytes, Option<u64>)>, ReplicaError> {
         self.check_standing(ReadSource::Memory)?;
-        self.inner.check_read(self.inner.engine.row_in_memory(key.as_bytes()))
+        let row = self.inner.check_read(self.inner.engine.row_in_memory(key.as_bytes()))?;
+        row.map(|(record, digest)| Ok((whole(record)?, digest))).transpose()
     }
 
     /// The digest of a key's record, from memory or disk. Errors are those of [`read_anywhere`](Replica::read_anywhere).
@@ -154,6 +155,14 @@ impl Replica {
     }
 }
 
+/// Checks that the engine has returned a whole record. An operand that has found no base is damage.
+pub(super) fn whole(stored: Bytes) -> Result<Bytes, ReplicaError> {
+    if Operand::is_encoded(&stored) {
+        return Err(ReplicaError::Damaged("the value of a serial record is lost".to_owned()));
+    }
+    Ok(stored)
+}
+
 impl Inner {
     /// Converts a storage read error, and reports a damaged file to the scrub.
     pub(super) fn read_error(&self, error: &atoll_storage::Error) -> ReplicaError {
@@ -185,8 +194,8 @@ impl Inner {
 
     pub(super) fn decode(&self, bytes: Option<Bytes>) -> Result<Option<Record>, ReplicaError> {
         let Some(bytes) = bytes else { return Ok(None) };
-        let record =
-            Record::decode(bytes).map_err(|error| ReplicaError::Storage(error.to_string()))?;
+        let record = Record::decode(whole(bytes)?)
+            .map_err(|error| ReplicaError::Storage(error.to_string()))?;
         if !record.duplicate_dots().is_empty() {
             self.counters.increment(Counter::VersionAlarms);
             let dots: Vec<String> =
@@ -208,7 +217,7 @@ impl Inner {
             ReadSource::Memory => self.engine.get_in_memory(key.as_bytes()),
             ReadSource::Disk => self.engine.get(key.as_bytes()),
         };
-        self.check_read(stored)
+        self.check_read(stored)?.map(whole).transpose()
     }
 
     fn digest(&self, key: &StoredKey, reach: ReadSource) -> Result<Option<u64>, ReplicaError> {

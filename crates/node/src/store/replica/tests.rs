@@ -20,7 +20,6 @@ use atoll_protocol::types::{EditAction, KeyEdit, Kind, RequestId, Round, Rules, 
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_storage::{Durability, Engine, Options, RealDisk};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -665,18 +664,14 @@ async fn a_backlog_refuses_serial_writes_but_no_lease_renewal() {
     let bench = Bench::new();
     let offer = |lease: &LeaseMachine, value: &Bytes| {
         let LeaseRequest::Write(change) = lease.request().1 else { panic!("a write is due") };
-        let proposal = Arc::new(Mutex::new(Proposal::new(vec![(change, value.clone())])));
-        bench.replica.offer(
-            key("k"),
-            proposal,
-            MonoTime::ZERO,
-            Arc::new(Listener(drop::<MintEvent>)),
-        )
+        let proposal = Proposal::new(vec![(change, value.clone())]);
+        bench.replica.admit_offer(&key("k"), &proposal, MonoTime::ZERO, MonoTime::ZERO)
     };
     let mut lease = LeaseMachine::new(Duration::from_secs(10), 1, "holder");
     // The test never yields, so the stripe takes nothing from its queue.
     for _ in 0..BATCH_JOBS_MAX {
         assert_eq!(offer(&lease, lease.value()), Ok(()));
+        bench.replica.vote_then(key("k"), Bytes::new(), drop);
     }
     assert_eq!(offer(&lease, lease.value()), Err(Limit::StripeQueue), "an acquisition");
     lease.on_written(MonoTime::ZERO, MonoTime::ZERO, Version(1));

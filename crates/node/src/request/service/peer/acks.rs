@@ -6,7 +6,7 @@
 use atoll_protocol::ids::{KeyspaceId, NodeIndex, OperationId};
 use atoll_protocol::serial::Vote;
 use atoll_protocol::wan::{Class, Scope, Traffic};
-use atoll_protocol::wire::{ApplyOutcome, Extended, PeerNotice};
+use atoll_protocol::wire::{ApplyOutcome, ErrorCode, Extended, PeerNotice};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -71,6 +71,9 @@ impl PeerService {
     /// Refuses a write, or abstains from a vote.
     pub(super) fn refuse(&self, ticket: &Ticket, error: &ReplicaError) {
         self.close_span(ticket, Some(error));
+        if matches!(error, ReplicaError::BaseMissing) {
+            return self.ask_for_whole(ticket.coordinator, ticket.operation);
+        }
         // Do not log each write that a full disk rejects: `store/replica/refusal.rs` logs that condition once.
         let is_known = ticket.keyspace.is_serial() || matches!(error, ReplicaError::Moved);
         if !is_known && !self.parts.deps.replica.is_refusing() {
@@ -78,6 +81,23 @@ impl PeerService {
         }
         let route = Route::of(ticket);
         self.send_ack(route, (&route.refusal(ticket.operation)).into(), Bytes::new());
+    }
+
+    /// Asks for the whole record of a write that came as a delta or an operand.
+    pub(super) fn ask_for_whole(&self, coordinator: NodeIndex, operation: OperationId) {
+        let peers = &self.parts.deps.peers;
+        let mut refusal =
+            Extended::from(PeerNotice::Applied { operation, outcome: ApplyOutcome::Refused });
+        refusal.extensions.error_code = Some(ErrorCode::BaseMissing);
+        let traffic = Traffic::new(Class::Request, Scope::Internal);
+        // A send failure is harmless: the coordinator gets no acknowledgement, and stores a hint.
+        let _ = peers.notify_extended(
+            coordinator,
+            peers.epoch(),
+            refusal.as_ref(),
+            Bytes::new(),
+            traffic,
+        );
     }
 
     /// Sends `ack` to the coordinator, and returns whether it was queued.

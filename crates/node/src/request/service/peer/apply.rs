@@ -1,11 +1,13 @@
 //! Records that other nodes send to this replica.
 //!
 //! An `Apply` is relayed first, so that the other replicas do not wait for this node's disk. It is then applied and acknowledged
-//! directly to the coordinator, even if it came through a relay (`acks.rs`). For a serial key, the acknowledgement is a vote.
+//! directly to the coordinator, even if it came through a relay (`acks.rs`). For a serial key, the acknowledgement is a vote,
+//! and one `Apply` can carry the offers of several keys.
 
 use std::sync::Arc;
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex, OperationId};
+use atoll_protocol::serial::unpack_offers;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::trace::TraceContext;
@@ -61,12 +63,20 @@ impl PeerService {
         }
         let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } =
             incoming;
-        let ticket = Ticket { operation, coordinator, keyspace, planned, class, span };
-        match self.admitted_key(keyspace, &key, planned) {
-            Ok((key, _)) => {
-                self.parts.deps.replica.write_for_peer(key, record, ticket, self.clone())
+        let write = |operation, key: &[u8], record, span| {
+            let ticket = Ticket { operation, coordinator, keyspace, planned, class, span };
+            match self.admitted_key(keyspace, key, planned) {
+                Ok((key, _)) => {
+                    self.parts.deps.replica.write_for_peer(key, record, ticket, self.clone())
+                }
+                Err(error) => self.refuse(&ticket, &error),
             }
-            Err(error) => self.refuse(&ticket, &error),
+        };
+        match unpack_offers(operation, &record).filter(|_| keyspace.is_serial()) {
+            Some(offers) => {
+                offers.into_iter().for_each(|(id, key, offer)| write(id, &key, offer, None))
+            }
+            None => write(operation, &key, record, span),
         }
     }
 

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::wan::{Class, Scope, Traffic};
-use atoll_protocol::wire::{ApplyOutcome, ErrorCode, Extended, PeerNotice};
 use bytes::Bytes;
 
 use super::PeerService;
@@ -28,7 +26,7 @@ impl PeerService {
                 .await
             {
                 Some(record) => service.on_remote_apply(Incoming { record, ..incoming }),
-                None => service.ask_for_whole(&incoming),
+                None => service.ask_for_whole(incoming.coordinator, incoming.operation),
             }
         });
     }
@@ -72,23 +70,5 @@ impl PeerService {
         self.parts.coordinator.received_records().rebuild(&key, delta).or_else(|| {
             delta::apply(&self.parts.deps.replica.read_encoded(&key, source).ok()??, delta)
         })
-    }
-
-    fn ask_for_whole(&self, incoming: &Incoming) {
-        let peers = &self.parts.deps.peers;
-        let mut refusal = Extended::from(PeerNotice::Applied {
-            operation: incoming.operation,
-            outcome: ApplyOutcome::Refused,
-        });
-        refusal.extensions.error_code = Some(ErrorCode::BaseMissing);
-        let traffic = Traffic::new(Class::Request, Scope::Internal);
-        // A send failure is harmless: the coordinator gets no acknowledgement, and stores a hint.
-        let _ = peers.notify_extended(
-            incoming.coordinator,
-            peers.epoch(),
-            refusal.as_ref(),
-            Bytes::new(),
-            traffic,
-        );
     }
 }

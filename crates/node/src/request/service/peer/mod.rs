@@ -258,10 +258,8 @@ impl PeerService {
                 }
             }
             PeerNotice::Voted { operation, vote } => {
-                let operations = self.parts.coordinator.operations();
-                for operation in extensions.operations(operation) {
-                    operations.on_voted(from.peer, operation, vote, payload.clone());
-                }
+                let offers = extensions.operations(operation);
+                self.parts.coordinator.operations().on_voted(from.peer, offers, vote, payload);
             }
             PeerNotice::Gossip(gossip) => self.hear_gossip(from, stamp, gossip, extensions),
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use atoll_protocol::feed::peer::{KEYS_MAX, Revision, Selection};
 use atoll_protocol::limits::Limit;
-use atoll_protocol::record::PIECE_BYTES_MIN;
+use atoll_protocol::record::{Operand, PIECE_BYTES_MIN};
 use atoll_protocol::time::MonoTime;
 use atoll_storage::{Engine, Error, ScanLimit};
 use bytes::Bytes;
@@ -129,7 +129,7 @@ impl Replica {
     }
 
     /// Reads the records of `keys` in order until a size limit is reached, so the result may be shorter than `keys`. An entry is
-    /// `None` if the record is absent or may not fit in a frame.
+    /// `None` if the record is absent, has lost its value, or may not fit in a frame.
     pub(crate) async fn first_records(
         &self,
         keys: Vec<Bytes>,
@@ -210,7 +210,9 @@ fn read_some(
     for key in keys.iter().take(KEYS_MAX) {
         let record = get(key)?;
         bytes += record.as_ref().map_or(0, Bytes::len);
-        records.push(record.filter(|record| record.len() <= PIECE_BYTES_MIN));
+        records.push(
+            record.filter(|record| record.len() <= PIECE_BYTES_MIN && !Operand::is_encoded(record)),
+        );
         if bytes >= BYTES_MAX {
             break;
         }

@@ -99,6 +99,7 @@ impl Reader {
         };
         let mut records: Vec<(Bytes, Record)> = Vec::new();
         for (key, bytes) in entries.map_err(|error| self.inner.read_error(&error))? {
+            let bytes = super::super::read::whole(bytes)?;
             let record: Record =
                 Record::decode(bytes).map_err(|error| ReplicaError::Storage(error.to_string()))?;
             if let Some(at) = deletions::dead_from(&record) {

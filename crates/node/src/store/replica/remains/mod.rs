@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Operand, Record};
 use atoll_storage::{Batch, KeyRange};
 use bytes::Bytes;
 
@@ -110,7 +110,13 @@ impl Inner {
     fn surviving_record(&self, state: &PeerRecord) -> Result<Option<Record>, ReplicaError> {
         let remains = self.engine.remains(state.key.as_bytes());
         let remains = remains.map_err(|error| self.read_error(&error))?;
-        let Some(own) = self.decode(remains.value)? else { return Ok(None) };
+        let own = match remains.value {
+            Some(stored) if Operand::is_encoded(&stored) => Operand::without_lost_round(stored)
+                .map(Some)
+                .map_err(|error| ReplicaError::Storage(error.to_string())),
+            stored => self.decode(stored),
+        };
+        let Some(own) = own? else { return Ok(None) };
         let is_checked = remains.is_damaged && !seeded_bug(Mutant::SalvageUncoversPurged);
         let Some(frontier) = state.frontier.as_ref().filter(|_| is_checked) else {
             return Ok(Some(own));

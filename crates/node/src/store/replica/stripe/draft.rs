@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
+use atoll_protocol::put::Members;
 use atoll_protocol::serial::Vote;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::{Partition, Partitions, Token};
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::super::answers::Then;
-use super::super::{MintRequest, Minter, StoredKey};
+use super::super::{MintRequest, Minter, Offers, StoredKey};
 use super::{Image, OfferJob, VoteJob};
 
 /// A paused stripe continues when this is dropped.
@@ -32,8 +33,8 @@ pub(in crate::store::replica) enum Job {
     Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then<Applied> },
     /// Background jobs that take one place in the queue and in a batch, so that they displace no requests.
     Group(Vec<Job>),
-    /// A Paxos offer (prepare or accept) that this node makes for a serial key.
-    Offer { key: StoredKey, job: OfferJob },
+    /// Paxos offers (prepares or accepts) that this node makes for serial keys of the stripe of `partition`.
+    Offers { partition: Partition, job: OfferJob },
     /// A vote on a record of a serial key.
     Vote { key: StoredKey, job: VoteJob },
     /// Asks for the last counter minted in a partition. The reply is sent once all writes up to that counter are durable.
@@ -77,15 +78,17 @@ impl Job {
         if let Self::Group(members) = self { members } else { vec![self] }
     }
 
-    /// The key whose record the job may need to read.
-    pub(super) fn key(&self) -> Option<&StoredKey> {
+    /// The keys whose records the job may need to read.
+    pub(super) fn keys(&self) -> Vec<&StoredKey> {
         match self {
             Self::Mint { key, .. }
             | Self::Apply { key, .. }
             | Self::Purge { key, .. }
-            | Self::Offer { key, .. }
-            | Self::Vote { key, .. } => Some(key),
-            Self::Cut { .. } | Self::Pause { .. } | Self::Retry { .. } | Self::Group(_) => None,
+            | Self::Vote { key, .. } => vec![key],
+            Self::Offers { job, .. } => job.waiting.iter().map(|next| &next.key).collect(),
+            Self::Cut { .. } | Self::Pause { .. } | Self::Retry { .. } | Self::Group(_) => {
+                Vec::new()
+            }
         }
     }
 
@@ -94,9 +97,8 @@ impl Job {
             Self::Mint { key, .. }
             | Self::Apply { key, .. }
             | Self::Purge { key, .. }
-            | Self::Offer { key, .. }
             | Self::Vote { key, .. } => key.partition(partitions),
-            Self::Cut { partition, .. } => *partition,
+            Self::Cut { partition, .. } | Self::Offers { partition, .. } => *partition,
             // These jobs are sent directly to their stripe, so the partition is only a placeholder.
             Self::Pause { .. } | Self::Retry { .. } | Self::Group(_) => Partition(0),
         }
@@ -138,6 +140,7 @@ pub(super) enum Write {
 
 pub(super) enum Waiter {
     Mint(Arc<dyn Minter>, MonoTime),
+    Offers(Arc<dyn Offers>, Members, MonoTime),
     Apply(Applied, Then<Applied>),
     Vote((Vote, Bytes), Then<(Vote, Bytes)>),
     Cut(Partition, oneshot::Sender<u64>),

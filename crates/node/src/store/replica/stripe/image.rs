@@ -5,7 +5,7 @@
 
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Operand, Record, RoundId};
 use atoll_protocol::time::WallTime;
 use atoll_storage::Batch;
 use bytes::Bytes;
@@ -22,6 +22,8 @@ pub(super) struct Image {
     pub(super) dead_from: Option<WallTime>,
     pub(super) live_until: WallTime,
     pub(super) version: Option<Version>,
+    /// The round in the engine that has the same value. The record is then written without it.
+    pub(super) base: Option<RoundId>,
 }
 
 enum Content {
@@ -34,6 +36,11 @@ impl Image {
     pub(super) fn of(record: Record) -> Self {
         let summary = Self::summarize(&record, record.encoded_len(), Bytes::new());
         Self { content: Content::Decoded(Box::new(record)), ..summary }
+    }
+
+    /// A record whose value is that of the round `base`, if the engine holds one.
+    pub(super) fn keeping(record: Record, base: Option<RoundId>) -> Self {
+        Self { base, ..Self::of(record) }
     }
 
     /// A record and its bytes.
@@ -51,6 +58,7 @@ impl Image {
             dead_from: deletions::dead_from(record),
             live_until: record.live_until(),
             version: Version::of(record, encoded_len),
+            base: None,
         }
     }
 
@@ -64,13 +72,17 @@ impl Image {
     /// Joins `other` into the record.
     pub(super) fn join(&mut self, other: &Record) {
         let mut record: Record = self.to_record();
+        let base = self.base.filter(|_| other.accepted().is_none());
         record.join(other);
-        *self = Self::of(record);
+        *self = Self::keeping(record, base);
     }
 
     /// Adds the record to `batch` with `add`, which is a put or a merge. The engine rejects values larger than a frame, so a larger
     /// record is split into pieces, and the later pieces are merged into the first.
     pub(super) fn add_to(&self, batch: &mut Batch, key: &[u8], add: fn(&mut Batch, &[u8], &[u8])) {
+        if let Some(base) = self.base {
+            return batch.merge(key, &Operand::on(base, &self.to_record()).encode());
+        }
         if self.encoded_len <= PAYLOAD_BYTES_MAX {
             return match &self.content {
                 Content::Encoded(bytes) => add(batch, key, bytes),

@@ -173,7 +173,7 @@ impl Stripe {
             if !batch_time.is_slow() {
                 self.write(draft, Overlap::Nothing).await;
             }
-            let keys = cold.iter().filter_map(Job::key).cloned().collect();
+            let keys = cold.iter().flat_map(Job::keys).cloned().collect();
             self.fetch(keys).await;
             *jobs = cold;
         }
@@ -216,7 +216,11 @@ impl Stripe {
                     Err(error) => then.fail(&self.inner, error),
                 }
             }
-            Job::Offer { key, job } => return self.begin_offer(draft, key, job),
+            Job::Offers { partition, job } => {
+                return self
+                    .begin_offers(draft, job, &|_| true)
+                    .map(|job| Job::Offers { partition, job });
+            }
             Job::Vote { key, job } => return self.begin_vote(draft, key, job),
             Job::Cut { partition, cut } => self.cut(draft, partition, cut),
             Job::Pause { paused } => draft.waiters.push(Waiter::Pause(paused)),

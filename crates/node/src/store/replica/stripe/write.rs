@@ -92,6 +92,13 @@ impl Stripe {
                     minter.settled(WriteOutcome::Durable);
                 }
                 (Waiter::Mint(minter, _), Err(_)) => minter.settled(WriteOutcome::Refused),
+                (Waiter::Offers(batch, members, since), Ok(())) => {
+                    self.inner.pacer.note_latency(now, now.since(since));
+                    batch.settled(members, WriteOutcome::Durable);
+                }
+                (Waiter::Offers(batch, members, _), Err(_)) => {
+                    batch.settled(members, WriteOutcome::Refused)
+                }
                 (Waiter::Apply(applied, then), result) => {
                     answers.add(then, result.and(Ok(applied)))
                 }
@@ -130,8 +137,10 @@ impl Stripe {
     /// Builds the engine batch, and updates the version cache and the key index.
     fn encode(&mut self, draft: &Draft) -> Batch {
         let mut batch = Batch::new();
-        let bytes =
-            draft.writes().map(|entry| entry.key.as_bytes().len() + entry.write.encoded_len());
+        let bytes = draft.writes().map(|Pending { key, write, .. }| {
+            let whole = write.image().filter(|image| image.base.is_none());
+            key.as_bytes().len() + whole.map_or(0, |image| image.encoded_len)
+        });
         batch.reserve(bytes.len(), bytes.sum());
         batch.set_purpose(draft.purpose.unwrap_or_default());
         draft.deleted.iter().for_each(|key| batch.note_deleted(key.bytes().clone()));

@@ -14,6 +14,7 @@ mod tests;
 use super::super::StoredKey;
 use super::{BATCH_BYTES_MAX, BATCH_JOBS_MAX, Draft, Job, Stripe, Waiter};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::tasks::yield_to_ready;
 
 /// Which keys may be minted while a batch is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,14 +55,20 @@ impl Stripe {
                 outcome = &mut write => break outcome,
                 Some(job) = self.jobs.recv(), if has_room => job,
             };
+            if matches!(job, Job::Offers { .. }) {
+                // The proposals that are ready to run join its batch meanwhile.
+                yield_to_ready().await;
+            }
             let is_free = |key: &StoredKey| {
                 !written.has_token(key.token()) || seeded_bug(Mutant::MintedBesideOwnWrite)
             };
-            let waits = match &job {
-                Job::Mint { key, .. } | Job::Offer { key, .. } if is_free(key) => {
-                    self.begin(&mut next, job)
+            let waits = match job {
+                Job::Mint { ref key, .. } if is_free(key) => self.begin(&mut next, job),
+                Job::Offers { partition, job } => {
+                    let left = self.begin_offers(&mut next, job, &is_free);
+                    left.map(|job| Job::Offers { partition, job })
                 }
-                _ => Some(job),
+                job => Some(job),
             };
             self.taken.extend(waits);
         };

@@ -1,29 +1,39 @@
 //! Offers (Paxos prepares and accepts) and votes for serial keys, as jobs of a stripe.
 //!
-//! Invariant: an offer or a vote is decided on the record as this batch leaves it, and counts only once the batch is synced.
+//! Invariants
+//! - An offer or a vote is decided on the record as this batch leaves it, and counts only once the batch is synced.
+//! - A record is stored without its value ([`Operand`]) only on top of the round that the engine holds.
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::keyspace::Conflict;
-use atoll_protocol::record::Record;
-use atoll_protocol::serial::{Acceptor, Proposal, Proposer, Vote, may_use_reserve};
+use atoll_protocol::put::Members;
+use atoll_protocol::record::{Operand, Record, RecordError};
+use atoll_protocol::serial::{Acceptor, Proposer, Vote, may_use_reserve};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::version::Dot;
 use atoll_storage::Purpose;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use super::super::answers::Then;
-use super::super::{MintError, Minted, Minter, ReplicaError, StoredKey};
+use super::super::{MintError, OfferResults, Offered, Offers, Proposing, ReplicaError, StoredKey};
 use super::space::DISK_FULL;
-use super::{Applied, Draft, Image, Job, NotMinted, Stripe, Waiter, Write, delta_base};
+use super::{
+    Applied, BATCH_BYTES_MAX, Draft, Image, Job, NotMinted, Stripe, Waiter, Write, delta_base,
+};
+use crate::mutants::{Mutant, seeded_bug};
 
-/// A job that creates and stores the next Paxos offer (prepare or accept) of one of this node's proposals.
+/// A job that creates and stores the next Paxos offers (prepares or accepts) of some of this node's proposals.
 pub(in crate::store::replica) struct OfferJob {
-    pub(in crate::store::replica) proposal: Arc<Mutex<Proposal>>,
-    pub(in crate::store::replica) deadline: MonoTime,
-    pub(in crate::store::replica) minter: Arc<dyn Minter>,
+    pub(in crate::store::replica) batch: Arc<dyn Offers>,
+    /// The proposals that are left over from an earlier attempt; empty until the batch is closed.
+    pub(in crate::store::replica) waiting: SmallVec<[Proposing; 1]>,
     /// When it was queued.
     pub(in crate::store::replica) since: MonoTime,
 }
@@ -43,23 +53,39 @@ pub(in crate::store::replica) enum Sender {
 }
 
 impl Stripe {
-    /// Adds a Paxos prepare or accept to the batch, or returns the job if it needs a disk read.
-    pub(super) fn begin_offer(
+    /// Adds the offers of `job` to the batch. Returns those that need a disk read, do not fit, or whose key is not free.
+    pub(super) fn begin_offers(
         &self,
         draft: &mut Draft,
-        key: StoredKey,
-        job: OfferJob,
-    ) -> Option<Job> {
-        match self.offer(draft, &key, &job) {
-            Err(NotMinted::Cold) => return Some(Job::Offer { key, job }),
-            Err(NotMinted::Refused(error)) => job.minter.minted(Err(error)),
-            Ok((minted, write)) => {
-                draft.add_minted(key, write);
-                draft.waiters.push(Waiter::Mint(job.minter.clone(), job.since));
-                job.minter.minted(Ok(minted));
+        OfferJob { batch, waiting, since }: OfferJob,
+        is_free: &dyn Fn(&StoredKey) -> bool,
+    ) -> Option<OfferJob> {
+        let proposals = if waiting.is_empty() { batch.close() } else { waiting };
+        let (version, mut results) =
+            (batch.cluster_version(), OfferResults::with_capacity(proposals.len()));
+        let (mut written, mut waiting) = (Members::default(), SmallVec::new());
+        for next in proposals {
+            if draft.bytes > BATCH_BYTES_MAX || !is_free(&next.key) {
+                waiting.push(next);
+                continue;
+            }
+            match self.offer(draft, &next, version) {
+                Err(NotMinted::Cold) => waiting.push(next),
+                Err(NotMinted::Refused(error)) => results.push((next.member, Err(error))),
+                Ok((offered, write)) => {
+                    draft.add_minted(next.key, write);
+                    written = written | Members::one(next.member);
+                    results.push((next.member, Ok(offered)));
+                }
             }
         }
-        None
+        if !written.is_empty() {
+            draft.waiters.push(Waiter::Offers(batch.clone(), written, since));
+        }
+        if !results.is_empty() {
+            batch.clone().minted(results);
+        }
+        (!waiting.is_empty()).then_some(OfferJob { batch, waiting, since })
     }
 
     /// Adds a vote to the batch, or returns the job if it needs a disk read.
@@ -85,15 +111,15 @@ impl Stripe {
     fn offer(
         &self,
         draft: &mut Draft,
-        key: &StoredKey,
-        job: &OfferJob,
-    ) -> Result<(Minted, Write), NotMinted> {
+        Proposing { key, proposal, deadline, .. }: &Proposing,
+        version: ClusterVersion,
+    ) -> Result<(Offered, Write), NotMinted> {
         if self.inner.standing() != ServingState::Serving {
             return Err(ReplicaError::Filling.into());
         }
-        let mut proposal = job.proposal.lock();
+        let mut proposal = proposal.lock();
         let purpose = if proposal.needs_no_space() { Purpose::Tombstone } else { Purpose::Store };
-        self.may_mint(key, purpose, job.deadline)?;
+        self.may_mint(key, purpose, *deadline)?;
         let stored = self.current(draft, key, Conflict::Lww)?;
         let dot = {
             let life = self.inner.current.read();
@@ -107,9 +133,27 @@ impl Stripe {
         let own = Proposer { stored: &stored, now: self.inner.env.wall(), dot, floor, purged };
         // `Expired` is only a placeholder: the coordinator learns from the proposal itself why there is nothing to send.
         let record = proposal.offer(own).ok_or(MintError::Expired)?;
-        let bytes = record.encode();
-        let write: Write = self.write_of_offer(draft, key, &stored, &record, &bytes, purpose);
-        Ok((Minted { record, bytes, previous: delta_base(&stored) }, write))
+        let operand = (version >= ClusterVersion::V8)
+            .then(|| Operand::of(&record, &stored, self.inner.operand_bytes_min))
+            .flatten();
+        let bytes = operand.as_ref().map_or_else(|| record.encode(), Operand::encode);
+        let mut offered = Offered { bytes, promise: record.promise(), whole: None, previous: None };
+        let image = match operand {
+            None => {
+                offered.previous = delta_base(&stored);
+                Image::encoded(&record, offered.bytes.clone())
+            }
+            Some(_) if record.accepted().is_none() => {
+                // Replicas with this round will not return it, and a purge may remove it here before the accept phase.
+                proposal.on_vote(Vote::Granted, Some(&stored));
+                Image::of(record.clone())
+            }
+            Some(_) => {
+                let write = self.write_keeping(draft, key, &stored, record.clone(), purpose);
+                return Ok((Offered { whole: Some(Box::new(record)), ..offered }, write));
+            }
+        };
+        Ok((offered, self.write_of_offer(draft, key, &stored, &record, image, purpose)))
     }
 
     /// Returns the vote, the stored record if the proposer needs it, and the write that must precede the answer.
@@ -119,10 +163,11 @@ impl Stripe {
         key: &StoredKey,
         job: &VoteJob,
     ) -> Result<(Vote, Bytes, Option<Write>), ReplicaError> {
-        let mut offer = Record::decode(job.record.clone())
-            .map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        let cached =
-            self.superseded_by_offer(draft, key, &offer).filter(|_| job.sender == Sender::Proposer);
+        let (mut offer, operand) =
+            job.decode().map_err(|error| ReplicaError::Storage(error.to_string()))?;
+        let cached = self
+            .superseded_by_offer(draft, key, &offer)
+            .filter(|_| job.sender == Sender::Proposer && operand.is_none());
         let stored = match cached.map_or_else(|| self.current(draft, key, Conflict::Lww), Ok) {
             Err(ReplicaError::Damaged(_)) => None,
             stored => Some(stored?),
@@ -147,9 +192,25 @@ impl Stripe {
         if !self.admits(purpose) {
             return Err(ReplicaError::Storage(DISK_FULL.to_owned()));
         }
-        let is_wanted =
-            vote == Vote::Granted && offer.accepted().is_none() && stored.accepted().is_some();
-        let write: Write = self.write_of_offer(draft, key, &stored, &offer, &job.record, purpose);
+        let image = match &operand {
+            None => Image::encoded(&offer, job.record.clone()),
+            Some(_) if offer.accepted().is_none() => Image::of(offer.clone()),
+            Some(_)
+                if stored.accepted() >= offer.accepted() && !self.unwritten.contains_key(key) =>
+            {
+                return Ok((vote, Bytes::new(), None));
+            }
+            Some(operand) => {
+                let whole = operand.onto(&stored).ok_or(ReplicaError::BaseMissing)?;
+                let write = self.write_keeping(draft, key, &stored, whole, purpose);
+                return Ok((vote, Bytes::new(), Some(write)));
+            }
+        };
+        let known = operand.as_ref().map(Operand::base);
+        let is_news = stored.accepted() > known
+            && (known.is_none() || !seeded_bug(Mutant::PromiseHidesLaterRound));
+        let is_wanted = vote == Vote::Granted && offer.accepted().is_none() && is_news;
+        let write = self.write_of_offer(draft, key, &stored, &offer, image, purpose);
         Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }, Some(write)))
     }
 
@@ -161,14 +222,46 @@ impl Stripe {
         key: &StoredKey,
         stored: &Record,
         offer: &Record,
-        bytes: &Bytes,
+        image: Image,
         purpose: Purpose,
     ) -> Write {
         match offer.accepted() {
             Some(_) => draft.note(key, purpose),
             None => draft.limit_purpose(purpose),
         }
-        let image = Image::encoded(offer, bytes.clone());
         if offer.absorbs(stored) { Write::Whole(image) } else { self.operand(key, image) }
+    }
+
+    /// Like `write_of_offer`, for an accept that keeps the value of `stored`. The value is written only if the engine lacks it.
+    fn write_keeping(
+        &self,
+        draft: &mut Draft,
+        key: &StoredKey,
+        stored: &Record,
+        mut offer: Record,
+        purpose: Purpose,
+    ) -> Write {
+        let base = match draft.get(key) {
+            _ if seeded_bug(Mutant::OperandOnUnstoredBase) => stored.accepted(),
+            _ if self.unwritten.contains_key(key) => None,
+            // This write replaces the pending one.
+            Some(Write::Whole(pending)) => pending.base,
+            Some(Write::Operand(pending)) if pending.to_record().accepted().is_some() => None,
+            _ => stored.accepted(),
+        };
+        draft.note(key, purpose);
+        offer.join(&stored.promise_alone());
+        Write::Whole(Image::keeping(offer, base))
+    }
+}
+
+impl VoteJob {
+    /// The offer, and its operand if it came without a value.
+    fn decode(&self) -> Result<(Record, Option<Operand>), RecordError> {
+        if self.sender == Sender::Proposer && Operand::is_encoded(&self.record) {
+            let operand = Operand::decode(self.record.clone())?;
+            return Ok((operand.head().clone(), Some(operand)));
+        }
+        Ok((Record::decode(self.record.clone())?, None))
     }
 }
