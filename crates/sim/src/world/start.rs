@@ -169,6 +169,9 @@ pub(super) fn thresholds(plan @ Plan { knobs, seed, .. }: &Plan) -> Thresholds {
     if !seed.is_multiple_of(4) {
         thresholds.operand_bytes_min = 0;
     }
+    if seed.is_multiple_of(3) {
+        thresholds.inline_value_bytes = 0;
+    }
     if damages_tables(plan) {
         thresholds.scrub_cycle_min = REPAIR_CYCLE;
     }
