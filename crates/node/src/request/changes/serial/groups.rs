@@ -81,6 +81,12 @@ enum Stage {
     Measured,
 }
 
+impl Lane {
+    fn end_timer(&mut self) {
+        self.has_timer = false;
+    }
+}
+
 impl Groups {
     /// Whether a transaction of this driver has `key`, or waits for it.
     pub(super) fn is_busy(&self, keyspace: KeyspaceId, key: &Bytes) -> bool {
@@ -195,7 +201,7 @@ impl KeyChanges {
             let (node, keyspace) = (self.clone(), keyspace.clone());
             self.tasks.spawn("transaction-pacing", async move {
                 node.env.sleep_until(due).await;
-                node.start_groups(&keyspace, |lane| lane.has_timer = false);
+                node.start_groups(&keyspace, Lane::end_timer);
             });
         }
     }
