@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! TCP ─▶ server ─▶ tls ─▶ http ─▶ login ─▶ SDK ─▶ local link ─▶ node
-//!                   └───▶ pipeline ─▶ redis | memcached ─▶ lanes ─▶ node
+//!                   └───▶ socket ─▶ `atoll_gateway_core::Frontend` ─▶ node
 //! ```
 //!
 //! A gateway authenticates the caller and translates requests. The node authorizes them, exactly as for a QUIC client.
@@ -18,24 +18,15 @@
 
 mod server;
 mod accept;
-#[doc(hidden)]
-pub mod fuzzing;
 mod http;
-mod redis;
-mod memcached;
-mod pipeline;
+mod socket;
 pub mod console;
 pub mod report;
-mod login;
-mod throttle;
 mod tls;
 mod arrival;
-mod connections;
-mod memory;
-mod per_client;
-pub mod local;
 
+pub use atoll_gateway_core::{command_table, local};
+use atoll_gateway_core::{connections, login, memory, per_client};
 #[doc(hidden)]
 pub use http::{Elements, LineBatch, LineResult, LookupResult, score_text};
-pub use redis::command_table;
 pub use server::{BoundGateway, Gateway, GatewayError, certificate_warning};

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_gateway_core::Frontend;
 use atoll_node::runtime::env::BoxFuture;
 use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::{GatewayConfig, GatewayProtocol};
@@ -23,9 +24,7 @@ use crate::accept::{self, BACKLOG, accept};
 use crate::connections::{Connections, Slot};
 use crate::console::WebConsole;
 use crate::http::HttpServer;
-use crate::memcached::Memcached;
-use crate::pipeline::{self, Backend};
-use crate::redis::Redis;
+use crate::socket::SocketServer;
 use crate::tls::{ServerCertificate, Tls};
 
 /// Serves one connection.
@@ -229,33 +228,10 @@ fn server_for(
             http = Some(server.clone());
             Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
         }
-        GatewayProtocol::Redis => {
-            let backend = Arc::new(Backend::new(
-                protocol,
-                host,
-                meter,
-                tls,
-                tasks,
-                config.redis_client.clone(),
-            ));
-            Box::new(move |tcp, remote, slot| {
-                let redis = Redis::new(config.clone());
-                Box::pin(pipeline::serve(backend.clone(), redis, tcp, remote, slot))
-            })
-        }
-        GatewayProtocol::Memcached => {
-            let backend = Arc::new(Backend::new(
-                protocol,
-                host,
-                meter,
-                tls,
-                tasks,
-                config.memcached_client.clone(),
-            ));
-            Box::new(move |tcp, remote, slot| {
-                let memcached = Memcached::new(config.memcached_database);
-                Box::pin(pipeline::serve(backend.clone(), memcached, tcp, remote, slot))
-            })
+        GatewayProtocol::Redis | GatewayProtocol::Memcached => {
+            let frontend = Frontend::new(protocol, config, host, meter, tasks.clone());
+            let server = Arc::new(SocketServer { frontend, tls, tasks });
+            Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
         }
     };
     (serve, http)

@@ -13,13 +13,14 @@ use crate::say;
 const INCREMENTAL: &str = "--config=.cargo/incremental.toml";
 
 /// Folders with their packages.
-const PACKAGES: [(&str, &str); 21] = [
+const PACKAGES: [(&str, &str); 22] = [
     ("src/", "atolldb"),
     ("crates/node/", "atoll-node"),
     ("crates/admin/", "atoll-admin"),
     ("crates/compat/", "atoll-compat"),
     ("crates/lua/", "atoll-lua"),
     ("crates/gateway/", "atoll-gateway"),
+    ("crates/gateway-core/", "atoll-gateway-core"),
     ("crates/console/", "atoll-console"),
     ("crates/backup/", "atoll-backup"),
     ("crates/format/", "atoll-format"),

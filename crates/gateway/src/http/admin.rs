@@ -42,7 +42,7 @@ pub(super) fn router(routes: &[Route], tasks: &Tasks) -> Router<Arc<Api>> {
         let served = Served {
             route: route.clone(),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
-            turns: Arc::new(PerClient::new()),
+            turns: Arc::new(PerClient::default()),
             tasks: tasks.clone(),
         };
         let handler = move |State(api): State<Arc<Api>>, request: Request| async move {

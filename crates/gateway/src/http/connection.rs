@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use atoll_gateway_core::Stream;
 use atoll_node::runtime::env::Env;
 use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::GatewayConfig;
@@ -41,7 +42,7 @@ use crate::arrival::{Arrival, Timed};
 use crate::connections::Slot;
 use crate::console::WebConsole;
 use crate::login::Caller;
-use crate::tls::{Stream, Tls};
+use crate::tls::Tls;
 
 /// The protocols to offer in a TLS handshake, the preferred one first.
 const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];

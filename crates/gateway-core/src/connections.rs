@@ -39,7 +39,7 @@ const OVERFLOW_MAX: usize = 64;
 type Group = BTreeMap<u64, Arc<Activity>>;
 
 /// The connections of one listener.
-pub(crate) struct Connections {
+pub struct Connections {
     env: Env,
     meter: Arc<GatewayMeter>,
     limit: usize,
@@ -98,29 +98,32 @@ pub(crate) struct Listed {
 }
 
 /// The connection statistics of a listener.
-pub(crate) struct Counts {
-    pub(crate) open: usize,
-    pub(crate) limit: usize,
+pub struct Counts {
+    /// The open connections.
+    pub open: usize,
+    /// The most open connections.
+    pub limit: usize,
     pub(crate) accepted: u64,
     pub(crate) rejected: u64,
     pub(crate) evicted: u64,
 }
 
 /// The slot of one connection; freed on drop.
-pub(crate) struct Slot {
+pub struct Slot {
     connections: Arc<Connections>,
     activity: Arc<Activity>,
 }
 
 /// All connections are in use, and the client has its share of them.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Full;
+pub struct Full;
 
 /// Marks a connection as busy.
-pub(crate) struct Executing<'a>(&'a Slot);
+pub struct Executing<'a>(&'a Slot);
 
 impl Connections {
-    pub(crate) fn new(
+    /// A table for `limit` connections.
+    pub fn new(
         env: Env,
         meter: Arc<GatewayMeter>,
         limit: usize,
@@ -130,7 +133,7 @@ impl Connections {
     }
 
     /// A slot for a new connection.
-    pub(crate) fn admit(self: &Arc<Self>) -> Slot {
+    pub fn admit(self: &Arc<Self>) -> Slot {
         let mut table = self.table.lock();
         if table.len() >= self.limit
             && let Some(victim) = table.victim_for_anonymous(self.limit)
@@ -151,7 +154,8 @@ impl Connections {
         slot
     }
 
-    pub(crate) fn counts(&self) -> Counts {
+    /// The current statistics.
+    pub fn counts(&self) -> Counts {
         let table = self.table.lock();
         Counts {
             open: table.len(),
@@ -260,13 +264,19 @@ impl Activity {
 
 impl Slot {
     /// The number of the connection.
-    pub(crate) fn id(&self) -> u64 {
+    pub fn id(&self) -> u64 {
         self.activity.id
     }
 
     /// All connections of its listener.
-    pub(crate) fn connections(&self) -> &Connections {
+    pub fn connections(&self) -> &Connections {
         &self.connections
+    }
+
+    /// Records the addresses that `CLIENT LIST` shows.
+    pub fn set_addresses(&self, remote: SocketAddr, local: Option<SocketAddr>) {
+        let mut details = self.details();
+        (details.remote, details.local) = (Some(remote), local);
     }
 
     /// The guard must be dropped before any other method is called.
@@ -279,12 +289,15 @@ impl Slot {
     }
 
     /// The client of its last authenticated request.
-    pub(crate) fn owner(&self) -> Option<Role> {
+    pub fn owner(&self) -> Option<Role> {
         self.activity.owner.lock().clone()
     }
 
     /// Records a login or an authenticated request, and counts the connection towards the share of `client`.
-    pub(crate) fn assign(&self, client: &Role) -> Result<(), Full> {
+    ///
+    /// # Errors
+    /// All connections are in use, and the client has its share.
+    pub fn assign(&self, client: &Role) -> Result<(), Full> {
         let is_owner = self.activity.owner.lock().as_ref() == Some(client);
         if !is_owner {
             self.transfer(client)?;
@@ -312,18 +325,18 @@ impl Slot {
     }
 
     /// Marks a request as executing. One that is still being received is not: closing its connection loses nothing.
-    pub(crate) fn execute(&self) -> Executing<'_> {
+    pub fn execute(&self) -> Executing<'_> {
         self.activity.executing.fetch_add(1, Ordering::Relaxed);
         Executing(self)
     }
 
     /// Resolves when the connection must close at once.
-    pub(crate) async fn evicted(&self) {
+    pub async fn evicted(&self) {
         self.activity.evicted.notified().await;
     }
 
     /// Resolves when the connection has not authenticated in time, or has been idle for too long.
-    pub(crate) async fn timed_out(&self) {
+    pub async fn timed_out(&self) {
         let Connections { env, idle_timeout, .. } = &*self.connections;
         loop {
             if self.activity.is_executing() {

@@ -25,22 +25,23 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLIENTS_MAX: usize = 256;
 
 /// The longest timeout that a caller can ask for.
-pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 const INVALID_CERTIFICATE: &str =
     "the client certificate is expired, revoked or not issued to a client of this cluster";
 
 /// The logins of one gateway.
-pub(crate) struct Logins {
+pub struct Logins {
     host: GatewayHost,
     protocol: GatewayProtocol,
-    pub(crate) audit: AuditLog,
+    /// The node's audit log.
+    pub audit: AuditLog,
     failures: FailedLogins,
     clients: RwLock<BTreeMap<Role, Client>>,
 }
 
 /// The other end of a connection.
-pub(crate) struct Caller {
+pub struct Caller {
     address: SocketAddr,
     /// Its certificate chain, leaf first; empty if it has shown none.
     chain: Vec<CertificateDer<'static>>,
@@ -50,24 +51,29 @@ pub(crate) struct Caller {
 
 /// Why a caller is not authenticated.
 #[derive(Clone, Debug)]
-pub(crate) enum LoginError {
+pub enum LoginError {
+    /// It has shown neither a password nor a certificate.
     NoCredentials,
+    /// The password is wrong or revoked.
     WrongPassword,
     /// The password is wrong, and its address is over the rate limit.
     Throttled,
     /// The node cannot tell yet whether the password is correct.
     NotReady,
+    /// Its certificate is refused for this reason.
     Certificate(String),
 }
 
 impl Caller {
-    pub(crate) fn new(address: SocketAddr, chain: Vec<CertificateDer<'static>>) -> Self {
+    /// The caller at `address`, which has shown the certificates in `chain`.
+    pub fn new(address: SocketAddr, chain: Vec<CertificateDer<'static>>) -> Self {
         Self { address, chain, checked: Mutex::default() }
     }
 }
 
 impl Logins {
-    pub(crate) fn new(host: GatewayHost, protocol: GatewayProtocol) -> Self {
+    /// The logins of the gateway for `protocol`.
+    pub fn new(host: GatewayHost, protocol: GatewayProtocol) -> Self {
         Self {
             audit: host.redis().audit().clone(),
             host,
@@ -78,7 +84,10 @@ impl Logins {
     }
 
     /// The role of `caller`. A password takes precedence over the certificate, which may be that of a proxy.
-    pub(crate) fn authenticate(
+    ///
+    /// # Errors
+    /// The credentials are missing or invalid.
+    pub fn authenticate(
         &self,
         caller: &Caller,
         password: Option<&[u8]>,
@@ -100,17 +109,17 @@ impl Logins {
     }
 
     /// `caller` as the audit log names it.
-    pub(crate) fn audited(&self, caller: &Caller, role: Option<&Role>) -> audit::Caller {
+    pub fn audited(&self, caller: &Caller, role: Option<&Role>) -> audit::Caller {
         audit::Caller::new(self.protocol.name(), role.cloned(), Some(caller.address))
     }
 
     /// Counts a failed login in the audit log.
-    pub(crate) fn record_failure(&self, caller: &Caller, reason: &'static str) {
+    pub fn record_failure(&self, caller: &Caller, reason: &'static str) {
         self.audit.refuse(&self.audited(caller, None), Action::new("login"), reason);
     }
 
     /// Reports a handshake that failed in TLS itself. A probe that only opens and closes the port is ignored.
-    pub(crate) fn record_failed_handshake(&self, address: SocketAddr, error: &io::Error) {
+    pub fn record_failed_handshake(&self, address: SocketAddr, error: &io::Error) {
         let reason = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             None => return,
             Some(rustls::Error::PeerIncompatible(_)) => {
@@ -129,7 +138,10 @@ impl Logins {
     }
 
     /// An unshared client, whose requests the node attributes to the address of `caller`.
-    pub(crate) async fn dedicated_client(
+    ///
+    /// # Errors
+    /// The node is stopping.
+    pub async fn dedicated_client(
         &self,
         caller: &Caller,
         role: Role,
@@ -140,7 +152,10 @@ impl Logins {
     }
 
     /// A client of this node with the rights of `role`.
-    pub(crate) async fn client(&self, role: Role) -> Result<Client, atoll_client::Error> {
+    ///
+    /// # Errors
+    /// The node is stopping.
+    pub async fn client(&self, role: Role) -> Result<Client, atoll_client::Error> {
         if let Some(client) = self.clients.read().get(&role) {
             return Ok(client.clone());
         }
@@ -179,7 +194,11 @@ impl Logins {
         Err(LoginError::WrongPassword)
     }
 
-    pub(crate) fn check_chain(&self, chain: &[CertificateDer<'_>]) -> Result<Role, LoginError> {
+    /// The role that a certificate chain proves.
+    ///
+    /// # Errors
+    /// The chain is empty or invalid.
+    pub fn check_chain(&self, chain: &[CertificateDer<'_>]) -> Result<Role, LoginError> {
         let ((leaf, intermediates), verifier) =
             chain.split_first().zip(self.host.peer_verifier()).ok_or(LoginError::NoCredentials)?;
         let refused = |reason: &dyn ToString| LoginError::Certificate(reason.to_string());

@@ -22,7 +22,7 @@ const LARGE_FACTOR: usize = 2;
 const SMALL_FACTOR: usize = 4;
 
 /// A number of bytes to share.
-pub(crate) struct Budget {
+pub struct Budget {
     limit: usize,
     free: Arc<AtomicUsize>,
     anonymous: Arc<Share>,
@@ -30,20 +30,20 @@ pub(crate) struct Budget {
 }
 
 /// One client's use of a budget.
-pub(crate) struct Share {
+pub struct Share {
     free: Arc<AtomicUsize>,
     held: AtomicUsize,
 }
 
 /// A part of a budget; returned on drop.
-pub(crate) struct Reservation {
+pub struct Reservation {
     share: Arc<Share>,
     bytes: usize,
 }
 
 /// The budget has too little left for this client.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Exhausted;
+pub struct Exhausted;
 
 struct ReservedBytes {
     bytes: Bytes,
@@ -51,9 +51,10 @@ struct ReservedBytes {
 }
 
 impl Budget {
-    pub(crate) fn new(limit: usize) -> Self {
+    /// A budget of `limit` bytes.
+    pub fn new(limit: usize) -> Self {
         let free = Arc::new(AtomicUsize::new(limit));
-        Self { limit, anonymous: Arc::new(Share::new(&free)), free, clients: PerClient::new() }
+        Self { limit, anonymous: Arc::new(Share::new(&free)), free, clients: PerClient::default() }
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -61,7 +62,7 @@ impl Budget {
     }
 
     /// The share of `client`. All unauthenticated callers have one together.
-    pub(crate) fn share(&self, client: Option<&Role>) -> Arc<Share> {
+    pub fn share(&self, client: Option<&Role>) -> Arc<Share> {
         match client {
             Some(client) => self.clients.get_or_insert(client, || Share::new(&self.free)),
             None => self.anonymous.clone(),
@@ -79,7 +80,11 @@ impl Share {
         self.held.load(Ordering::Relaxed) > self.free.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn reserve(self: Arc<Self>, bytes: usize) -> Result<Reservation, Exhausted> {
+    /// Reserves `bytes`.
+    ///
+    /// # Errors
+    /// Too little is left.
+    pub fn reserve(self: Arc<Self>, bytes: usize) -> Result<Reservation, Exhausted> {
         let mut reservation = Reservation::new(self);
         reservation.grow(bytes)?;
         Ok(reservation)
@@ -88,11 +93,12 @@ impl Share {
 
 impl Reservation {
     /// An empty reservation.
-    pub(crate) fn new(share: Arc<Share>) -> Self {
+    pub fn new(share: Arc<Share>) -> Self {
         Self { share, bytes: 0 }
     }
 
-    pub(crate) fn share(&self) -> &Arc<Share> {
+    /// The share that it counts against.
+    pub fn share(&self) -> &Arc<Share> {
         &self.share
     }
 
@@ -106,7 +112,11 @@ impl Reservation {
         Ok(())
     }
 
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Exhausted> {
+    /// Adds `bytes`.
+    ///
+    /// # Errors
+    /// Too little is left.
+    pub fn grow(&mut self, bytes: usize) -> Result<(), Exhausted> {
         let Share { free, held } = &*self.share;
         let factor = if self.bytes + bytes > SMALL_BYTES { LARGE_FACTOR } else { SMALL_FACTOR };
         let take = |free: usize| {
@@ -126,7 +136,7 @@ impl Reservation {
     }
 
     /// Keeps the reservation until the last part of `bytes` has been sent or dropped.
-    pub(crate) fn attach(self, bytes: Bytes) -> Bytes {
+    pub fn attach(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(ReservedBytes { bytes, _reservation: self })
     }
 }

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use super::key_counts::KeyCounts;
 use crate::login::Logins;
 use crate::memory::{Budget, Share};
-use crate::tls::Tls;
 
 /// The memory for commands and replies, or an eighth of the node's limit.
 const BUFFER_BYTES: usize = 256 << 20;
@@ -31,7 +30,6 @@ pub(crate) struct Backend {
     /// The client name of connections without credentials.
     pub(super) anonymous: Option<Name>,
     pub(super) meter: Arc<GatewayMeter>,
-    pub(super) tls: Option<Arc<Tls>>,
     pub(super) tasks: Tasks,
     pub(crate) budget: Budget,
     pub(crate) traffic: Traffic,
@@ -67,7 +65,6 @@ impl Backend {
         protocol: GatewayProtocol,
         host: GatewayHost,
         meter: Arc<GatewayMeter>,
-        tls: Option<Arc<Tls>>,
         tasks: Tasks,
         anonymous: Option<Name>,
     ) -> Self {
@@ -79,7 +76,6 @@ impl Backend {
             host,
             anonymous,
             meter,
-            tls,
             tasks,
             budget,
             traffic: Traffic::default(),

@@ -9,14 +9,18 @@ use parking_lot::RwLock;
 /// Entries up to which unused ones are kept, so that alternating clients do not need the write lock.
 const CACHED_MAX: usize = 256;
 
-pub(crate) struct PerClient<T>(RwLock<BTreeMap<Role, Arc<T>>>);
+/// A value for each client name.
+pub struct PerClient<T>(RwLock<BTreeMap<Role, Arc<T>>>);
 
-impl<T> PerClient<T> {
-    pub(crate) fn new() -> Self {
+impl<T> Default for PerClient<T> {
+    fn default() -> Self {
         Self(RwLock::default())
     }
+}
 
-    pub(crate) fn get_or_insert(&self, client: &Role, create: impl FnOnce() -> T) -> Arc<T> {
+impl<T> PerClient<T> {
+    /// The value of `client`.
+    pub fn get_or_insert(&self, client: &Role, create: impl FnOnce() -> T) -> Arc<T> {
         if let Some(entry) = self.0.read().get(client) {
             return entry.clone();
         }

@@ -20,7 +20,6 @@ use tokio::task::coop::has_budget_remaining;
 
 use super::{Context, Pending, Protocol, Response, Then};
 use crate::connections::{Executing, Full, Slot};
-use crate::tls::Stream;
 
 /// Bytes of one read.
 const READ_BYTES: usize = 16 << 10;
@@ -42,6 +41,11 @@ const TURNS_MAX: usize = 8;
 
 /// Places for responses that an idle connection keeps.
 const IDLE_RESPONSES: usize = 4;
+
+/// TCP, TLS or memory, as one type, so that each protocol is compiled once.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Input {

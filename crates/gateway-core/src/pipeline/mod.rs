@@ -30,6 +30,7 @@ pub(crate) use backend::{Backend, failure_reply, partly_applied};
 pub(crate) use connection::serve;
 pub(crate) use context::Context;
 pub(crate) use database::Database;
+pub use exchange::Stream;
 pub(crate) use key_counts::KeyCount;
 pub(crate) use lanes::{Lanes, Pending};
 
