@@ -94,8 +94,8 @@ func redisResponse(r request, command *redis.Cmd) response {
 		return response{failed, ""}
 	case err == nil || errors.Is(err, redis.Nil):
 		return response{applied, ""}
-	// Only these two codes promise that nothing was written.
-	case r.verb == get || redis.HasErrorPrefix(err, "TRYAGAIN ") || redis.HasErrorPrefix(err, "BUSY ") || errors.Is(err, syscall.ECONNREFUSED):
+	// Only these three codes promise that nothing was written.
+	case r.verb == get || redis.HasErrorPrefix(err, "TRYAGAIN ") || redis.HasErrorPrefix(err, "NOTRUN ") || redis.HasErrorPrefix(err, "BUSY ") || errors.Is(err, syscall.ECONNREFUSED):
 		return response{refused, ""}
 	default:
 		return response{unknown, ""}

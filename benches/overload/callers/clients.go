@@ -173,5 +173,5 @@ func (p *pool) exchange(ctx context.Context, c *connection, request string) erro
 	if line = strings.TrimSpace(line); err != nil || line == p.success {
 		return err
 	}
-	return &errorReply{line, strings.Contains(line, "TRYAGAIN") || strings.Contains(line, "max number of clients")}
+	return &errorReply{line, strings.Contains(line, "TRYAGAIN") || strings.Contains(line, "NOTRUN") || strings.Contains(line, "max number of clients")}
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::dispatch::{self, Feedback, WindowEntry};
 use atoll_protocol::time::MonoTime;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -26,10 +27,23 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_m
 #[non_exhaustive]
 pub struct Window(Arc<Shared>);
 
+/// The time of a window. A gateway uses that of its node, which may be simulated.
+pub trait Clock: std::fmt::Debug + Send + Sync {
+    /// The monotonic time.
+    fn now(&self) -> MonoTime;
+
+    /// Waits for `span`.
+    fn sleep(&self, span: Duration) -> BoxFuture<'static, ()>;
+}
+
+/// The application's clock, since this instant.
+#[derive(Debug)]
+struct Since(Instant);
+
 #[derive(Debug)]
 struct Shared {
     state: Mutex<dispatch::Window>,
-    created: Instant,
+    clock: Arc<dyn Clock>,
     /// Held by the first caller that waits for room.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
@@ -61,14 +75,29 @@ pub fn feedback_of_error(error: &Error) -> Feedback {
     }
 }
 
+impl Clock for Since {
+    fn now(&self) -> MonoTime {
+        MonoTime::ZERO.after(runtime::now().saturating_duration_since(self.0))
+    }
+
+    fn sleep(&self, span: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(tokio::time::sleep(span))
+    }
+}
+
 impl Default for Window {
     fn default() -> Self {
-        let (state, queue, freed) = Default::default();
-        Self(Arc::new(Shared { state, created: runtime::now(), queue, freed }))
+        Self::new(Arc::new(Since(runtime::now())))
     }
 }
 
 impl Window {
+    /// A window that reads `clock`.
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
+        let (state, queue, freed) = Default::default();
+        Self(Arc::new(Shared { state, clock, queue, freed }))
+    }
+
     /// The bytes that may be in flight.
     pub fn limit(&self) -> usize {
         self.0.state.lock().limit()
@@ -142,7 +171,7 @@ impl Slot {
     /// Waits for `pause`, and then for room. Returns false if that would take beyond `latest`.
     async fn wait_to_resend(&mut self, mut pause: Duration, latest: MonoTime) -> bool {
         while self.now().after(pause) < latest {
-            tokio::time::sleep(pause).await;
+            self.shared.clock.sleep(pause).await;
             let now: MonoTime = self.now();
             if now < latest && self.shared.state.lock().try_send(&mut self.entry, now) {
                 self.shared.freed.notify_one();
@@ -154,7 +183,7 @@ impl Slot {
     }
 
     fn now(&self) -> MonoTime {
-        MonoTime::ZERO.after(runtime::now().saturating_duration_since(self.shared.created))
+        self.shared.clock.now()
     }
 }
 

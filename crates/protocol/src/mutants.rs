@@ -1100,6 +1100,46 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     PipelineComparesReplies = "pipeline-compares-replies", "Atoll 2027-01", "P3", Tests("atoll_protocol", "transaction::tests::ordered"),
         "a later read shows an older state";
 
+    /// A halted pipeline starts further commands (`protocol/redis/flow`).
+    /// Circumstance: a command of an ordered pipeline fails.
+    HaltIgnored = "halt-ignored", "Atoll 2027-01", "P3", Tests("atoll_protocol", "redis::tests::flow"),
+        "a later write is visible without an earlier one";
+
+    /// A command of a longer pipeline is answered `TRYAGAIN` (`protocol/redis/flow`).
+    /// Circumstance: the rest of the pipeline arrives after that reply.
+    PipelineInvitesRetry = "pipeline-invites-retry", "Atoll 2027-01", "P11", Tests("atoll_protocol", "redis::tests::flow"),
+        "the client repeats commands that have run";
+
+    /// Each command of a go-redis pipeline has its own timeout (`protocol/redis/flow`).
+    /// Circumstance: a pipeline takes longer than 3 s.
+    PipelineTimedPerCommand = "pipeline-timed-per-command", "Atoll 2027-01", "P11", Tests("atoll_protocol", "redis::tests::flow"),
+        "the client repeats commands that have run";
+
+    /// Commands start although their replies cannot be sent (`protocol/redis/flow`).
+    /// Circumstance: a client closes its connection during a long pipeline.
+    AbandonedPipelineRuns = "abandoned-pipeline-runs", "Atoll 2027-01", "P1", Tests("atoll_protocol", "redis::tests::flow"),
+        "an old pipeline overwrites a newer value";
+
+    /// The commands of a run with an unknown outcome run again (`protocol/redis/flow`).
+    /// Circumstance: a transaction commits, but its driver cannot tell.
+    UnknownRunRepeated = "unknown-run-repeated", "Atoll 2027-01", "P11", Tests("atoll_protocol", "redis::tests::flow"),
+        "an increment counts twice";
+
+    /// The commands of a refused run get a new timeout (`protocol/redis/flow`).
+    /// Circumstance: the refusal takes more than half a second.
+    RefusedRunRestartsTimeout = "refused-run-restarts-timeout", "Atoll 2027-01", "P11", Tests("atoll_protocol", "redis::tests::flow"),
+        "a write is answered after its client has repeated it";
+
+    /// The commands of a run are not checked against the quota (`protocol/redis/run`).
+    /// Circumstance: a pipeline writes to a full keyspace.
+    RunIgnoresQuota = "run-ignores-quota", "Atoll 2027-01", "P9", Tests("atoll_protocol", "transaction::tests::redis"),
+        "a full keyspace grows";
+
+    /// `EXPIRE` gets a key without its value (`protocol/redis/value_use`).
+    /// Circumstance: a transaction only changes the expiry of a key.
+    PlaceholderWrittenBack = "placeholder-written-back", "Atoll 2027-01", "P1", Tests("atoll_protocol", "transaction::tests::redis"),
+        "the value becomes empty";
+
     /// A node is removed although it has undelivered hints (`protocol/report`).
     /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
     LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atoll_protocol", "report::"),

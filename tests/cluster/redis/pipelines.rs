@@ -79,13 +79,16 @@ async fn a_failure_stops_the_rest_of_an_ordered_pipeline_only() {
         ["SET a 1", "SELECT 1", "FLUSHDB", "SET b 1", "GET b", "PUBLISH news b", "ATOLL.PUT c 1"];
     let replies = ordered.pipeline(&commands).await;
     assert!(
-        replies[2..].iter().all(|reply| reply.starts_with("-TRYAGAIN the command did not run")),
+        replies[2..].iter().all(|reply| reply.starts_with("-NOTRUN the command did not run")),
         "{replies:?}"
     );
     ordered.check("EXISTS b c => :0").await;
 
     let replies = concurrent.pipeline(&commands).await;
-    assert!(replies[0].starts_with('-'), "{replies:?}");
+    // Later commands have run, so the client must not repeat the pipeline.
+    assert!(replies[0].starts_with('-') && !replies[0].starts_with("-TRYAGAIN"), "{replies:?}");
+    concurrent.becomes("SELECT 2", "+OK").await;
+    concurrent.becomes("INCR alone", "-TRYAGAIN…").await;
     ordered.check("EXISTS b c => :2\nINFO => …atoll_keys_db0:unavailable…").await;
 
     let mut cache = Connection::to(&gateways.memcached).await;
@@ -120,4 +123,69 @@ async fn shared_reads_see_earlier_writes_and_survive_an_error() {
         replies.iter().map(|reply| reply.split(' ').next().unwrap()).collect::<Vec<_>>(),
         expected
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_command_of_a_long_pipeline_has_its_own_reply() {
+    let (_cluster, gateways) = single(OPEN).await;
+    let mut redis = gateways.database(0).await;
+    let large = "x".repeat(400_000);
+    redis.check(&format!("SET a {large} => +OK\nSET b {large} => +OK\nSET c {large} => +OK")).await;
+    let others = [
+        ("LPUSH 7 x", "-WRONGTYPE"),
+        ("GET 7", "$1"),
+        ("EVAL `return redis.call('incr', KEYS[1])` 1 7", ":2"),
+        ("EVAL `redis.call('incr', KEYS[1]) redis.call('incr', 'other')` 1 7", "-ERR"),
+        ("SET 7 9 NX", "nil$"),
+        ("INCR 7", ":3"),
+        // These exceed the bytes of one run, which is halved.
+        ("STRLEN a", ":400000"),
+        ("STRLEN b", ":400000"),
+        ("APPEND c x", ":400001"),
+    ];
+    let counts = |keys: std::ops::Range<u32>| keys.map(|key| (format!("INCR {key}"), ":1"));
+    let others = others.map(|(command, reply)| (command.to_owned(), reply));
+    let (commands, expected): (Vec<_>, Vec<_>) =
+        counts(0..60).chain(others).chain(counts(60..300)).unzip();
+    let replies = redis.pipeline(&commands).await;
+    let codes: Vec<_> = replies.iter().map(|reply| reply.split(' ').next().unwrap()).collect();
+    assert_eq!(codes, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn long_pipelines_lose_nothing_across_regions() {
+    let regions = [("eu", 1), ("us", 1)];
+    let mut cluster = Cluster::start(Seats::one().await, &regions, &["--allow-faults"]).await;
+    let gateways = Gateways::enable(&mut cluster, 0, OPEN).await;
+    atoll(&cluster.cli(), "redis create 0 shop").await;
+    let mut redis = gateways.database(0).await;
+    atoll(&cluster.cli(), "fault delay 20ms eu us").await;
+    let sets: Vec<_> = (0..10_000).map(|key| format!("SET {key} 1")).collect();
+    assert_eq!(redis.pipeline(&sets).await.iter().find(|reply| *reply != "+OK"), None);
+
+    let mut cache = Connection::to(&gateways.memcached).await;
+    let sets: String = (0..2_000).map(|key| format!("set m{key} 0 0 1 noreply\r\nv\r\n")).collect();
+    cache.send(sets).await;
+    drop(cache);
+    redis.becomes("GET m1999", "$v").await;
+    redis.check("DBSIZE => :12000").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_pipeline_that_go_redis_would_repeat_is_cut_short() {
+    let regions = [("eu", 1), ("us", 1)];
+    let mut cluster = Cluster::start(Seats::one().await, &regions, &["--allow-faults"]).await;
+    let gateways = Gateways::enable(&mut cluster, 0, OPEN).await;
+    atoll(&cluster.cli(), "redis create 0 shop").await;
+    let mut redis = gateways.database(0).await;
+    atoll(&cluster.cli(), "fault delay 50ms eu us").await;
+    redis.check("CLIENT SETINFO LIB-NAME go-redis(,go1.23.0) => +OK").await;
+    let counts: Vec<_> = (0..5_000).map(|key| format!("INCR {key}")).collect();
+    let replies = redis.pipeline(&counts).await;
+    let started = replies.iter().take_while(|reply| !reply.starts_with("-NOTRUN")).count();
+    assert!(started < counts.len(), "40 runs take more than 80 round trips");
+    assert!(replies[started..].iter().all(|reply| reply.starts_with("-NOTRUN")), "{replies:?}");
+    redis.check(&format!("GET {started} => nil$\nGET 4999 => nil$")).await;
 }

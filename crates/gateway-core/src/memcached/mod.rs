@@ -7,7 +7,7 @@ use atoll_protocol::redis::{Operation, Step};
 use atoll_protocol::types::Reply;
 use bytes::BytesMut;
 
-use crate::pipeline::{Context, Pending, Protocol, Response, Then};
+use crate::pipeline::{Context, Error, Pending, Protocol, Response, Then};
 use codec::{Action, Format, Parser, Request};
 
 /// The release whose behavior clients may expect. Dalli checks it before it uses meta commands.
@@ -25,6 +25,8 @@ pub(crate) struct Memcached {
 
 impl Protocol for Memcached {
     type Format = Format;
+
+    const REPEATS_PIPELINES: bool = false;
 
     fn next(&mut self, input: &mut BytesMut, context: &mut Context) -> Option<Response<Format>> {
         let Request { action, format } = self.parser.next(input)?;
@@ -91,10 +93,8 @@ impl Memcached {
                 };
                 let steps = keys.into_iter().map(|key| (key, step.clone()));
                 return Ok(Pending::all(context.lanes.submit_parts(&database, steps), |items| {
-                    match items.iter().find(|item| matches!(item, Reply::Error(_))) {
-                        Some(error) => Err(error.clone()),
-                        None => Ok(Reply::Array(items)),
-                    }
+                    let items = items.into_iter().map(|item| item.and_then(Error::check));
+                    items.collect::<Result<_, _>>().map(Reply::Array)
                 }));
             }
         }))

@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use atoll_client::window::{Clock, Window};
 use atoll_node::request::service::RedisService;
+use atoll_node::runtime::env::{BoxFuture, Env};
 use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::GatewayProtocol;
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
 use atoll_protocol::ids::Name;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::Reply;
-use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
 use super::key_counts::KeyCounts;
@@ -34,7 +37,10 @@ pub(crate) struct Backend {
     pub(crate) budget: Budget,
     pub(crate) traffic: Traffic,
     pub(super) key_counts: KeyCounts,
+    clock: Arc<dyn Clock>,
 }
+
+struct NodeClock(Env);
 
 /// Totals since the listener opened.
 #[derive(Default)]
@@ -72,6 +78,7 @@ impl Backend {
         let budget = Budget::new(share.unwrap_or(usize::MAX).min(BUFFER_BYTES));
         Self {
             service: host.redis(),
+            clock: Arc::new(NodeClock(host.env().clone())),
             logins: Logins::new(host.clone(), protocol),
             host,
             anonymous,
@@ -81,6 +88,26 @@ impl Backend {
             traffic: Traffic::default(),
             key_counts: KeyCounts::default(),
         }
+    }
+
+    pub(super) fn window(&self) -> Window {
+        Window::new(self.clock.clone())
+    }
+}
+
+impl Clock for NodeClock {
+    fn now(&self) -> MonoTime {
+        self.0.mono()
+    }
+
+    fn sleep(&self, span: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep(span)
+    }
+}
+
+impl std::fmt::Debug for NodeClock {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("NodeClock")
     }
 }
 
@@ -97,23 +124,6 @@ impl Share {
             (Err(_), _) => *reply = Reply::too_large(),
         }
     }
-}
-
-/// The error for a failed request. Clients retry after `TRYAGAIN`, so it is used only if nothing was written.
-pub(crate) fn failure_reply(failure: &Failure) -> Reply {
-    let code = match failure {
-        Failure::Denied { .. } => "NOPERM",
-        _ if failure.may_have_applied() => "UNKNOWN",
-        _ if failure.is_retryable() => "TRYAGAIN",
-        _ => "ERR",
-    };
-    Reply::Error(format!("{code} {failure}"))
-}
-
-/// The error for a command of which one part has failed with `cause`. It omits that part's advice to try again.
-pub(crate) fn partly_applied(effect: &str, cause: &str) -> Reply {
-    let cause = cause.trim_start_matches("TRYAGAIN ").trim_start_matches("UNKNOWN ");
-    Reply::Error(format!("UNKNOWN {effect}; one part failed: {cause}"))
 }
 
 fn first_bytes(reply: &mut Reply) -> Option<&mut Bytes> {

@@ -7,9 +7,12 @@ use atoll_node::request::service::{OpenDatabase, ReadQueue};
 use atoll_node::telemetry::audit::Action;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::Flow;
+use atoll_protocol::topology::Pipelines;
 use atoll_protocol::types::Reply;
+use parking_lot::Mutex;
 
-use super::database::{AtRateLimit, Halt};
+use super::database::AtRateLimit;
 use super::lanes::Lanes;
 use super::{Backend, Database};
 use crate::connections::{Full, Slot};
@@ -22,7 +25,7 @@ pub(crate) struct Context {
     pub(crate) slot: Arc<Slot>,
     /// The connection's buffers, in the share of its client.
     pub(crate) memory: Reservation,
-    pub(super) halt: Arc<Halt>,
+    pub(crate) flow: Arc<Mutex<Flow>>,
     reads: Arc<ReadQueue>,
     caller: Arc<Caller>,
     password: Option<PasswordHash>,
@@ -43,10 +46,10 @@ impl Context {
     pub(super) fn new(backend: Arc<Backend>, caller: Caller, slot: Arc<Slot>) -> Self {
         let mut context = Self {
             memory: Reservation::new(backend.budget.share(None)),
+            lanes: Lanes::new(backend.window()),
             backend,
-            lanes: Lanes::new(),
             slot,
-            halt: Arc::default(),
+            flow: Arc::default(),
             reads: Arc::default(),
             caller: Arc::new(caller),
             password: None,
@@ -159,14 +162,19 @@ impl Context {
     }
 
     fn handle(&self, identity: &Arc<Identity>, open: OpenDatabase) -> Database {
+        let (service, flow) = (&self.backend.service, self.flow.clone());
+        let pipelines = service.pipelines(&open);
         Database {
             backend: self.backend.clone(),
             identity: identity.clone(),
             caller: self.caller.clone(),
             share: self.memory.share().clone(),
-            pipelines: self.backend.service.pipelines(&open),
+            pipelines,
+            run_requests_min: service
+                .run_requests_min(&open)
+                .filter(|_| pipelines == Pipelines::Ordered),
             at_rate_limit: AtRateLimit::Fail,
-            halt: self.halt.clone(),
+            flow,
             reads: self.reads.clone(),
             open,
             level: self.level,

@@ -2,10 +2,9 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use atoll_client::window::{Slot, Window};
+use atoll_client::window::Slot;
 use atoll_node::request::changes::RedisScan;
 use atoll_node::request::service::{OpenDatabase, ReadQueue};
 use atoll_node::telemetry::audit::{self, Action, Outcome};
@@ -15,21 +14,22 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{Commands, Operation, ScanOptions, Step};
+use atoll_protocol::redis::{
+    Commands, Flow, Halt, Operation, READ_TIMEOUT, Run, ScanOptions, Step,
+};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Pipelines, Right};
-use atoll_protocol::transaction::{Found, Pass};
+use atoll_protocol::transaction::{Found, Pass, Program};
 use atoll_protocol::types::{Reply, Rules};
 use atoll_protocol::wire::{Failure, RedisRequest};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
-use super::backend::{Backend, failure_reply, partly_applied};
+use super::backend::Backend;
+use super::error::{Answer, Error};
 use super::key_counts::KeyCount;
 use crate::login::Caller;
 use crate::memory::Share;
-
-/// The timeout of a command. redis-py waits for 5 s, and an answer is better than a retry.
-const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The pauses between retries. Only the deadline limits them.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::MAX);
@@ -56,39 +56,17 @@ pub(crate) struct Database {
     pub(crate) level: Option<Level>,
     pub(crate) pipelines: Pipelines,
     pub(super) at_rate_limit: AtRateLimit,
-    pub(super) halt: Arc<Halt>,
+    /// How many requests a run must replace; `None` if there are no runs.
+    pub(super) run_requests_min: Option<usize>,
+    pub(super) flow: Arc<Mutex<Flow>>,
     pub(super) reads: Arc<ReadQueue>,
 }
 
-/// Stops the rest of a pipeline: an ordered one after `UNKNOWN` or `TRYAGAIN`, and a concurrent one when its window has stalled.
-///
-/// The failed command may still take effect later, or be retried, so the commands behind it would overtake it. During an outage
-/// each of them would also wait for its own timeout.
-#[derive(Default)]
-pub(super) struct Halt {
-    is_ordered: AtomicBool,
-    /// When the halt of a concurrent pipeline ends, in nanoseconds; 0 without one. A stream of commands may never pause.
-    stalled_until: AtomicU64,
-}
-
-impl Halt {
-    pub(super) fn is_set(&self) -> bool {
-        self.is_ordered() || self.stalled_until.load(Ordering::Relaxed) > 0
-    }
-
-    pub(super) fn is_ordered(&self) -> bool {
-        self.is_ordered.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn clear(&self) {
-        self.is_ordered.store(false, Ordering::Relaxed);
-        self.stalled_until.store(0, Ordering::Relaxed);
-    }
-
-    fn is_stalled(&self, now: impl FnOnce() -> MonoTime) -> bool {
-        let until = self.stalled_until.load(Ordering::Relaxed);
-        until > 0 && now().as_nanos() < until
-    }
+/// How a transaction has ended whose commands can also run apart.
+pub(crate) enum Together {
+    Done(Reply),
+    /// It has had no effect, and there is time to run them apart.
+    Refused(Failure),
 }
 
 impl Database {
@@ -101,25 +79,32 @@ impl Database {
         self.pipelines == Pipelines::Ordered
     }
 
-    /// Fails if the pipeline is [halted](Halt).
-    pub(crate) fn check_pipeline(&self) -> Result<(), Reply> {
-        let cause = if self.halt.is_ordered() {
-            "an earlier command of this ordered pipeline failed"
-        } else if self.halt.is_stalled(|| self.backend.host.env().mono()) {
-            "the earlier commands of this pipeline kept failing"
-        } else {
-            return Ok(());
-        };
-        Err(Reply::Error(format!("TRYAGAIN the command did not run, because {cause}")))
+    /// Starts a request, unless the pipeline is halted, and returns its deadline. With [`Right::Read`], it must be safe to repeat.
+    pub(crate) fn start(&self, right: Right) -> Result<MonoTime, Error> {
+        let now = self.backend.host.env().mono();
+        self.flow.lock().start(right, now).map_err(Error::Skipped)
     }
 
-    /// [Halts](Halt) an ordered pipeline if `error`, the result of a request, calls for that.
-    pub(crate) fn note_failure(&self, error: &Reply) {
-        if self.is_ordered()
-            && matches!(error, Reply::Error(text) if text.starts_with("UNKNOWN") || text.starts_with("TRYAGAIN"))
-        {
-            self.halt.is_ordered.store(true, Ordering::Relaxed);
+    /// Halts an ordered pipeline if `error`, the result of a request, calls for that.
+    pub(crate) fn note_failure(&self, error: &Error) {
+        if self.is_ordered() && (error.may_have_applied() || error.is_transient()) {
+            self.flow.lock().halt(Halt::Failed);
         }
+    }
+
+    /// The level that the connection or the database has chosen for `right`.
+    pub(crate) fn chosen_level(&self, right: Right) -> Option<Level> {
+        self.level.or(self.open.database.modes.read_level.filter(|_| right == Right::Read))
+    }
+
+    /// Whether that level asks for more than a transaction does.
+    pub(crate) fn exceeds_quorum(&self, right: Right) -> bool {
+        matches!(self.chosen_level(right), Some(Level::All | Level::EachQuorum))
+    }
+
+    /// Whether reads ask only one replica.
+    pub(crate) fn reads_one_replica(&self) -> bool {
+        matches!(self.chosen_level(Right::Read), Some(Level::One | Level::LocalOne))
     }
 
     /// A recent count of its keys; `None` if there is none by `deadline`.
@@ -174,15 +159,13 @@ impl Database {
     }
 
     pub(crate) fn deadline(&self) -> MonoTime {
-        self.backend.host.env().mono().after(TIMEOUT)
+        self.backend.host.env().mono().after(READ_TIMEOUT)
     }
 
     /// The reply to a read, if the node can give it without waiting.
     pub(super) fn read_from_memory(&self, key: &Bytes, operation: &Operation) -> Option<Reply> {
-        if self.is_ordered()
-            && let Err(refusal) = self.check_pipeline()
-        {
-            return Some(refusal);
+        if self.is_ordered() && self.flow.lock().is_halted() {
+            return None;
         }
         let mut reply = self.backend.service.read_from_memory(
             &self.identity,
@@ -206,7 +189,7 @@ impl Database {
         slot: &mut Slot,
         key: &Bytes,
         operations: &[Operation],
-    ) -> Vec<Reply> {
+    ) -> Result<Vec<Reply>, Error> {
         let size = |replies: &Vec<Reply>| replies.iter().map(Reply::size).sum();
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);
         let submit = move |deadline| {
@@ -214,22 +197,24 @@ impl Database {
             let Self { backend, identity, open, reads, .. } = self;
             backend.service.submit(identity, open, reads, request, operations, deadline)
         };
-        let result = self.send(slot, self.at_rate_limit, size, submit).await;
-        let mut replies = result.unwrap_or_else(|error| vec![error; operations.len()]);
+        let mut replies = self.send(slot, right, self.at_rate_limit, size, submit).await?;
         replies.iter_mut().for_each(|reply| self.share.charge(reply));
-        replies
+        Ok(replies)
     }
 
-    /// Whether `operation` is a linearizable read that may share its round trips with those around it.
+    /// Whether `operation` is a read that may share its round trips with those around it.
     pub(super) fn may_share(&self, operation: &Operation) -> bool {
         self.is_ordered()
-            && self.open.keyspace.id.is_serial()
             && matches!(operation, Operation::Single(Step::Command(_) | Step::Cache(_)))
             && operation.right() == Right::Read
-            && !matches!(
-                self.level.or(self.open.database.modes.read_level),
-                Some(Level::One | Level::LocalOne)
-            )
+            && !self.reads_one_replica()
+    }
+
+    /// Whether `operation` may be part of a [`Run`].
+    pub(super) fn may_join(&self, operation: &Operation) -> bool {
+        self.run_requests_min.is_some()
+            && Run::accepts(operation)
+            && !self.exceeds_quorum(operation.right())
     }
 
     /// Runs one `pass` of such a read. A shared one is not retried, and its failure halts nothing: earlier commands may be unanswered.
@@ -239,7 +224,7 @@ impl Database {
         operation: &Operation,
         pass: Pass,
         comparable_until: MonoTime,
-    ) -> Found {
+    ) -> Result<Found<Error>, Error> {
         let Self { backend, identity, open, reads, .. } = self;
         let read = |deadline| {
             backend.service.read_in_order(
@@ -251,62 +236,45 @@ impl Database {
                 deadline,
             )
         };
-        let result = match pass {
-            Pass::First | Pass::Second => match read(self.deadline()).await {
-                // The reads of later commands may have used up the time.
-                Err(
-                    Failure::Overloaded { .. }
-                    | Failure::NotServing { .. }
-                    | Failure::Deadline { .. },
-                ) => {
-                    return Found::Refused;
+        let (mut reply, stamp) = match pass {
+            Pass::First | Pass::Second => {
+                let Ok(deadline) = self.start(Right::Read) else { return Ok(Found::Refused) };
+                match read(deadline).await {
+                    // The reads of later commands may have used up the time.
+                    Err(
+                        Failure::Overloaded { .. }
+                        | Failure::NotServing { .. }
+                        | Failure::Deadline { .. },
+                    ) => return Ok(Found::Refused),
+                    result => result?,
                 }
-                result => result.map_err(|failure| failure_reply(&failure)),
-            },
+            }
             _ => {
-                Box::pin(self.send(
-                    &mut Window::default().enter(0),
-                    self.at_rate_limit,
-                    |_| 0,
-                    read,
-                ))
-                .await
+                let slot = &mut backend.window().enter(0);
+                Box::pin(self.send(slot, Right::Read, self.at_rate_limit, |_| 0, read)).await?
             }
         };
-        match result {
-            Ok((mut reply, stamp)) => {
-                self.share.charge(&mut reply);
-                Found::Reply(reply, stamp.filter(|_| backend.host.env().mono() <= comparable_until))
-            }
-            Err(error) => Found::Failed(error),
-        }
+        self.share.charge(&mut reply);
+        Ok(Found::Reply(reply, stamp.filter(|_| backend.host.env().mono() <= comparable_until)))
     }
 
     /// Runs one part of a command.
-    pub(crate) async fn run(&self, key: &Bytes, operation: Operation) -> Result<Reply, Reply> {
-        let mut slot: Slot = Window::default().enter(0);
-        match self
-            .for_parts()
-            .execute(&mut slot, key, &[operation])
-            .await
-            .pop()
-            .unwrap_or(Reply::Null)
-        {
-            error @ Reply::Error(_) => Err(error),
-            reply => Ok(reply),
-        }
+    pub(crate) async fn run(&self, key: &Bytes, operation: Operation) -> Answer {
+        let mut slot = self.backend.window().enter(0);
+        let mut replies = self.for_parts().execute(&mut slot, key, &[operation]).await?;
+        Error::check(replies.pop().unwrap_or(Reply::Null))
     }
 
     /// Asks a replica of `from` to move its value to `to`. The reply is `OK`, or that of [`Step::Dump`] if nothing has changed.
-    pub(crate) async fn rename(&self, from: &Bytes, to: &Bytes) -> Result<Reply, Reply> {
+    pub(crate) async fn rename(&self, from: &Bytes, to: &Bytes) -> Answer {
         let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
-        let replies = self.retry(|deadline| {
+        let replies = self.retry(Right::Write, |deadline| {
             let request = self.request(from, Right::Write);
             Box::pin(self.backend.service.rename(&self.identity, expected, request, to, deadline))
         });
         let mut reply = replies.await?.pop().unwrap_or(Reply::Null);
         self.share.charge(&mut reply);
-        if matches!(reply, Reply::Error(_)) { Err(reply) } else { Ok(reply) }
+        Error::check(reply)
     }
 
     fn request(&self, key: &Bytes, right: Right) -> RedisRequest {
@@ -319,8 +287,8 @@ impl Database {
         &self,
         options: &ScanOptions,
         right: Right,
-    ) -> Result<RedisScan, Reply> {
-        self.retry(|deadline| {
+    ) -> Result<RedisScan, Error> {
+        self.retry(Right::Read, |deadline| {
             Box::pin(self.backend.service.scan(
                 &self.identity,
                 &self.open,
@@ -338,30 +306,51 @@ impl Database {
     }
 
     /// Runs `commands` as one transaction, and returns the reply of `EXEC`.
-    pub(crate) async fn transact(&self, commands: Commands) -> Result<Reply, Reply> {
-        if matches!(self.level, Some(Level::All | Level::EachQuorum)) {
-            return Err(Reply::error(
+    pub(crate) async fn transact(&self, commands: Commands) -> Answer {
+        if self.exceeds_quorum(Right::Write) {
+            return Error::check(Reply::error(
                 "a transaction over several keys runs at QUORUM; choose that level for the connection",
             ));
         }
+        match self.try_together(Program::Commands(Box::new(commands)), |_| false).await? {
+            Together::Done(mut reply) => {
+                self.share.charge(&mut reply);
+                Error::check(reply)
+            }
+            Together::Refused(failure) => Err(failure.into()),
+        }
+    }
+
+    /// Runs `program`. `is_avoidable` says whether its commands might succeed apart after a failure. The caller charges the reply.
+    pub(crate) async fn try_together(
+        &self,
+        program: Program,
+        is_avoidable: fn(&Failure) -> bool,
+    ) -> Result<Together, Error> {
+        let Self { backend, identity, open, .. } = self;
+        let (deadline, mut slot) = (self.start(program.right())?, backend.window().enter(0));
         let run = |deadline| {
-            Box::pin(self.backend.service.transact(
-                &self.identity,
-                &self.open,
-                commands.clone(),
-                deadline,
-            ))
+            Box::pin(backend.service.transact(identity, open, program.clone(), deadline))
         };
-        let mut reply = self
-            .send(&mut Window::default().enter(0), self.at_rate_limit, Reply::size, run)
-            .await?;
-        self.share.charge(&mut reply);
-        if matches!(reply, Reply::Error(_)) { Err(reply) } else { Ok(reply) }
+        match self.send_until(&mut slot, deadline, self.at_rate_limit, Reply::size, run).await {
+            Ok(reply) => Ok(Together::Done(reply)),
+            Err(failure) if !is_avoidable(&failure) => Err(self.fail(&slot, failure.into())),
+            Err(failure) => {
+                let now = backend.host.env().mono();
+                if self.flow.lock().resume(&failure, deadline, now) {
+                    return Ok(Together::Refused(failure));
+                }
+                // A limit of transactions is no error of the commands.
+                let is_limit = !failure.may_have_applied() && !failure.is_retryable();
+                let error = if is_limit { Error::Skipped(Halt::Late) } else { failure.into() };
+                Err(self.fail(&slot, error))
+            }
+        }
     }
 
     /// Returns the number of subscribers.
-    pub(crate) async fn publish(&self, channel: &Bytes, payload: &Bytes) -> Result<u64, Reply> {
-        self.retry(|_| {
+    pub(crate) async fn publish(&self, channel: &Bytes, payload: &Bytes) -> Result<u64, Error> {
+        self.retry(Right::Write, |_| {
             ready(self.backend.service.publish(
                 &self.identity,
                 &self.open,
@@ -373,7 +362,7 @@ impl Database {
     }
 
     /// Deletes all keys, and records that in the audit log.
-    pub(crate) async fn flush(&self) -> Result<Reply, Reply> {
+    pub(crate) async fn flush(&self) -> Answer {
         self.require_flush()?;
         let action = Action::new(FLUSH)
             .on(&self.open.keyspace.name)
@@ -381,22 +370,17 @@ impl Database {
         let entry = self.backend.logins.audit.begin(&self.audited(), action).await;
         let result = self.delete_all().await;
         let outcome = match &result {
-            Err(Reply::Error(text)) if text.starts_with("UNKNOWN") => {
-                Outcome::Unknown(text.clone())
-            }
-            Err(Reply::Error(text)) => Outcome::Failed(text.clone()),
-            _ => Outcome::Ok,
+            Err(error) if error.may_have_applied() => Outcome::Unknown(error.to_string()),
+            Err(error) => Outcome::Failed(error.to_string()),
+            Ok(_) => Outcome::Ok,
         };
         entry.finish(outcome).await;
         result
     }
 
     /// Deletes every key that a scan finds, a page at a time.
-    async fn delete_all(&self) -> Result<Reply, Reply> {
-        let partly = |error| match error {
-            Reply::Error(cause) => partly_applied("some keys may have been deleted", &cause),
-            other => other,
-        };
+    async fn delete_all(&self) -> Answer {
+        let partly = |error: Error| error.partly_applied("some keys may have been deleted");
         let mut page = self.scan(&ScanOptions::default(), Right::Write).await?;
         loop {
             let delete = |deadline| {
@@ -407,7 +391,8 @@ impl Database {
                     deadline,
                 ))
             };
-            self.retry(delete).await.map_err(partly)?;
+            // A flush is safe to repeat.
+            self.retry(Right::Read, delete).await.map_err(partly)?;
             if page.cursor == 0 {
                 return Ok(Reply::OK);
             }
@@ -421,62 +406,66 @@ impl Database {
     /// Sends a request that has no lane.
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(
         &self,
+        right: Right,
         request: impl Fn(MonoTime) -> F,
-    ) -> Result<T, Reply> {
-        self.send(&mut Window::default().enter(0), AtRateLimit::Retry, |_| 0, request).await
+    ) -> Result<T, Error> {
+        let slot = &mut self.backend.window().enter(0);
+        self.send(slot, right, AtRateLimit::Retry, |_| 0, request).await
     }
 
-    /// Repeats a request that had no effect and may soon succeed. Few client libraries would. The window handles an overload.
     async fn send<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         slot: &mut Slot,
+        right: Right,
         at_rate_limit: AtRateLimit,
         size: fn(&T) -> usize,
         request: impl Fn(MonoTime) -> F,
-    ) -> Result<T, Reply> {
-        self.check_pipeline()?;
+    ) -> Result<T, Error> {
+        let deadline = self.start(right)?;
+        let result = self.send_until(slot, deadline, at_rate_limit, size, request).await;
+        result.map_err(|failure| self.fail(slot, failure.into()))
+    }
+
+    /// Repeats a request that had no effect and may soon succeed. Few client libraries would. The window handles an overload.
+    async fn send_until<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        slot: &mut Slot,
+        deadline: MonoTime,
+        at_rate_limit: AtRateLimit,
+        size: fn(&T) -> usize,
+        request: impl Fn(MonoTime) -> F,
+    ) -> Result<T, Failure> {
         let env = self.backend.host.env();
-        let deadline = self.deadline();
-        let (mut left, mut pause) = (TIMEOUT, BACKOFF.first());
+        let timeout = deadline.since(env.mono());
+        let (mut left, mut pause) = (timeout, BACKOFF.first());
         let feedback = |result: &Result<T, Failure>| {
             result.as_ref().map_or_else(Feedback::of_failure, |value| Feedback::Served(size(value)))
         };
         loop {
-            let failure = match slot.send(left, |_| request(deadline), feedback).await {
-                Ok(value) => return Ok(value),
-                Err(failure) => failure,
-            };
-            let may_succeed = match failure {
-                Failure::Overloaded { what: Limit::ClientRate, .. } => {
+            let result = slot.send(left, |_| request(deadline), feedback).await;
+            let may_succeed = match result {
+                Err(Failure::Overloaded { what: Limit::ClientRate, .. }) => {
                     at_rate_limit == AtRateLimit::Retry
                 }
-                Failure::NotServing { .. } => true,
+                Err(Failure::NotServing { .. }) => true,
                 _ => false,
             };
-            if !may_succeed || env.mono().after(pause + TIMEOUT / 2) >= deadline {
-                let error = failure_reply(&failure);
-                self.note_failure(&error);
-                if slot.is_stalled(TIMEOUT) {
-                    self.halt
-                        .stalled_until
-                        .store(env.mono().after(TIMEOUT).as_nanos(), Ordering::Relaxed);
-                }
-                return Err(error);
+            if !may_succeed || env.mono().after(pause + timeout / 2) >= deadline {
+                self.flow.lock().finish();
+                return result;
             }
+            drop(result);
             env.sleep(env.jitter(pause)).await;
             (left, pause) = (deadline.since(env.mono()), BACKOFF.after(pause));
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_halt_of_a_concurrent_pipeline_ends_without_a_pause_in_its_input() {
-        let halt = Halt { stalled_until: 10.into(), ..Halt::default() };
-        assert!(halt.is_stalled(|| MonoTime::from_nanos(9)) && !halt.is_ordered());
-        assert!(!halt.is_stalled(|| MonoTime::from_nanos(10)));
+    /// Halts the pipeline if the request in `slot` calls for that.
+    fn fail(&self, slot: &Slot, error: Error) -> Error {
+        self.note_failure(&error);
+        if slot.is_stalled(READ_TIMEOUT) {
+            self.flow.lock().stall(self.backend.host.env().mono());
+        }
+        error
     }
 }

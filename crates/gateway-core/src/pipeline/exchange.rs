@@ -18,6 +18,7 @@ use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::has_budget_remaining;
 
+use super::error::Retry;
 use super::{Context, Pending, Protocol, Response, Then};
 use crate::connections::{Executing, Full, Slot};
 
@@ -62,7 +63,7 @@ enum Input {
 enum Output {
     Flushed,
     Blocked,
-    /// The client is gone. Its commands still run, because some ask for no reply.
+    /// The client is gone. Its commands start for a short time more.
     Broken,
 }
 
@@ -159,7 +160,8 @@ impl<'a, P: Protocol> Exchange<'a, P> {
     /// Resolves when the connection is closed and everything is answered.
     pub(super) fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
         for _ in 0..TURNS_MAX {
-            let mut has_advanced = self.read(cx);
+            let has_read = self.read(cx);
+            let mut has_advanced = has_read;
             while self.begin() {
                 has_advanced = true;
                 let may_be_ready =
@@ -172,11 +174,14 @@ impl<'a, P: Protocol> Exchange<'a, P> {
                     self.encode(cx);
                 }
             }
-            if self.output.len() < OUTPUT_BYTES {
+            let is_gathering = has_read
+                && self.input_state == Input::Incomplete
+                && self.context.lanes.is_gathering();
+            if self.output.len() < OUTPUT_BYTES && !is_gathering {
                 has_advanced |= self.context.lanes.launch();
             }
             has_advanced |= self.context.lanes.poll(cx) | self.encode(cx);
-            has_advanced |= self.resume_after_pipeline(cx) | self.write(cx) | self.account();
+            has_advanced |= self.end_pipeline(cx) | self.write(cx) | self.account();
             if self.input_state == Input::Closed
                 && self.responses.is_empty()
                 && self.output_state != Output::Blocked
@@ -191,17 +196,29 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         Poll::Pending
     }
 
-    /// Ends a halt once all input is answered. This precedes the last write, so that the client's next command is not refused.
-    fn resume_after_pipeline(&mut self, cx: &mut task::Context<'_>) -> bool {
-        if !self.context.halt.is_set() || !self.responses.is_empty() {
+    /// Ends the pipeline once all input is answered. This precedes the last write, so that the client's next command is not refused.
+    fn end_pipeline(&mut self, cx: &mut task::Context<'_>) -> bool {
+        if !self.responses.is_empty() {
             return false;
         }
-        let has_read = self.read(cx);
-        if self.input_state == Input::Drained && self.input.len() + self.protocol.held_bytes() == 0
-        {
-            self.context.halt.clear();
+        let has_refused = self.context.flow.lock().has_refused();
+        let has_read = has_refused && self.read(cx);
+        let is_drained = || self.input_state == Input::Drained && self.protocol.held_bytes() == 0;
+        if self.input.is_empty() && (!has_refused || is_drained()) {
+            self.context.flow.lock().end_pipeline();
         }
         has_read
+    }
+
+    /// Who may retry the first unanswered command if it has had no effect.
+    fn retry(&self) -> Retry {
+        let is_last =
+            self.responses.len() == 1 && self.input.len() + self.protocol.held_bytes() == 0;
+        if !P::REPEATS_PIPELINES || is_last && self.context.flow.lock().may_repeat() {
+            Retry::Automatic
+        } else {
+            Retry::Manual
+        }
     }
 
     fn may_read_ahead(&self) -> bool {
@@ -272,6 +289,9 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         if self.executing.is_none() && self.context.is_authenticated() {
             self.executing = Some(self.slot.execute());
         }
+        if !matches!(response.reply, Pending::Ready(_)) {
+            self.context.flow.lock().note_request(began);
+        }
         self.response_bytes += bytes;
         self.responses.push_back((response, began, bytes));
     }
@@ -313,9 +333,11 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         let before = self.responses.len();
         let mut halts_silently = false;
         while self.output.len() < OUTPUT_BYTES
-            && let Some((response, began, bytes)) = self.responses.front_mut()
-            && let Poll::Ready(reply) = response.reply.poll_unpin(cx)
+            && let Some((first, ..)) = self.responses.front_mut()
+            && let Poll::Ready(answer) = first.reply.poll_unpin(cx)
         {
+            let reply = answer.unwrap_or_else(|error| error.into_reply(self.retry()));
+            let Some((response, began, bytes)) = self.responses.pop_front() else { break };
             // The replies to a pipeline share one allocation.
             let starts_pipeline = self.output.is_empty() && !self.input.is_empty();
             self.output.reserve(reply.size().max(if starts_pipeline {
@@ -327,15 +349,15 @@ impl<'a, P: Protocol> Exchange<'a, P> {
             P::encode(&response.format, &reply, &mut self.output);
             if matches!(reply, Reply::Error(_)) {
                 backend.traffic.errors.add(1);
-                halts_silently |= self.output.len() == start && self.context.halt.is_ordered();
+                halts_silently |=
+                    self.output.len() == start && self.context.flow.lock().is_halted();
             }
             backend.meter.record(
                 response.name,
                 result_of(&reply),
-                backend.host.env().mono().since(*began),
+                backend.host.env().mono().since(began),
             );
-            self.response_bytes -= *bytes;
-            self.responses.pop_front();
+            self.response_bytes -= bytes;
         }
         backend.traffic.commands.add(before - self.responses.len());
         // After `noreply`, only the end of the connection can tell the client that commands were skipped.
@@ -357,6 +379,9 @@ impl<'a, P: Protocol> Exchange<'a, P> {
                 state
             }
         };
+        if self.output_state == Output::Broken {
+            self.context.flow.lock().note_abandoned(self.context.backend.host.env().mono());
+        }
         self.transferred += before.0 - self.output.len();
         before != (self.output.len(), self.output_state)
     }
@@ -402,7 +427,7 @@ fn result_of(reply: &Reply) -> &'static str {
     let Reply::Error(text) = reply else { return "ok" };
     match text.split(' ').next() {
         Some("UNKNOWN") => "unknown",
-        Some("TRYAGAIN" | "LOADING") => "unavailable",
+        Some("TRYAGAIN" | "NOTRUN" | "LOADING") => "unavailable",
         Some("OOM" | "BUSY") if !text.starts_with(quota::REDIS_ERROR) => "overloaded",
         Some("NOAUTH" | "WRONGPASS" | "NOPERM") => "denied",
         _ => "invalid",

@@ -4,8 +4,9 @@
 //! limited by the round-trip time.
 //!
 //! With ordered pipelines, a command is held back until no other key has an operation in flight. That includes reads: of two
-//! concurrent reads, the second could see an older state than the first. Only linearizable reads can rule that out, so consecutive ones
-//! run together (`shared_reads.rs`). The keys of one command, such as `MGET`, run concurrently.
+//! concurrent reads, the second could see an older state than the first. Reading twice rules that out, so consecutive reads
+//! run together (`shared_reads.rs`). In a serial database, so do consecutive writes, as one [`Run`]. The parts of one command run
+//! concurrently.
 //!
 //! Invariant: waiting operations share their client and level, because commands that change these wait for all earlier ones.
 
@@ -17,8 +18,9 @@ use std::task::{Context, Poll};
 
 use atoll_client::window::Window;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::redis::{Operation, Step};
+use atoll_protocol::redis::{Halt, Operation, Run, Runs, Step};
 use atoll_protocol::topology::Right;
+use atoll_protocol::transaction::Program;
 use atoll_protocol::types::Reply;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -26,9 +28,9 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::oneshot;
 
-use super::Database;
 use super::backend::OPERATION_BYTES;
 use super::shared_reads::{Backoff, SharedReads};
+use super::{Answer, Database, Error, Together};
 
 /// What a read counts for in the window, beside the size of the last reply. It limits the first round trip to 64 reads, whose
 /// replies may be large.
@@ -46,9 +48,9 @@ const REQUEST_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 2;
 /// A reply that may not be there yet.
 pub(crate) enum Pending {
     Ready(Reply),
-    Queued(oneshot::Receiver<Reply>),
+    Queued(oneshot::Receiver<Answer>),
     /// Begins when it is first polled.
-    Lazy(BoxFuture<'static, Result<Reply, Reply>>),
+    Lazy(BoxFuture<'static, Answer>),
 }
 
 /// A database number and a key.
@@ -56,7 +58,7 @@ type LaneId = (u16, Bytes);
 
 struct Lane {
     /// For the operations in flight, and then for those that wait.
-    senders: VecDeque<oneshot::Sender<Reply>>,
+    senders: VecDeque<oneshot::Sender<Answer>>,
     waiting: VecDeque<Operation>,
 }
 
@@ -66,7 +68,7 @@ struct Held {
     id: LaneId,
     operation: Operation,
     gate: Gate,
-    sender: oneshot::Sender<Reply>,
+    sender: oneshot::Sender<Answer>,
 }
 
 /// What an operation waits for before it enters its lane.
@@ -88,38 +90,44 @@ pub(crate) struct Lanes {
     /// While it runs, all other operations are held.
     shared: Option<Box<SharedReads>>,
     backoff: Backoff,
+    /// The same.
+    run: Option<Running>,
+    runs: Runs,
     /// The memory of the operations that were submitted since it was last taken.
     pub(super) submitted_bytes: usize,
 }
 
-type Finished = (Arc<Database>, LaneId, Vec<Reply>);
+type Finished = (Arc<Database>, LaneId, Result<Vec<Reply>, Error>);
+
+/// A run in flight.
+struct Running {
+    commands: Vec<Held>,
+    result: BoxFuture<'static, Result<Together, Error>>,
+}
 
 impl Future for Pending {
-    type Output = Reply;
+    type Output = Answer;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Reply> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Answer> {
         match &mut *self {
-            Self::Ready(reply) => Poll::Ready(std::mem::replace(reply, Reply::Null)),
+            Self::Ready(reply) => Poll::Ready(Ok(std::mem::replace(reply, Reply::Null))),
             Self::Queued(reply) => reply.poll_unpin(cx).map(|reply| {
-                reply
-                    .unwrap_or_else(|_| Reply::Error("UNKNOWN the command has no reply".to_owned()))
+                reply.unwrap_or_else(|_| Err(Error::Unknown("the command has no reply".to_owned())))
             }),
-            Self::Lazy(reply) => {
-                reply.poll_unpin(cx).map(|reply| reply.unwrap_or_else(|error| error))
-            }
+            Self::Lazy(reply) => reply.poll_unpin(cx),
         }
     }
 }
 
 impl Pending {
-    pub(crate) fn lazy(reply: impl Future<Output = Result<Reply, Reply>> + Send + 'static) -> Self {
+    pub(crate) fn lazy(reply: impl Future<Output = Answer> + Send + 'static) -> Self {
         Self::Lazy(Box::pin(reply))
     }
 
     /// Combines the replies of `parts`.
     pub(crate) fn all(
         parts: Vec<Self>,
-        combine: impl FnOnce(Vec<Reply>) -> Result<Reply, Reply> + Send + 'static,
+        combine: impl FnOnce(Vec<Answer>) -> Answer + Send + 'static,
     ) -> Self {
         Self::lazy(async move {
             let mut replies = Vec::with_capacity(parts.len());
@@ -134,6 +142,25 @@ impl Pending {
 impl Held {
     fn may_share(&self) -> bool {
         matches!(self.gate, Gate::OtherKeys) && self.database.may_share(&self.operation)
+    }
+
+    fn may_join(&self) -> bool {
+        matches!(self.gate, Gate::OtherKeys) && self.database.may_join(&self.operation)
+    }
+
+    /// Answers a command of a run. Only a write can have an unknown outcome.
+    fn answer(self, result: Answer) {
+        let answer = match result {
+            Ok(mut reply) => {
+                self.database.share.charge(&mut reply);
+                Ok(reply)
+            }
+            Err(error) if error.may_have_applied() && self.operation.right() == Right::Read => {
+                Err(Error::Skipped(Halt::Failed))
+            }
+            Err(error) => Err(error),
+        };
+        drop(self.sender.send(answer));
     }
 }
 
@@ -156,15 +183,17 @@ impl Lane {
 }
 
 impl Lanes {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(window: Window) -> Self {
         Self {
             held: VecDeque::new(),
             lanes: BTreeMap::new(),
             due: VecDeque::new(),
             running: FuturesUnordered::new(),
-            window: Window::default(),
+            window,
             shared: None,
             backoff: Backoff::default(),
+            run: None,
+            runs: Runs::default(),
             submitted_bytes: 0,
         }
     }
@@ -207,6 +236,13 @@ impl Lanes {
         parts.into_iter().map(submit).collect()
     }
 
+    /// Whether commands that have arrived but are unread could join the next run.
+    pub(super) fn is_gathering(&self) -> bool {
+        self.lanes.is_empty()
+            && self.held.len() < Run::KEYS_MAX
+            && self.held.back().is_some_and(Held::may_join)
+    }
+
     /// Sends the requests that the order and the window allow. Returns whether a held operation has advanced.
     pub(super) fn launch(&mut self) -> bool {
         let has_released =
@@ -229,10 +265,12 @@ impl Lanes {
         {
             let Entry::Occupied(mut entry) = self.lanes.entry(id) else { continue };
             let lane: &mut Lane = entry.get_mut();
-            for (sender, reply) in
-                lane.senders.drain(..lane.senders.len() - lane.waiting.len()).zip(replies)
-            {
-                drop(sender.send(reply));
+            let senders = lane.senders.drain(..lane.senders.len() - lane.waiting.len());
+            match replies {
+                Ok(replies) => {
+                    senders.zip(replies).for_each(|(to, reply)| drop(to.send(Ok(reply))))
+                }
+                Err(error) => senders.for_each(|to| drop(to.send(Err(error.clone())))),
             }
             if lane.waiting.is_empty() {
                 drop(entry.remove())
@@ -244,7 +282,28 @@ impl Lanes {
         if let Some(ended) = self.shared.take_if(|shared| shared.is_answered()) {
             self.backoff.note_end(&ended);
         }
-        has_read || self.running.len() < before
+        self.poll_run(cx) || has_read || self.running.len() < before
+    }
+
+    /// Answers the commands of a run that has ended, or holds them again. Returns whether it has ended.
+    fn poll_run(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(run) = &mut self.run else { return false };
+        let Poll::Ready(result) = run.result.poll_unpin(cx) else { return false };
+        let commands = std::mem::take(&mut run.commands).into_iter();
+        self.run = None;
+        match result {
+            Ok(Together::Done(Reply::Array(replies))) => {
+                commands.zip(replies).for_each(|(held, reply)| held.answer(Ok(reply)));
+            }
+            // It has committed, but the replies are lost. Dropping the commands reports that.
+            Ok(Together::Done(_)) => {}
+            Ok(Together::Refused(failure)) => {
+                self.runs.note_refusal(commands.len(), &failure);
+                commands.rev().for_each(|held| self.held.push_front(held));
+            }
+            Err(error) => commands.for_each(|held| held.answer(Err(error.clone()))),
+        }
+        true
     }
 
     fn enqueue(
@@ -265,8 +324,8 @@ impl Lanes {
         }
         let (sender, reply) = oneshot::channel();
         let held = Held { database: database.clone(), id, operation, gate, sender };
-        // A read waits for the commands that have arrived with it.
-        if may_enter && !held.may_share() {
+        // It may wait for the commands that have arrived with it.
+        if may_enter && !held.may_share() && !held.may_join() {
             self.enter(held)
         } else {
             self.held.push_back(held)
@@ -280,12 +339,14 @@ impl Lanes {
         let mut reply_bytes = 0;
         while reply_bytes < RELEASE_BYTES
             && self.held.front().is_some_and(|next| self.is_open(next.gate, &next.id))
+            && !self.begin_run()
             && let Some(next) = self.held.pop_front()
         {
+            self.runs.advance(1);
             match self.read_from_memory(&next.database, &next.id, &next.operation) {
                 Some(reply) => {
                     reply_bytes += reply.size();
-                    drop(next.sender.send(reply));
+                    drop(next.sender.send(Ok(reply)));
                 }
                 None => self.enter_or_share(next),
             }
@@ -294,6 +355,23 @@ impl Lanes {
             self.held = VecDeque::new();
         }
         self.held.len() < before
+    }
+
+    /// Sends the first held operations as one transaction, if that pays. Returns whether it did.
+    fn begin_run(&mut self) -> bool {
+        let Some(first) = self.held.front().filter(|_| self.lanes.is_empty()) else { return false };
+        let Some(requests_min) = first.database.run_requests_min else { return false };
+        let waiting =
+            self.held.iter().take_while(|next| next.id.0 == first.id.0 && next.may_join());
+        let waiting = waiting.map(|next| (&next.id.1, &next.operation));
+        let Some(run) = self.runs.next(waiting, requests_min) else { return false };
+        // Alone, the commands would have spread over many round trips, so a rate limit only delays the run.
+        let database = first.database.for_parts();
+        let commands = self.held.drain(..run.commands()).collect();
+        let result =
+            async move { database.try_together(Program::Run(Box::new(run)), |_| true).await };
+        self.run = Some(Running { commands, result: Box::pin(result) });
+        true
     }
 
     /// Runs `first` together with the reads that follow it, if they have other keys.
@@ -309,6 +387,7 @@ impl Lanes {
             return self.enter(first);
         }
         let (count, database) = (followers.count(), first.database.clone());
+        self.runs.advance(count);
         let all = std::iter::once(first).chain(self.held.drain(..count));
         let (commands, senders) =
             all.map(|held| ((held.id.1, held.operation), held.sender)).unzip();
@@ -321,7 +400,7 @@ impl Lanes {
 
     fn is_open(&self, gate: Gate, id: &LaneId) -> bool {
         match gate {
-            _ if self.shared.is_some() => false,
+            _ if self.shared.is_some() || self.run.is_some() => false,
             Gate::Nothing => true,
             Gate::OtherKeys => self.lanes.keys().all(|busy| busy == id),
             Gate::AllKeys => self.lanes.is_empty(),

@@ -9,6 +9,7 @@
 //! Invariants
 //! - Replies keep the order of their commands, and so do the operations of one connection on one key.
 //! - In a database with ordered pipelines, all commands of a connection take effect in order.
+//! - No reply makes a client's own retry apply a write twice ([`Flow`](atoll_protocol::redis::Flow)).
 //! - A command that has begun is answered before its connection closes, unless the client does not read.
 
 mod connection;
@@ -19,6 +20,7 @@ mod shared_reads;
 mod database;
 mod backend;
 mod key_counts;
+mod error;
 
 use std::task::{self, Poll};
 
@@ -26,10 +28,11 @@ use atoll_node::request::service::Closed;
 use atoll_protocol::types::Reply;
 use bytes::BytesMut;
 
-pub(crate) use backend::{Backend, failure_reply, partly_applied};
+pub(crate) use backend::Backend;
 pub(crate) use connection::serve;
 pub(crate) use context::Context;
-pub(crate) use database::Database;
+pub(crate) use database::{Database, Together};
+pub(crate) use error::{Answer, Error};
 pub use exchange::Stream;
 pub(crate) use key_counts::KeyCount;
 pub(crate) use lanes::{Lanes, Pending};
@@ -38,6 +41,9 @@ pub(crate) use lanes::{Lanes, Pending};
 pub(crate) trait Protocol: Send {
     /// How a reply is encoded.
     type Format: Send;
+
+    /// Whether client libraries send a whole pipeline again after `TRYAGAIN`.
+    const REPEATS_PIPELINES: bool;
 
     /// Takes the next command off `input` and begins it; `None` if it is incomplete.
     fn next(

@@ -6,14 +6,13 @@ use std::task::{Context, Poll};
 use atoll_protocol::redis::Operation;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::{Found, OrderedReads, Pass};
-use atoll_protocol::types::Reply;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 
-use super::Database;
+use super::{Answer, Database, Error};
 
 /// The most commands that share their round trips.
 const COMMANDS_MAX: usize = 128;
@@ -27,13 +26,16 @@ const COMMANDS_MIN: usize = 4;
 /// After a key has changed, this many commands are read alone for each one whose reads were shared. That doubles while it recurs.
 const BACKOFF: std::ops::RangeInclusive<usize> = 4..=64;
 
+/// A read with its result.
+type Ended = ((usize, Pass), Found<Error>);
+
 pub(super) struct SharedReads {
     database: Arc<Database>,
     commands: Arc<[(Bytes, Operation)]>,
     /// Those of the unanswered commands.
-    senders: std::vec::IntoIter<oneshot::Sender<Reply>>,
-    machine: OrderedReads,
-    running: FuturesUnordered<BoxFuture<'static, ((usize, Pass), Found)>>,
+    senders: std::vec::IntoIter<oneshot::Sender<Answer>>,
+    machine: OrderedReads<Error>,
+    running: FuturesUnordered<BoxFuture<'static, Ended>>,
     comparable_until: MonoTime,
     /// The size of the largest reply so far.
     reply_bytes: usize,
@@ -53,7 +55,7 @@ impl SharedReads {
     pub(super) fn new(
         database: Arc<Database>,
         commands: Vec<(Bytes, Operation)>,
-        senders: Vec<oneshot::Sender<Reply>>,
+        senders: Vec<oneshot::Sender<Answer>>,
     ) -> Self {
         let backend = &database.backend;
         let comparable_until =
@@ -79,7 +81,8 @@ impl SharedReads {
             self.running.push(Box::pin(async move {
                 let (key, operation) =
                     commands.get(index).expect("the machine has as many commands");
-                ((index, pass), database.read_in_order(key, operation, pass, until).await)
+                let found = database.read_in_order(key, operation, pass, until).await;
+                ((index, pass), found.unwrap_or_else(Found::Failed))
             }));
         }
         self.running.len() > before
@@ -94,8 +97,10 @@ impl SharedReads {
         while let Some((reply, sender)) =
             self.machine.next_answer().and_then(|reply| Some((reply, self.senders.next()?)))
         {
-            self.database.note_failure(&reply);
-            self.reply_bytes = self.reply_bytes.max(reply.size());
+            match &reply {
+                Ok(reply) => self.reply_bytes = self.reply_bytes.max(reply.size()),
+                Err(error) => self.database.note_failure(error),
+            }
             drop(sender.send(reply));
         }
         self.running.len() < before

@@ -33,7 +33,10 @@ pub(super) fn client(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
         (b"setinfo", [attribute, value]) => {
             // An attribute that cannot be listed is ignored, because an error would fail the client's handshake.
             match (&*attribute.to_ascii_lowercase(), checked_name(value)) {
-                (b"lib-name", Ok(value)) => context.slot.details().library_name = value,
+                (b"lib-name", Ok(value)) => {
+                    context.flow.lock().note_library(&value);
+                    context.slot.details().library_name = value;
+                }
                 (b"lib-ver", Ok(value)) => context.slot.details().library_version = value,
                 _ => {}
             }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Redis;
 use super::plan::{Plan, Planned, check_parts, is_atomic, no_transactions, require_across_keys};
-use crate::pipeline::{Context, Database};
+use crate::pipeline::{Answer, Context, Database, Error};
 
 /// The most keys that `KEYS` returns.
 const KEYS_MAX: usize = 100_000;
@@ -67,9 +67,9 @@ pub(super) fn flushall(redis: &mut Redis, context: &mut Context, args: &[Bytes])
     Plan::barrier(async move {
         let mut parts = Vec::new();
         for database in writable {
-            parts.push(database.flush().await.unwrap_or_else(|error| error));
+            parts.push(database.flush().await);
         }
-        check_parts(&parts, Right::Write).map(|()| Reply::OK)
+        check_parts(parts, Right::Write).map(|_| Reply::OK)
     })
 }
 
@@ -114,9 +114,8 @@ pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
             return Ok(Reply::OK);
         }
         let written = restore(&database, &to, &item).await?;
-        let deleted =
-            finish_rename(&database, &from, &to, item).await.unwrap_or_else(|error| error);
-        check_parts(&[written, deleted], Right::Write).map(|()| Reply::OK)
+        let deleted = finish_rename(&database, &from, &to, item).await;
+        check_parts(vec![Ok(written), deleted], Right::Write).map(|_| Reply::OK)
     })
 }
 
@@ -131,12 +130,7 @@ pub(super) fn check_flush_mode(args: &[Bytes]) -> Result<(), Reply> {
 }
 
 /// Deletes `from`. In a serial database, a write that came after `copied` is copied too.
-async fn finish_rename(
-    database: &Database,
-    from: &Bytes,
-    to: &Bytes,
-    mut copied: Item,
-) -> Result<Reply, Reply> {
+async fn finish_rename(database: &Database, from: &Bytes, to: &Bytes, mut copied: Item) -> Answer {
     for _ in 0..RENAME_ATTEMPTS {
         let stamp = (database.open.kind == Kind::Serial).then(|| Stamp::from(&copied));
         let delete =
@@ -148,10 +142,10 @@ async fn finish_rename(
         restore(database, to, &newer).await?;
         copied = newer;
     }
-    Err(Reply::error("other clients keep writing the old key, so both keys exist"))
+    Err(Reply::error("other clients keep writing the old key, so both keys exist").into())
 }
 
-async fn dump(database: &Database, key: &Bytes) -> Result<Option<Item>, Reply> {
+async fn dump(database: &Database, key: &Bytes) -> Result<Option<Item>, Error> {
     database.run(key, Operation::Single(Step::Dump)).await.map(item_of)
 }
 
@@ -162,7 +156,7 @@ fn item_of(dumped: Reply) -> Option<Item> {
     }
 }
 
-async fn restore(database: &Database, key: &Bytes, item: &Item) -> Result<Reply, Reply> {
+async fn restore(database: &Database, key: &Bytes, item: &Item) -> Answer {
     database.run(key, Operation::Single(Step::Restore(item.value.clone(), item.expires_at))).await
 }
 
@@ -171,7 +165,7 @@ async fn for_each_page(
     database: &Database,
     mut options: ScanOptions,
     mut visit: impl FnMut(Vec<Bytes>) -> Result<(), Reply>,
-) -> Result<usize, Reply> {
+) -> Result<usize, Error> {
     let mut count = 0;
     loop {
         let page = database.scan(&options, Right::Read).await?;

@@ -54,6 +54,8 @@ pub(crate) struct Redis {
 impl Protocol for Redis {
     type Format = Format;
 
+    const REPEATS_PIPELINES: bool = true;
+
     fn next(&mut self, input: &mut BytesMut, context: &mut Context) -> Option<Response<Format>> {
         let limit =
             if context.is_authenticated() { COMMAND_BYTES_MAX } else { ANONYMOUS_BYTES_MAX };

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use atoll_client::admin::{ReplicaReport, ReplicaState};
 use atoll_client::{Client, Error, Level};
+use atoll_protocol::topology::Right;
 use atoll_protocol::types::{Reply, number};
 use bytes::Bytes;
 
 use super::Redis;
 use super::plan::{Plan, Planned};
-use crate::pipeline::{Context, failure_reply};
+use crate::pipeline::{self, Context};
 
 /// One request of the SDK.
 struct Call {
@@ -18,6 +19,7 @@ struct Call {
     keyspace: atoll_client::Keyspace,
     key: Bytes,
     level: Level,
+    timeout: Duration,
 }
 
 #[derive(Default)]
@@ -28,8 +30,8 @@ struct WriteOptions {
 }
 
 pub(super) fn get(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    with_sdk(redis, context, args, move |call| async move {
-        let found = call.keyspace.get(call.key).level(call.level).await?;
+    with_sdk(redis, context, args, Right::Read, move |call| async move {
+        let found = call.keyspace.get(call.key).deadline(call.timeout).level(call.level).await?;
         let values = found.values().iter().map(|value| Reply::Bulk(value.bytes().clone()));
         Ok(Reply::Array(std::iter::once(Reply::text(found.context())).chain(values).collect()))
     })
@@ -38,9 +40,12 @@ pub(super) fn get(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> P
 pub(super) fn put(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let ([_, value], options) = args.split_first_chunk().ok_or_else(Reply::syntax_error)?;
     let (value, options) = (Bytes::copy_from_slice(value), write_options(options)?);
-    with_sdk(redis, context, args, move |call| async move {
+    with_sdk(redis, context, args, Right::Write, move |call| async move {
         let put = options.context.iter().fold(
-            call.keyspace.put(call.key, value).level(options.level.unwrap_or(call.level)),
+            call.keyspace
+                .put(call.key, value)
+                .deadline(call.timeout)
+                .level(options.level.unwrap_or(call.level)),
             atoll_client::Put::after,
         );
         Ok(Reply::text(options.ttl.into_iter().fold(put, atoll_client::Put::ttl).await?.context()))
@@ -53,9 +58,12 @@ pub(super) fn delete(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
     else {
         return Err(Reply::syntax_error());
     };
-    with_sdk(redis, context, args, move |call| async move {
+    with_sdk(redis, context, args, Right::Write, move |call| async move {
         let delete = seen.iter().fold(
-            call.keyspace.delete(call.key).level(level.unwrap_or(call.level)),
+            call.keyspace
+                .delete(call.key)
+                .deadline(call.timeout)
+                .level(level.unwrap_or(call.level)),
             atoll_client::Delete::after,
         );
         Ok(Reply::text(delete.await?.context()))
@@ -77,7 +85,9 @@ pub(super) fn level(_: &mut Redis, context: &mut Context, args: &[Bytes]) -> Pla
 }
 
 pub(super) fn owners(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    with_sdk(redis, context, args, |call| replicas(call, |replica| Reply::text(replica.node)))
+    with_sdk(redis, context, args, Right::Read, |call| {
+        replicas(call, |replica| Reply::text(replica.node))
+    })
 }
 
 pub(super) fn explain(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
@@ -97,7 +107,7 @@ pub(super) fn explain(redis: &mut Redis, context: &mut Context, args: &[Bytes]) 
             state,
         ])
     };
-    with_sdk(redis, context, args, move |call| replicas(call, describe))
+    with_sdk(redis, context, args, Right::Read, move |call| replicas(call, describe))
 }
 
 async fn replicas(call: Call, describe: fn(ReplicaReport) -> Reply) -> Result<Reply, Error> {
@@ -131,24 +141,25 @@ fn with_sdk<F: Future<Output = Result<Reply, Error>> + Send>(
     redis: &Redis,
     context: &mut Context,
     args: &[Bytes],
+    right: Right,
     request: impl FnOnce(Call) -> F + Send + 'static,
 ) -> Planned {
     let (database, key) =
         (redis.database.open(context)?, args.first().cloned().unwrap_or_default());
     let failed = |error: Error| match error.failure() {
-        _ if error.may_have_applied() => Reply::Error(format!("UNKNOWN {error}")),
-        Some(failure) => failure_reply(failure),
-        None => Reply::error(error),
+        _ if error.may_have_applied() => pipeline::Error::Unknown(error.to_string()),
+        Some(failure) => failure.clone().into(),
+        None => Reply::error(error).into(),
     };
     Plan::barrier(async move {
-        database.check_pipeline()?;
+        let timeout = database.start(right)?.since(database.backend.host.env().mono());
         let client =
             database.backend.logins.client(database.identity.role.clone()).await.map_err(failed)?;
         let (keyspace, level) = (
             client.keyspace(database.open.keyspace.name.as_str()),
             database.level.unwrap_or(database.open.kind.level()),
         );
-        request(Call { client, keyspace, key, level })
+        request(Call { client, keyspace, key, level, timeout })
             .await
             .map_err(failed)
             .inspect_err(|error| database.note_failure(error))

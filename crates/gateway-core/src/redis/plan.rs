@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use atoll_protocol::redis::{Call, Command, Commands, KeyPositions, Operation, Step, keys_of};
 use atoll_protocol::topology::{AcrossKeys, Right};
+use atoll_protocol::transaction::{KEYS_MAX, Program};
 use atoll_protocol::types::Reply;
+use atoll_protocol::wire::Failure;
 use bytes::Bytes;
+use futures_util::future::join_all;
 
-use crate::pipeline::{Context, Database, Pending, Then, partly_applied};
+use crate::pipeline::{Answer, Context, Database, Error, Pending, Then, Together};
 
 pub(super) enum Plan {
     Reply(Reply),
@@ -35,9 +38,7 @@ impl Plan {
     }
 
     /// Work that begins after all earlier commands of the connection, and ends before the later ones begin.
-    pub(super) fn barrier(
-        work: impl Future<Output = Result<Reply, Reply>> + Send + 'static,
-    ) -> Planned {
+    pub(super) fn barrier(work: impl Future<Output = Answer> + Send + 'static) -> Planned {
         Ok(Self::Other(Pending::lazy(work), Then::Wait))
     }
 
@@ -45,7 +46,7 @@ impl Plan {
     pub(super) fn deferred(
         then: Then,
         heap_bytes: usize,
-        work: impl Future<Output = Result<Reply, Reply>> + Send + 'static,
+        work: impl Future<Output = Answer> + Send + 'static,
     ) -> Planned {
         Ok(Self::Deferred {
             bytes: heap_bytes + size_of_val(&work),
@@ -131,6 +132,10 @@ impl Plan {
             Ok([(key, step)]) => context.lanes.submit(&database, key, Operation::Single(step)),
             Err(steps) => {
                 let right = steps.first().map_or(Right::Read, |(_, step)| step.right());
+                if runs_together(&database, &steps, right) {
+                    let reply = run_together(database.for_parts(), steps, right);
+                    return (Pending::lazy(reply), Then::Wait);
+                }
                 Pending::all(context.lanes.submit_parts(&database, steps), move |parts| {
                     combine(parts, right)
                 })
@@ -140,23 +145,71 @@ impl Plan {
     }
 }
 
+/// Whether the `steps` of a command such as `MGET` or `DEL` run as one transaction.
+fn runs_together(database: &Database, steps: &[(Bytes, Step)], right: Right) -> bool {
+    steps.len() <= KEYS_MAX
+        && is_atomic(database)
+        && !database.exceeds_quorum(right)
+        && !(right == Right::Read && database.reads_one_replica())
+}
+
+/// Runs `steps` as one transaction. They run key by key if their values exceed its limits, or if there is no disk space for locks.
+async fn run_together(database: Arc<Database>, steps: Vec<(Bytes, Step)>, right: Right) -> Answer {
+    let mut commands = Commands::default();
+    steps.iter().filter_map(|(_, step)| call_of(step.clone())).for_each(|call| commands.push(call));
+    let is_avoidable =
+        |failure: &Failure| matches!(failure, Failure::Invalid(_) | Failure::Storage { .. });
+    let program = Program::Commands(Box::new(commands));
+    match database.try_together(program, is_avoidable).await? {
+        Together::Done(Reply::Array(parts)) => {
+            let mut reply = Reply::combined(parts);
+            database.share.charge(&mut reply);
+            Ok(reply)
+        }
+        Together::Done(Reply::Error(_)) | Together::Refused(_) => {
+            let run = |(key, step): (Bytes, Step)| {
+                let database = database.clone();
+                async move { database.run(&key, Operation::Single(step)).await }
+            };
+            let parts: Vec<_> = steps.into_iter().map(run).collect();
+            combine(join_all(parts).await, right)
+        }
+        Together::Done(_) => Err(Error::Unknown("the command has no reply".to_owned())),
+    }
+}
+
+pub(super) fn call_of(step: Step) -> Option<Call> {
+    match step {
+        Step::Command(words) => Some(Call::Command(words)),
+        Step::Script(script) => {
+            let keys = script.key.iter().cloned().collect();
+            Some(Call::Script(script, keys))
+        }
+        _ => None,
+    }
+}
+
 /// The reply of a command from those of its keys: counts are added, and arrays joined.
-pub(super) fn combine(parts: Vec<Reply>, right: Right) -> Result<Reply, Reply> {
-    check_parts(&parts, right)?;
-    Ok(Reply::combined(parts))
+pub(super) fn combine(parts: Vec<Answer>, right: Right) -> Answer {
+    check_parts(parts, right).map(Reply::combined)
 }
 
 /// Fails if any part has. A client must not retry a write of which another part may have been applied.
-pub(super) fn check_parts(parts: &[Reply], right: Right) -> Result<(), Reply> {
-    let is_unapplied = |part: &Reply| matches!(part, Reply::Error(text) if text.starts_with("TRYAGAIN") || text.starts_with("EXECABORT"));
-    match parts.iter().find(|part| matches!(part, Reply::Error(_))) {
-        Some(Reply::Error(cause))
-            if right > Right::Read && parts.len() > 1 && !parts.iter().all(is_unapplied) =>
-        {
-            Err(partly_applied("some of the keys may have been written", cause))
+pub(super) fn check_parts(parts: Vec<Answer>, right: Right) -> Result<Vec<Reply>, Error> {
+    let parts: Vec<_> = parts.into_iter().map(|part| part.and_then(Error::check)).collect();
+    // `EXECABORT` is part of a replica's reply, as in Redis.
+    let is_unapplied = |part: &Answer| match part {
+        Err(Error::Final(Reply::Error(text))) => text.starts_with("EXECABORT"),
+        part => part.as_ref().is_err_and(Error::is_transient),
+    };
+    let is_partial = right > Right::Read && parts.len() > 1 && !parts.iter().all(is_unapplied);
+    parts.into_iter().collect::<Result<_, _>>().map_err(|cause| {
+        if is_partial {
+            cause.partly_applied("some of the keys may have been written")
+        } else {
+            cause
         }
-        error => error.cloned().map_or(Ok(()), Err),
-    }
+    })
 }
 
 /// Whether commands that could be split by key run as transactions instead.

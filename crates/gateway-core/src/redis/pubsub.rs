@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::Redis;
 use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
 use crate::connections::Slot;
-use crate::pipeline::{Context, Pending, failure_reply};
+use crate::pipeline::{Context, Error, Pending};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopicKind {
@@ -178,7 +178,7 @@ pub(super) fn subscribe(
             shared.subscriber.subscribe_all(&database.identity, &database.open, &topics).await;
         let mut confirmed = shared.confirmed.lock();
         confirmed.is_subscribing = false;
-        result.map_err(|failure| failure_reply(&failure))?;
+        result?;
         confirmed.database = database.open.database.number;
         let mut pushes = Vec::new();
         for name in names {
@@ -226,7 +226,8 @@ pub(super) fn publish(redis: &mut Redis, context: &mut Context, args: &[Bytes]) 
     database.require(Right::Write)?;
     if redis.transaction.is_open() {
         // An oversized message must abort the transaction before its writes run.
-        Publication::new(&channel, &payload).map_err(|invalid| failure_reply(&invalid.into()))?;
+        Publication::new(&channel, &payload)
+            .map_err(|invalid| Error::Failed(Box::new(invalid.into())))?;
     }
     Plan::deferred(redis.after_deferred(context), channel.len() + payload.len(), async move {
         Ok(Reply::Integer(database.publish(&channel, &payload).await?.cast_signed()))
@@ -238,7 +239,7 @@ pub(super) fn pubsub(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
     let words = args.to_vec();
     let bytes = size_of_val(args) + args.iter().map(Bytes::len).sum::<usize>();
     Plan::deferred(redis.after_deferred(context), bytes, async move {
-        inspect(&database.backend.service.subscriptions(&database.open), &words)
+        Ok(inspect(&database.backend.service.subscriptions(&database.open), &words)?)
     })
 }
 

@@ -59,12 +59,12 @@ pub(super) fn memory(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
     let key_bytes = key.len();
     let dump = context.lanes.submit(&database, key.clone(), Operation::Single(Step::Dump));
     let usage = Pending::lazy(async move {
-        match dump.await {
+        match dump.await? {
             Reply::Item(item) if item.status == ItemStatus::Done => {
                 Ok(Reply::count(key_bytes + item.value.len()))
             }
             Reply::Item(_) => Ok(Reply::Null),
-            error => Err(error),
+            error => Err(error.into()),
         }
     });
     Ok(Plan::Other(usage, Then::Continue))

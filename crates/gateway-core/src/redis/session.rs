@@ -10,7 +10,7 @@ use super::encode::Version;
 use super::plan::{Plan, Planned, subcommand};
 use super::selection::{Selection, parse_number};
 use super::{Redis, no_auth};
-use crate::pipeline::Context;
+use crate::pipeline::{Context, Error};
 
 /// The release whose behavior clients may expect.
 pub(super) const REDIS_VERSION: &str = "7.0.0";
@@ -71,7 +71,7 @@ pub(super) fn auth(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
 
 pub(super) fn select(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let number = parse_number(args)?;
-    let reply: Result<Reply, Reply> = context.database(number).map(|_| Reply::OK);
+    let reply = context.database(number).map(|_| Reply::OK).map_err(Error::Final);
     if reply.is_ok() {
         redis.database = Selection::Selected(number);
     } else if redis.database.number() != Ok(number) {

@@ -21,10 +21,10 @@ use tokio::task::coop::consume_budget;
 use super::Redis;
 use super::parse::COMMAND_BYTES_MAX;
 use super::plan::{
-    Plan, Planned, check_parts, combine, is_atomic, no_transactions, require_across_keys,
+    Plan, Planned, call_of, check_parts, combine, is_atomic, no_transactions, require_across_keys,
 };
 use crate::memory::Share;
-use crate::pipeline::{Context, Database, Lanes, Pending, Then};
+use crate::pipeline::{Answer, Context, Database, Error, Lanes, Pending, Then};
 
 /// The size of all queued commands.
 const QUEUE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
@@ -204,9 +204,9 @@ pub(super) fn watch(redis: &mut Redis, context: &mut Context, args: &[Bytes]) ->
     *watch = Watch::Keys { database: database.open.database.number, stamps };
     Plan::barrier(async move {
         for (stamp, reply) in reads {
-            match reply.await {
+            match reply.await? {
                 Reply::Item(item) => _ = stamp.get_or_init(|| Stamp::from(&*item)),
-                error => return Err(error),
+                error => return Err(error.into()),
             }
         }
         Ok(Reply::OK)
@@ -219,7 +219,12 @@ pub(super) fn exec(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Pla
     let aborted =
         || Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned());
     let (number, stamps) = match (std::mem::take(&mut redis.transaction.watch), is_aborted) {
-        (Watch::Refused, _) | (_, true) => return Err(aborted()),
+        (_, true) => return Err(aborted()),
+        (Watch::Refused, _) => {
+            return Err(discarded(Reply::error(
+                "a refused WATCH; send UNWATCH before a transaction that needs none",
+            )));
+        }
         (Watch::None, _) => (redis.database.number(), BTreeMap::new()),
         (Watch::Keys { database, stamps }, _) => {
             let read = stamps.into_iter().map(|(key, stamp)| Some((key, *stamp.get()?)));
@@ -261,7 +266,7 @@ async fn run_atomically(
     queued: Vec<Queued>,
     steps: BTreeMap<Bytes, Vec<Step>>,
     stamps: BTreeMap<Bytes, Stamp>,
-) -> Result<Reply, Reply> {
+) -> Answer {
     let mut steps: BTreeMap<_, _> =
         steps.into_iter().map(|(key, steps)| (key, steps.into_iter())).collect();
     let mut commands = Commands::default();
@@ -276,8 +281,8 @@ async fn run_atomically(
             Queued::Reply(_) | Queued::Deferred(_) => {}
         }
     }
-    let refused = |error| match &error {
-        Reply::Error(text) if text.starts_with("ERR") => discarded(error),
+    let refused = |error: Error| match Reply::from(error.clone()) {
+        Reply::Error(text) if text.starts_with("ERR") => discarded(Reply::Error(text)).into(),
         _ => error,
     };
     let Reply::Array(replies) = database.transact(commands).await.map_err(refused)? else {
@@ -296,19 +301,8 @@ async fn run_atomically(
     Ok(Reply::Array(all))
 }
 
-fn call_of(step: Step) -> Option<Call> {
-    match step {
-        Step::Command(words) => Some(Call::Command(words)),
-        Step::Script(script) => {
-            let keys = script.key.iter().cloned().collect();
-            Some(Call::Script(script, keys))
-        }
-        _ => None,
-    }
-}
-
 async fn run_deferred(work: Pending, share: &Arc<Share>) -> Reply {
-    let mut reply = work.await;
+    let mut reply = work.await.unwrap_or_else(Reply::from);
     share.charge(&mut reply);
     consume_budget().await;
     reply
@@ -373,12 +367,12 @@ async fn assemble(
     commands: Vec<Queued>,
     mut parts: Vec<(Bytes, Pending)>,
     right: Right,
-) -> Result<Reply, Reply> {
+) -> Answer {
     let mut results = Vec::with_capacity(parts.len());
     for (_, part) in &mut parts {
         results.push(part.await);
     }
-    check_parts(&results, right)?;
+    let results = check_parts(results, right)?;
     let mut by_key = BTreeMap::new();
     for ((key, _), result) in parts.into_iter().zip(results) {
         let Reply::Array(replies) = result else { return Ok(Reply::NullArray) };
@@ -391,8 +385,8 @@ async fn assemble(
             Queued::Deferred(work) => run_deferred(work, &share).await,
             Queued::Across(_) => unreachable!("it needs a transaction"),
             Queued::Keys(keys) => {
-                combine(keys.iter().filter_map(|key| by_key.get_mut(key)?.next()).collect(), right)
-                    .unwrap_or_else(|error| error)
+                let parts = keys.iter().filter_map(|key| by_key.get_mut(key)?.next());
+                combine(parts.map(Ok).collect(), right).unwrap_or_else(Reply::from)
             }
         });
     }

@@ -86,6 +86,15 @@ impl Keys {
         self.0.iter_mut().filter_map(|(_, key)| key.refusal.take()).last()
     }
 
+    /// The cells that differ from those `before` the commands.
+    pub(super) fn into_changes(self, before: &[Cell]) -> Vec<(Bytes, Cell)> {
+        let changed = self.0.into_iter().zip(before).filter_map(|((name, mut key), before)| {
+            key.apply_default_ttl();
+            Some((name, key.to_cell())).filter(|(_, after)| after != before)
+        });
+        changed.collect()
+    }
+
     /// Runs a command whose keys are all here.
     pub(super) fn run(&mut self, words: &[Bytes]) -> Outcome {
         let unknown = || Reply::error("unknown command");

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::across::{Keys, keys_of};
+use super::value_use::{ValueUse, used_values};
 use super::{Operation, Script, ScriptEngine, Step};
 use crate::keyspace::Keyspace;
 use crate::limits::PAYLOAD_BYTES_MAX;
@@ -113,6 +114,19 @@ impl Commands {
         self.calls.iter().any(|call| matches!(call, Call::Script(..)))
     }
 
+    /// For each key, whether a command uses its stored value.
+    pub(crate) fn used_values(&self) -> Vec<bool> {
+        let uses = self.calls.iter().flat_map(|call| {
+            let value_use = match call {
+                Call::Command(words) => ValueUse::of_command(words),
+                Call::Script(..) => ValueUse::Uses,
+            };
+            let index = |key: Bytes| self.keys.iter().position(|known| *known == key);
+            call.keys().into_iter().filter_map(index).map(move |index| (index, value_use))
+        });
+        used_values(self.keys.len(), uses)
+    }
+
     /// Returns the reply of `EXEC`, and the changed cells.
     pub(crate) fn run(
         &self,
@@ -146,11 +160,7 @@ impl Commands {
                 );
             }
         };
-        let changed = keys.0.into_iter().zip(cells).filter_map(|((name, mut key), before)| {
-            key.apply_default_ttl();
-            Some((name, key.to_cell())).filter(|(_, after)| after != before)
-        });
-        (Reply::Array(replies), changed.collect())
+        (Reply::Array(replies), keys.into_changes(cells))
     }
 
     fn run_calls(

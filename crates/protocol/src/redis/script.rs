@@ -79,6 +79,13 @@ impl NoScripts {
 }
 
 impl Script {
+    /// The reply to a script for which no time is left.
+    pub fn busy() -> Reply {
+        Reply::Error(
+            "BUSY the script did not run, because earlier scripts took too long; retry, with fewer scripts if they share a MULTI".to_owned(),
+        )
+    }
+
     /// Parses the `#!lua` line of `source`, if it has one, and returns the right that its flags declare.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Runs consecutive linearizable reads of one client in shared round trips, so that they still take effect in order.
+//! Runs consecutive quorum reads of one client in shared round trips, so that they still take effect in order.
 //!
 //! 1. All keys are read at once.
 //! 2. Each is read again, after its own first read and those of all earlier commands have ended. If it has not changed, the command
@@ -12,15 +12,22 @@ use std::collections::VecDeque;
 use super::is_snapshot;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, CellBody, Record};
-use crate::types::Reply;
+use crate::types::{Key, Reply};
 
 /// The size of the replies that may wait for an earlier one.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
-/// The cell that a linearizable read has found, without its value. Every write changes its timestamp.
+/// What a read has found, without its value. Every write changes it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Stamp(Option<Cell>);
+pub struct Stamp(Seen);
+
+#[derive(Clone, Debug)]
+enum Seen {
+    Serial(Option<Cell>),
+    /// The digest of the record, and whether the key exists, because an expiry changes no record.
+    Available(u128, bool),
+}
 
 /// Which read of a command to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,14 +43,14 @@ pub enum Pass {
     Retry,
 }
 
-/// The result of a read.
+/// The result of a read. `E` is the caller's type of errors.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum Found {
-    /// The command's reply. It has no stamp if the read was not linearizable, or if a purge fits between the two reads.
+pub enum Found<E> {
+    /// The command's reply. It has no stamp if a serial key was read at a weaker level, or if a purge fits between the two reads.
     Reply(Reply, Option<Stamp>),
     /// The command's error.
-    Failed(Reply),
+    Failed(E),
     /// The read did not run, and may succeed later.
     Refused,
 }
@@ -51,8 +58,8 @@ pub enum Found {
 /// The reads of consecutive commands, which are identified by their index.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct OrderedReads {
-    commands: Vec<Command>,
+pub struct OrderedReads<E> {
+    commands: Vec<Command<E>>,
     /// The number of first reads that have begun.
     begun: usize,
     /// The next command that needs a second read.
@@ -61,34 +68,49 @@ pub struct OrderedReads {
     waiting_bytes: usize,
     /// `Some` once commands are read alone: the next one to read.
     alone: Option<usize>,
-    answers: VecDeque<Reply>,
+    answers: VecDeque<Result<Reply, E>>,
 }
 
-#[derive(Clone, Debug, Default)]
-struct Command {
-    first: Option<Found>,
-    second: Option<Found>,
+#[derive(Clone, Debug)]
+struct Command<E> {
+    first: Option<Found<E>>,
+    second: Option<Found<E>>,
     bytes: usize,
 }
 
 impl Stamp {
     /// The stamp of a serial key's `record`.
     pub fn of(record: &Record) -> Self {
-        Self(record.cells().next().map(|(_, cell)| {
+        Self(Seen::Serial(record.cells().next().map(|(_, cell)| {
             let body = if cell.body.is_deletion() {
                 CellBody::Tombstone
             } else {
                 CellBody::Value(bytes::Bytes::new())
             };
             Cell { body, ..*cell }
-        }))
+        })))
+    }
+
+    /// The stamp of a `record` of any other kind, whose merge is `key`.
+    pub fn of_available(record: &Record, key: &Key) -> Self {
+        Self(Seen::Available(record.digest(), key.exists()))
+    }
+
+    fn is_same(self, later: Self) -> bool {
+        match (self.0, later.0) {
+            (Seen::Serial(before), Seen::Serial(after)) => is_snapshot(&[before], &[after]),
+            (Seen::Available(before, existed), Seen::Available(after, exists)) => {
+                (before, existed) == (after, exists)
+            }
+            _ => false,
+        }
     }
 }
 
-impl OrderedReads {
+impl<E: Clone> OrderedReads<E> {
     /// The reads of `count` commands.
     pub fn new(count: usize) -> Self {
-        let commands = vec![Command::default(); count];
+        let commands = vec![Command { first: None, second: None, bytes: 0 }; count];
         Self {
             commands,
             begun: 0,
@@ -131,7 +153,7 @@ impl OrderedReads {
     }
 
     /// Takes the result of a read. An ordinary read must not be [refused](Found::Refused).
-    pub fn on_read(&mut self, (index, pass): (usize, Pass), mut found: Found) {
+    pub fn on_read(&mut self, (index, pass): (usize, Pass), mut found: Found<E>) {
         let Some(command) = self.commands.get_mut(index).filter(|_| index >= self.answered) else {
             return;
         };
@@ -142,16 +164,15 @@ impl OrderedReads {
             }
             (Pass::First, _) => command.first = Some(found),
             (Pass::Second, _) => command.second = Some(found).filter(|_| self.alone.is_none()),
-            (_, Found::Reply(reply, _) | Found::Failed(reply)) => {
-                self.answer(std::mem::replace(reply, Reply::Null))
-            }
+            (_, Found::Reply(reply, _)) => self.answer(Ok(std::mem::replace(reply, Reply::Null))),
+            (_, Found::Failed(error)) => self.answer(Err(error.clone())),
             (_, Found::Refused) => unreachable!("the caller retries an ordinary read"),
         }
         while self.alone.is_none() && self.judge_next().is_some() {}
     }
 
     /// The reply to the next command.
-    pub fn next_answer(&mut self) -> Option<Reply> {
+    pub fn next_answer(&mut self) -> Option<Result<Reply, E>> {
         self.answers.pop_front()
     }
 
@@ -165,21 +186,21 @@ impl OrderedReads {
         let is_first = self.answered == 0 || seeded_bug(Mutant::PipelineReadsOnce);
         let command = self.commands.get_mut(self.answered)?;
         let (reply, goes_on) = match command.first.as_ref()? {
-            Found::Reply(reply, _) if is_first => (Some(reply.clone()), true),
+            Found::Reply(reply, _) if is_first => (Some(Ok(reply.clone())), true),
             Found::Reply(earlier, before) => match command.second.take()? {
                 Found::Reply(reply, after) => {
                     let is_same = before
                         .clone()
                         .zip(after)
-                        .is_some_and(|(before, after)| is_snapshot(&[before.0], &[after.0]));
+                        .is_some_and(|(before, after)| before.is_same(after));
                     let is_same =
                         is_same || seeded_bug(Mutant::PipelineComparesReplies) && *earlier == reply;
-                    (Some(reply), is_same)
+                    (Some(Ok(reply)), is_same)
                 }
-                Found::Failed(error) => (Some(error), false),
+                Found::Failed(error) => (Some(Err(error)), false),
                 Found::Refused => (None, false),
             },
-            Found::Failed(error) => (Some(error.clone()), false),
+            Found::Failed(error) => (Some(Err(error.clone())), false),
             Found::Refused => (None, false),
         };
         self.waiting_bytes = self.waiting_bytes.saturating_sub(command.bytes);
@@ -191,7 +212,7 @@ impl OrderedReads {
         Some(())
     }
 
-    fn answer(&mut self, reply: Reply) {
+    fn answer(&mut self, reply: Result<Reply, E>) {
         self.answered += 1;
         self.answers.push_back(reply);
     }

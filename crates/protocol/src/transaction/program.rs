@@ -14,7 +14,7 @@ use crate::keyspace::Keyspace;
 use crate::limits::KEY_BYTES_MAX;
 use crate::quota;
 use crate::record::Cell;
-use crate::redis::{Commands, Restrictions, ScriptEngine};
+use crate::redis::{Commands, Restrictions, Run, ScriptEngine};
 use crate::serial::{Action, Change, Needs, Outcome, Precondition};
 use crate::time::WallTime;
 use crate::topology::Right;
@@ -31,6 +31,8 @@ pub enum Program {
     Writes(Vec<KeyWrite>),
     /// Runs Redis commands. Only a node's own gateway can ask for that.
     Commands(Box<Commands>),
+    /// Runs consecutive commands of a pipeline, for a node's own gateway. It needs cluster version 8.
+    Run(Box<Run>),
 }
 
 /// A set, delete or addition. With [`Action::Read`] it only checks its condition.
@@ -139,12 +141,16 @@ impl Program {
             Self::Reads(keys) => keys.len(),
             Self::Writes(writes) => writes.len(),
             Self::Commands(commands) => commands.keys().len(),
+            Self::Run(run) => run.keys().len(),
         }
     }
 
     /// Its keys, each with the condition of its lock and what the lock must return.
     pub fn keys(&self) -> Vec<(Bytes, Precondition, Needs)> {
         let whole = |key: &Bytes| (key.clone(), Precondition::Always, Needs::Value);
+        let of_redis = |(key, is_used): (&Bytes, bool)| {
+            (key.clone(), Precondition::Always, if is_used { Needs::Value } else { Needs::Version })
+        };
         let of_write = |KeyWrite { key, change, .. }: &KeyWrite| {
             let is_addition = matches!(change.action, Action::Add(_));
             (key.clone(), change.condition, if is_addition { Needs::Value } else { Needs::Version })
@@ -152,7 +158,10 @@ impl Program {
         match self {
             Self::Reads(keys) => keys.iter().map(whole).collect(),
             Self::Writes(writes) => writes.iter().map(of_write).collect(),
-            Self::Commands(commands) => commands.keys().iter().map(whole).collect(),
+            Self::Commands(commands) => {
+                commands.keys().iter().zip(commands.used_values()).map(of_redis).collect()
+            }
+            Self::Run(run) => run.keys().iter().zip(run.used_values()).map(of_redis).collect(),
         }
     }
 
@@ -160,14 +169,18 @@ impl Program {
     pub fn right(&self) -> Right {
         match self {
             Self::Reads(_) => Right::Read,
-            Self::Writes(_) => Right::Write,
+            Self::Writes(_) | Self::Run(_) => Right::Write,
             Self::Commands(commands) => commands.right(),
         }
     }
 
     /// Whether computing it may take too long for a thread that serves other requests.
     pub fn has_script(&self) -> bool {
-        matches!(self, Self::Commands(commands) if commands.has_script())
+        match self {
+            Self::Reads(_) | Self::Writes(_) => false,
+            Self::Commands(commands) => commands.has_script(),
+            Self::Run(run) => run.has_script(),
+        }
     }
 
     /// Its abort, if the values that it needs are too large. `sizes` has the size of each, and zero for the others.
@@ -191,9 +204,10 @@ impl Program {
     /// It has too many, no, repeated or invalid keys, too many bytes, or an action that a transaction cannot run.
     pub fn check(&self) -> Result<(), Invalid> {
         let invalid = |detail: String| Err(Invalid::Message { detail });
-        if !(1..=KEYS_MAX).contains(&self.len()) {
+        let keys_max = if let Self::Run(_) = self { Run::KEYS_MAX } else { KEYS_MAX };
+        if !(1..=keys_max).contains(&self.len()) {
             return invalid(format!(
-                "a transaction has 1 to {KEYS_MAX} keys; split it, or keep what changes together in fewer keys"
+                "a transaction has 1 to {keys_max} keys; split it, or keep what changes together in fewer keys"
             ));
         }
         let mut seen = VecSet::new();
@@ -241,21 +255,24 @@ impl Program {
         engine: &dyn ScriptEngine,
     ) -> Computed {
         assert_eq!(cells.len(), self.len(), "each key has a cell");
+        let restrictions =
+            Restrictions { keyspace: &limits.keyspace, quota: limits.quota.as_ref() };
         match self {
             Self::Reads(_) => Computed { results: Results::Read(cells), cells: Vec::new() },
             Self::Writes(writes) => compute_writes(writes, cells, now, limits),
-            Self::Commands(commands) => {
-                let restrictions =
-                    Restrictions { keyspace: &limits.keyspace, quota: limits.quota.as_ref() };
-                let (reply, cells) = commands.run(&cells, now, restrictions, engine);
-                match cells.iter().filter_map(|(_, cell)| cell.body.value()).map(Bytes::len).sum() {
-                    ..=BYTES_MAX => Computed { results: Results::Replied(reply), cells },
-                    bytes => {
-                        Computed::aborted(0, Cause::Refused(too_large("writes", bytes).into()))
-                    }
-                }
-            }
+            Self::Commands(commands) => replied(commands.run(&cells, now, restrictions, engine)),
+            Self::Run(run) => run.run(&cells, now, restrictions, engine).map_or_else(
+                |invalid| Computed::aborted(0, Cause::Refused(invalid.into())),
+                replied,
+            ),
         }
+    }
+}
+
+fn replied((reply, cells): (Reply, Vec<(Bytes, Cell)>)) -> Computed {
+    match cells.iter().filter_map(|(_, cell)| cell.body.value()).map(Bytes::len).sum() {
+        ..=BYTES_MAX => Computed { results: Results::Replied(reply), cells },
+        bytes => Computed::aborted(0, Cause::Refused(too_large("writes", bytes).into())),
     }
 }
 

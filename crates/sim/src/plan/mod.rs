@@ -264,6 +264,8 @@ pub struct DataFeatures {
     pub transaction_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use a siblings database if there are none.
     pub redis_clients: u32,
+    /// The number of nodes whose Redis gateway gets pipelines, if the serial keyspace is a database.
+    pub pipeline_clients: u32,
     /// The number of clients that use counters in a merged keyspace.  They need cluster version 5.
     pub counter_clients: u32,
     /// The number of messages that each node publishes in one burst; 0 disables the publish and subscribe workload.

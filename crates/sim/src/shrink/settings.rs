@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 40] = [
+    let changes: [(&str, Simplification); 41] = [
         ("no steady traffic", |plan| plan.knobs.steady_puts = None),
         ("no flood", |plan| plan.knobs.flood = None),
         ("no limited links", |plan| plan.knobs.wan = None),
@@ -41,6 +41,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no residency", |plan| plan.workload.data.resident_pause_ms = 0),
         ("no final additions", |plan| plan.workload.data.final_additions = 0),
         ("no counters", |plan| plan.workload.data.counter_clients = 0),
+        ("no pipelines", |plan| plan.workload.data.pipeline_clients = 0),
         ("no Redis clients", |plan| plan.workload.data.redis_clients = 0),
         ("no transactions", |plan| plan.workload.data.transaction_clients = 0),
         ("no serial clients", |plan| plan.workload.data.serial_clients = 0),

@@ -321,6 +321,12 @@ impl World {
         self.nodes.iter().map(|member| member.own).collect()
     }
 
+    /// The running nodes as their gateways see them. A task of the owner ends with that node's process.
+    pub(crate) fn gateway_hosts(&self) -> Vec<(Owner, atoll_node::server::node::GatewayHost)> {
+        let running = self.nodes.iter().filter_map(|member| member.life.as_ref());
+        running.map(|(owner, node)| (*owner, node.gateway_host())).collect()
+    }
+
     /// The number of client processes created so far.
     pub fn count_clients(&self) -> usize {
         self.exec.processes().saturating_sub(self.nodes.len() + self.clones.len())

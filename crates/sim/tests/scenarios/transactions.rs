@@ -83,3 +83,14 @@ fn a_whole_mark_tears_no_transaction_of_a_dead_driver() {
         .run()
         .all_had(&["whole mark restored"]);
 }
+
+/// I86 and I87, with the gateway's own pipeline code.
+#[test]
+fn pipelines_keep_their_order_while_nodes_die() {
+    let scenario = Scenario::nodes(3).seeds(1..=4).adjusted(|plan| {
+        let data = &mut plan.workload.data;
+        (data.serial_clients, data.redis_clients, data.pipeline_clients) = (1, 1, 3);
+    });
+    let scenario = scenario.during(1_000..4_500, kill(0)).during(1_000..4_500, kill(1));
+    scenario.run().all_had(&["pipelined command counted", "pipelined command refused"]);
+}

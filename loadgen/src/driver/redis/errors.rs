@@ -15,7 +15,7 @@ pub(super) fn classify(error: &RedisError, operation: Operation) -> Failure {
             ErrorKind::Auth
         }
         (Some("NOPERM" | "READONLY"), _) => ErrorKind::Denied,
-        (Some("TRYAGAIN" | "BUSY"), _) => ErrorKind::Overloaded,
+        (Some("TRYAGAIN" | "NOTRUN" | "BUSY"), _) => ErrorKind::Overloaded,
         (Some("LOADING" | "MOVED" | "ASK" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS"), _) => {
             ErrorKind::Unavailable
         }

@@ -9,7 +9,7 @@ use atoll_protocol::serial::{is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::transaction::Stamp;
-use atoll_protocol::types::{Key, Merged, Reply, Rules};
+use atoll_protocol::types::{Key, Kind, Merged, Reply, Rules};
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
@@ -78,10 +78,11 @@ impl KeyChanges {
             answer(found.map(|found| {
                 let now = this.env.wall();
                 let mut key = this.key_of(&found.record, rules, now, (!is_decided).then_some(now));
-                (
-                    key.run(&operations, rules, &NoScripts),
-                    is_decided.then(|| Stamp::of(&found.record)),
-                )
+                let stamp = match rules.kind {
+                    Kind::Serial => is_decided.then(|| Stamp::of(&found.record)),
+                    _ => Some(Stamp::of_available(&found.record, &key)),
+                };
+                (key.run(&operations, rules, &NoScripts), stamp)
             }));
         });
     }

@@ -112,12 +112,7 @@ impl Scripts {
 impl Timed {
     fn engine(&self) -> Result<&dyn ScriptEngine, Reply> {
         let engine = self.engine.as_deref().filter(|_| self.env.mono() < self.deadline);
-        engine.ok_or_else(|| {
-            Reply::Error(
-                "BUSY the script did not run, because earlier scripts took too long; retry"
-                    .to_owned(),
-            )
-        })
+        engine.ok_or_else(Script::busy)
     }
 }
 

@@ -134,6 +134,12 @@ impl GatewayProtocol {
     }
 }
 
+impl Default for GatewayConfig {
+    fn default() -> Self {
+        RawGateway::default().check(Path::new(""), &mut Vec::new())
+    }
+}
+
 impl GatewayConfig {
     /// The gateways that are on, with their addresses.
     pub fn listeners(&self) -> impl Iterator<Item = (GatewayProtocol, SocketAddr)> + use<> {

@@ -7,6 +7,7 @@ mod history;
 mod model;
 mod programs;
 mod ordered;
+mod redis;
 mod steps;
 
 use bytes::Bytes;

@@ -14,7 +14,7 @@ fn reply_of(cell: &Cell) -> Reply {
     cell.body.value().cloned().map_or(Reply::Null, Reply::Bulk)
 }
 
-fn found(cell: &Cell) -> Found {
+fn found(cell: &Cell) -> Found<()> {
     let round =
         RoundId { term: Term { time: Timestamp(1), incarnation: Incarnation(1) }, counter: 1 };
     Found::Reply(reply_of(cell), Some(Stamp::of(&Record::proposing(round, cell.clone(), []))))
@@ -58,7 +58,7 @@ fn no_later_read_shows_an_older_state() {
             answers.extend(std::iter::from_fn(|| machine.next_answer()));
         }
         let in_order = keys.iter().zip(&answers).try_fold(0, |from, (key, answer)| {
-            (from..states.len()).find(|time| reply_of(&states[*time][*key]) == *answer)
+            (from..states.len()).find(|time| Ok(reply_of(&states[*time][*key])) == *answer)
         });
         assert!(
             in_order.is_some() && admissions <= COMMANDS,

@@ -248,6 +248,11 @@ impl Check {
     fn workload(&mut self, workload: &Workload) {
         self.range("workload.clients", workload.clients, 1..=CLIENTS_MAX);
         self.range("workload.data.counter_clients", workload.data.counter_clients, 0..=CLIENTS_MAX);
+        self.range(
+            "workload.data.pipeline_clients",
+            workload.data.pipeline_clients,
+            0..=CLIENTS_MAX,
+        );
         self.range("workload.data.redis_clients", workload.data.redis_clients, 0..=CLIENTS_MAX);
         if workload.data.quota_values > 0 {
             self.range("workload.data.quota_values", workload.data.quota_values, 4..=20);

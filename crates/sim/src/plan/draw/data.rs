@@ -49,6 +49,10 @@ impl Plan {
         self.workload.data.transaction_clients = serial.min(4);
         // One client of a serial keyspace stays native.
         self.workload.data.redis_clients = if serial > 0 { redis.min(serial - 1) } else { redis };
+        if serial > 0 && redis > 0 {
+            let mut prng = Prng::stream(self.seed, "plan/redis-pipelines");
+            self.workload.data.pipeline_clients = small(&mut prng, 1, 3);
+        }
         // Three clients are enough for a reset to race with two concurrent additions.
         self.workload.data.counter_clients = self.count(chosen, DATA_TYPES, 3..=3);
         self.workload.data.final_additions = self.count(chosen, REQUEST_IDS, 1..=4);

@@ -21,7 +21,7 @@ impl Consumer {
         } else {
             "value in a feed"
         });
-        if let Serial::Keys(workload, _) = &self.serial {
+        if let Serial::Keys(workload, ..) = &self.serial {
             return workload.note_feed(self.number, &state.key, Some(state), sent..self.exec.now());
         }
         let get = {
@@ -41,7 +41,7 @@ impl Consumer {
     /// Records the consumer's copy at a mark (the end of a pass). It must be as fresh as gets that began with the pass.
     pub(super) fn observe_mark(&self, mark: &Mark, began: MonoTime) {
         self.recorder.reach("feed pass completed");
-        if let Serial::Keys(workload, _) = &self.serial {
+        if let Serial::Keys(workload, ..) = &self.serial {
             for key in workload.keys() {
                 let state = self.copy.get(&key);
                 // Skip values with a TTL: feeds do not report expiry, so they may already be gone.

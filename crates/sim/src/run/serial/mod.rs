@@ -6,6 +6,7 @@
 //! `deletes.rs`, I53; `counters`, I65 to I69).
 
 mod applications;
+mod pipelines;
 mod transactions;
 mod counters;
 mod leases;
@@ -40,6 +41,7 @@ use client::{SerialClient, keyspace};
 pub(super) use consent::{CONSENT, await_doubts};
 pub(super) use counters::Counters;
 use deletes::Deletes;
+use pipelines::Pipelines;
 use siblings::Collections;
 use transactions::Transactions;
 pub(super) use transactions::WHOLE_COPIES;
@@ -49,7 +51,7 @@ use workload::{Protocol, Workload};
 #[derive(Clone)]
 pub(super) enum Serial {
     None,
-    Keys(Arc<Workload>, Arc<Transactions>),
+    Keys(Arc<Workload>, Arc<Transactions>, Arc<Pipelines>),
     Collections(Arc<Collections>, Arc<Deletes>),
 }
 
@@ -85,8 +87,9 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
         // Application requests must not fail, so wait until every node knows the new database.
         world.run_until(world.exec.now().after(PATIENCE), World::has_one_topology);
     }
-    let cluster = fetch_cluster(world);
     let span = Duration::from_millis(world.plan().safety_ms);
+    let pipelines = Pipelines::start(world, span);
+    let cluster = fetch_cluster(world);
     let workload = Arc::new(Workload::new(world.plan(), span));
     for number in 0..serial_clients {
         let protocol = if number < redis_clients { Protocol::Redis } else { Protocol::Native };
@@ -105,12 +108,12 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     }
     leases::contend(world, span);
     change_factors(world, id, span);
-    Serial::Keys(workload, Transactions::start(world, span))
+    Serial::Keys(workload, Transactions::start(world, span), pipelines)
 }
 
 /// If keys are in doubt, checks what they have answered so far, and acknowledges the loss. Their later history is not judged.
 pub(super) fn settle_doubts(world: &mut World, serial: &Serial) {
-    let Serial::Keys(workload, transactions) = serial else { return };
+    let Serial::Keys(workload, transactions, _) = serial else { return };
     if !consent::needs_consent(world) {
         return;
     }
@@ -132,9 +135,10 @@ pub(super) fn settle_doubts(world: &mut World, serial: &Serial) {
 pub(super) fn check_serial(world: &mut World, serial: &Serial) {
     match serial {
         Serial::None => {}
-        Serial::Keys(workload, transactions) => {
+        Serial::Keys(workload, transactions, pipelines) => {
             check_keys(world, workload);
             transactions.check(world);
+            pipelines.check(world);
         }
         Serial::Collections(collections, deletes) => {
             collections.check_convergence(world);

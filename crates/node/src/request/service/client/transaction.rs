@@ -7,7 +7,6 @@ use atoll_protocol::codec::encode_payload;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::Commands;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{ClusterVersion, Right};
 use atoll_protocol::transaction::{
@@ -25,6 +24,12 @@ use crate::request::accounts::Slot;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::transaction::run;
+
+/// The shortest run between regions: a transaction takes as long as two or three writes.
+const REMOTE_RUN_MIN: usize = 3;
+
+/// The same within a datacenter, where CPU time counts: a transaction needs two rounds for each key instead of one.
+const LOCAL_RUN_MIN: usize = 32;
 
 impl ClientService {
     pub(super) fn transaction(
@@ -58,7 +63,7 @@ impl ClientService {
         reply_to: &mut ReplyTo,
     ) -> Result<(TransactionReply, Bytes), Failure> {
         let transaction = Arc::new(Transaction::decode(call, payload)?);
-        if let Program::Commands(_) = transaction.program {
+        if let Program::Commands(_) | Program::Run(_) = transaction.program {
             return Err(Invalid::Message {
                 detail: "Redis commands need a Redis gateway".to_owned(),
             }
@@ -97,7 +102,20 @@ impl RedisService {
             && self.0.parts.deps.cluster.view().topology.cluster_version() >= ClusterVersion::V7
     }
 
-    /// Runs `commands` as one transaction, and returns the reply of `EXEC`.
+    /// How many requests a [run](Program::Run) must replace to be worth its cost; `None` if the database has no runs.
+    pub fn run_requests_min(&self, open: &OpenDatabase) -> Option<usize> {
+        let cluster = &self.0.parts.deps.cluster;
+        let (view, factors) = (cluster.view(), &open.keyspace.replication_factor);
+        if !open.keyspace.id.is_serial() || view.topology.cluster_version() < ClusterVersion::V8 {
+            return None;
+        }
+        let own = view.topology.dc(cluster.own_dc()).and_then(|dc| factors.get(&dc.name));
+        let all: usize = factors.values().copied().map(usize::from).sum();
+        let has_local_majority = own.is_some_and(|own| 2 * usize::from(*own) > all);
+        Some(if has_local_majority { LOCAL_RUN_MIN } else { REMOTE_RUN_MIN })
+    }
+
+    /// Runs the commands in `program` as one transaction, and returns their replies as `EXEC` does.
     ///
     /// # Errors
     /// As for an atomic batch.
@@ -105,7 +123,7 @@ impl RedisService {
         &self,
         client: &Identity,
         open: &OpenDatabase,
-        commands: Commands,
+        program: Program,
         deadline: MonoTime,
     ) -> Result<types::Reply, Failure> {
         let (service, env) = (&self.0, &self.0.parts.deps.env);
@@ -113,12 +131,15 @@ impl RedisService {
             env.wall(),
             u128::from(env.random_u64()) << 64 | u128::from(env.random_u64()),
         );
-        let transaction = Arc::new(Transaction::new(id, Program::Commands(Box::new(commands)))?);
+        let transaction = Arc::new(Transaction::new(id, program)?);
         let (name, right) = (&open.keyspace.name, transaction.program.right());
         let kind = kind_of(right, Level::Quorum);
         let mut requirements = Requirements::data(name, right, Some(kind));
         let (level, bytes) = (Some(Level::Quorum), transaction.payload.len());
-        requirements.count = transaction.program.len();
+        requirements.count = match &transaction.program {
+            Program::Run(run) => run.commands(),
+            program => program.len(),
+        };
         requirements.keys =
             Some(KeyRequest { level, bytes, deadline, priority: Priority::Normal, is_step: false });
         let (params, mut slot) = self.admit(client, &requirements, &[], deadline).await?;

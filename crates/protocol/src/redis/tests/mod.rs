@@ -1,5 +1,7 @@
 //! Tests the encoding of Redis operations as frame payloads, and lookups.
 
+mod flow;
+
 use bytes::Bytes;
 
 use super::*;
