@@ -167,8 +167,10 @@ impl Runs {
         let halved = |least: usize| Some(((commands / 2).max(least), SHORTENED_FOR));
         (self.alone, self.shortened) = match failure {
             Failure::Invalid(_) => (1, halved(0)),
-            // Its replicas are slow, or one of its keys is locked.
-            Failure::Deadline { .. } => (commands, halved(Run::KEYS_MAX / 4)),
+            // Its replicas or links are slow, or one of its keys is locked.
+            Failure::Deadline { .. } | Failure::Overloaded { .. } => {
+                (commands, halved(Run::KEYS_MAX / 4))
+            }
             _ => (commands, self.shortened),
         };
     }
