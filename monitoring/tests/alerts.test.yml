@@ -18,6 +18,22 @@ tests:
               summary: 1% of the requests fail
               runbook_url: docs/recover/alerts.md#atollrequestsfail
       - { alertname: AtollRequestsFail, eval_time: 80m }
+  - name: AtollTransactionsFail
+    interval: 1m
+    input_series:
+      - { series: 'atoll_coordinator_request_duration_seconds_count{operation="get",result="ok"}', values: '0+100000x90' }
+      - { series: 'atoll_coordinator_request_duration_seconds_count{operation="transaction",result="ok"}', values: '0+90x90' }
+      - { series: 'atoll_coordinator_request_duration_seconds_count{operation="transaction",result="timeout"}', values: '0+0x29 0+10x29 300+0x30' }
+    alert_rule_test:
+      - { alertname: AtollTransactionsFail, eval_time: 29m }
+      - alertname: AtollTransactionsFail
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: 10% of the transactions fail
+              runbook_url: docs/recover/alerts.md#atolltransactionsfail
+      - { alertname: AtollTransactionsFail, eval_time: 80m }
   - name: AtollNodeDown
     interval: 1m
     input_series:

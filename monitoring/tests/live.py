@@ -186,6 +186,7 @@ def watch(cluster, prometheus, disk):
         for number in range(3):
             cluster.run("put", f"key-{time.time_ns()}", "value", "--level", "LOCAL_QUORUM")
             cluster.run("get", f"key-{number}", "--level", "LOCAL_QUORUM")
+        cluster.run("batch", order, "--atomic", "-k", "orders", "--deadline", "1s")
 
     def renew():
         cluster.disconnect("client")
@@ -196,6 +197,9 @@ def watch(cluster, prometheus, disk):
         until("the cluster is well", cluster.problems, 60)
         cluster.connect()
 
+    order = cluster.folder / "order.jsonl"
+    order.write_text('{"op": "add", "key": "sold", "by": 1}\n')
+    cluster.atoll("keyspace", "create", "orders", "--kind", "serial")
     cluster.connect()
     see("certificates of five days", "AtollCertificateExpires", "AtollGatewayCertificateExpires", "AtollClientCertificateExpires",
         "AtollCaExpires", repair=renew)
@@ -254,7 +258,7 @@ def watch(cluster, prometheus, disk):
     cluster.stop("eu-2", "eu-3", how=signal.SIGKILL)
     cluster.write(120_000, "missed", 8)
     see("two nodes of three are dead", "AtollNodeDown", "AtollQuorumLost", "AtollRequestsFail", "AtollHintsNearlyFull",
-        "AtollPurgeBlocked", repair=lambda: cluster.resume("eu-2", "eu-3"))
+        "AtollPurgeBlocked", "AtollTransactionsFail", repair=lambda: cluster.resume("eu-2", "eu-3"))
     until("the cluster is well", cluster.problems, 60)
 
     cluster.stop("eu-2", "eu-3", "us-1")

@@ -195,3 +195,32 @@ async fn slow_and_failed_requests_are_told_without_being_sampled() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_slow_transaction_is_logged_and_traced_with_its_wait() {
+    let collector = Collector::start().await;
+    let cluster = Cluster::start_varied(Seats::all().await, &[("eu", 1)], &[], |config| {
+        config.telemetry.otlp = Some(collector.address.clone());
+        config.telemetry.slow_request = Some("1ns".to_owned());
+    })
+    .await;
+    let cli = cluster.cli();
+    cli.ok(&["keyspace", "create", "market", "--kind", "serial"]).await;
+    let order = br#"{"op": "add", "key": "secret", "by": 1}"#;
+    // The log and the late traces have rate limits, which the rounds of a transaction share.
+    until("a transaction is logged and traced", async || {
+        cli.run_with_input(&["batch", "--atomic", "-k", "market"], order).await.expect_code(0);
+        let log = std::fs::read_to_string(cluster.log("eu-0")).unwrap();
+        assert!(!log.contains("secret"), "{log}");
+        let words = ["slow request", "transaction", "market", "took", "waited", "token"];
+        let is_logged = log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+        let has_wait = |(_, span): &(String, Span)| {
+            span.name == "transaction market"
+                && span.attributes.iter().any(|pair| pair.key == "atoll.waited")
+        };
+        let is_traced = collector.spans.lock().iter().any(has_wait);
+        if is_logged && is_traced { Ok(()) } else { Err(log) }
+    })
+    .await;
+}

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
+use atoll_protocol::topology::Right;
 use atoll_protocol::wire::{Failure, RequestCounts};
 
 use crate::telemetry::{DurationHistogram, Durations, Sample, Value};
@@ -14,6 +15,8 @@ pub enum RequestKind {
     Get(Level),
     /// A put at this level.
     Put(Level),
+    /// A transaction that needs this right. In the totals it is a get or a put at `QUORUM`.
+    Transaction(Right),
 }
 
 /// The values of the `level` label. `LOCAL_QUORUM+k` has one value for all k.
@@ -64,19 +67,23 @@ pub struct RequestTotals {
 pub struct RequestDurations {
     gets: OfLevels,
     puts: OfLevels,
+    atomic_reads: OfResults,
+    atomic_writes: OfResults,
 }
 
-type OfLevels = [[DurationHistogram; RESULTS.len()]; LEVELS.len()];
+type OfResults = [DurationHistogram; RESULTS.len()];
+type OfLevels = [OfResults; LEVELS.len()];
 
 impl RequestDurations {
     /// Records the latency and result of a request.
     pub fn record(&self, asked: RequestKind, took: Duration, failure: Option<&Failure>) {
-        let (operation, level) = match asked {
-            RequestKind::Get(level) => (&self.gets, level),
-            RequestKind::Put(level) => (&self.puts, level),
+        let of_results = match asked {
+            RequestKind::Get(level) => self.gets.get(place_of(level)),
+            RequestKind::Put(level) => self.puts.get(place_of(level)),
+            RequestKind::Transaction(Right::Read) => Some(&self.atomic_reads),
+            RequestKind::Transaction(_) => Some(&self.atomic_writes),
         };
-        let histogram =
-            operation.get(place_of(level)).and_then(|results| results.get(result_of(failure)));
+        let histogram = of_results.and_then(|results| results.get(result_of(failure)));
         if let Some(histogram) = histogram {
             histogram.record(took);
         }
@@ -85,8 +92,9 @@ impl RequestDurations {
     /// The totals since startup.
     pub fn totals(&self, scope: Scope) -> RequestTotals {
         let mut totals = RequestTotals::default();
-        for of_levels in [&self.gets, &self.puts] {
-            for (level, of_results) in of_levels.iter().enumerate() {
+        for (of_levels, atomic) in self.by_access() {
+            let atomic = (place_of(Level::Quorum), atomic);
+            for (level, of_results) in of_levels.iter().enumerate().chain([atomic]) {
                 let durations: Vec<_> =
                     of_results.iter().map(|result| result.durations().buckets).collect();
                 let count =
@@ -101,11 +109,11 @@ impl RequestDurations {
         totals
     }
 
-    /// The counts of gets and of puts, over all levels.
+    /// The counts of reads and of writes, over all levels.
     pub(crate) fn reads_and_writes(&self) -> [RequestCounts; 2] {
-        [&self.gets, &self.puts].map(|of_levels| {
+        self.by_access().map(|(of_levels, atomic)| {
             let (mut totals, mut failed) = (RequestTotals::default(), 0);
-            for [ok, failures @ ..] in of_levels {
+            for [ok, failures @ ..] in of_levels.iter().chain([atomic]) {
                 totals.add(&ok.durations().buckets);
                 failed += failures.iter().map(|failure| failure.durations().count()).sum::<u64>();
             }
@@ -116,20 +124,33 @@ impl RequestDurations {
     /// A sample for each non-empty histogram.
     pub fn samples(&self) -> Vec<Sample> {
         let mut samples = Vec::new();
+        let mut add = |operation: &str, level: &str, result: &str, durations: Durations| {
+            if durations.count() > 0 {
+                let labels = [("operation", operation), ("level", level), ("result", result)];
+                let labels = labels.map(|(name, value)| (name, value.to_owned())).to_vec();
+                samples.push(Sample { labels, value: Value::Durations(durations) });
+            }
+        };
         for (operation, of_levels) in [("get", &self.gets), ("put", &self.puts)] {
-            for (level, of_results) in LEVELS.iter().zip(of_levels) {
-                for (result, histogram) in RESULTS.iter().zip(of_results) {
-                    let durations = histogram.durations();
-                    if durations.count() == 0 {
-                        continue;
-                    }
-                    let labels = [("operation", operation), ("level", *level), ("result", *result)];
-                    let labels = labels.map(|(name, value)| (name, value.to_owned())).to_vec();
-                    samples.push(Sample { labels, value: Value::Durations(durations) });
+            for (level, of_results) in LEVELS.into_iter().zip(of_levels) {
+                for (result, histogram) in RESULTS.into_iter().zip(of_results) {
+                    add(operation, level, result, histogram.durations());
                 }
             }
         }
+        let atomic = self.atomic_reads.iter().zip(&self.atomic_writes);
+        for (result, (reads, writes)) in RESULTS.into_iter().zip(atomic) {
+            let (mut all, writes) = (reads.durations(), writes.durations());
+            all.buckets.iter_mut().zip(writes.buckets).for_each(|(sum, count)| *sum += count);
+            all.sum += writes.sum;
+            add("transaction", "QUORUM", result, all);
+        }
         samples
+    }
+
+    /// The histograms of reads and of writes: of single keys by level, and of transactions.
+    fn by_access(&self) -> [(&OfLevels, &OfResults); 2] {
+        [(&self.gets, &self.atomic_reads), (&self.puts, &self.atomic_writes)]
     }
 }
 
@@ -218,6 +239,25 @@ mod tests {
         assert_eq!((lately.served(), lately.refused, lately.p99()), (100, 1, millis(5)));
         let all = durations.totals(Scope::Everywhere);
         assert_eq!(all.p99(), millis(200), "the oceans count");
+    }
+
+    #[test]
+    fn transactions_have_their_own_label_and_count_in_the_totals_as_requests_at_quorum() {
+        let (named, plain) = (RequestDurations::default(), RequestDurations::default());
+        let (read, write) = (Duration::from_millis(3), Duration::from_secs(3));
+        named.record(RequestKind::Transaction(Right::Read), read, None);
+        named.record(RequestKind::Transaction(Right::Write), write, None);
+        plain.record(RequestKind::Get(Level::Quorum), read, None);
+        plain.record(RequestKind::Put(Level::Quorum), write, None);
+        for scope in [Scope::Everywhere, Scope::OwnDatacenter] {
+            assert_eq!(named.totals(scope), plain.totals(scope));
+        }
+        assert_eq!(named.reads_and_writes(), plain.reads_and_writes());
+        let samples = named.samples();
+        let [Sample { labels, value: Value::Durations(durations) }] = samples.as_slice() else {
+            panic!("all transactions share one histogram")
+        };
+        assert_eq!((labels[0].1.as_str(), durations.count()), ("transaction", 2));
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub(crate) fn alert_names() -> impl Iterator<Item = &'static str> {
 /// All figures, in the order of the dashboard.
 pub(super) const ALL: &[Section] = &[
     Section { title: "Requests", figures: REQUESTS },
+    Section { title: "Transactions", figures: TRANSACTIONS },
     Section { title: "Clients and audit", figures: CLIENTS },
     Section { title: "Nodes", figures: NODES },
     Section { title: "Datacenters", figures: DATACENTERS },
@@ -67,6 +68,50 @@ const REQUESTS: &[Figure] = &[
             severity: Critical,
             summary: "{{ $value }} node(s) of {{ $labels.dc }} refuse requests, limited by: {{ $labels.resource }}",
         }),
+    },
+];
+
+const TRANSACTIONS: &[Figure] = &[
+    Figure {
+        title: "Transactions that the cluster failed",
+        query: r#"(sum(rate(atoll_coordinator_request_duration_seconds_count{operation="transaction",result=~"unavailable|timeout|overloaded"}[WINDOW])) or vector(0)) / sum(rate(atoll_coordinator_request_duration_seconds_count{operation="transaction"}[WINDOW]))"#,
+        legend: "failed",
+        unit: Unit::Share,
+        alert: Some(Alert {
+            name: "AtollTransactionsFail",
+            limit: Above(0.01),
+            lasts: MINUTE.saturating_mul(5),
+            severity: Critical,
+            summary: "{{ $value | humanizePercentage }} of the transactions fail",
+        }),
+    },
+    Figure {
+        title: "Transactions per group",
+        query: "sum by (node) (rate(atoll_transactions_committed_total[WINDOW]) + rate(atoll_transactions_aborted_total[WINDOW])) / sum by (node) (rate(atoll_transactions_groups_total[WINDOW]))",
+        legend: "{{node}}",
+        unit: Unit::Count,
+        alert: None,
+    },
+    Figure {
+        title: "Repeated attempts",
+        query: "sum by (dc) (rate(atoll_transactions_retries_total[WINDOW]))",
+        legend: "{{dc}}",
+        unit: Unit::PerSecond,
+        alert: None,
+    },
+    Figure {
+        title: "Longest hundredth of lock waits (p99)",
+        query: "histogram_quantile(0.99, sum by (dc, le) (rate(atoll_transactions_lock_wait_seconds_bucket[WINDOW])))",
+        legend: "{{dc}}",
+        unit: Unit::Seconds,
+        alert: None,
+    },
+    Figure {
+        title: "Requests whose key stayed locked",
+        query: "sum by (dc) (rate(atoll_transactions_lock_timeouts_total[WINDOW]))",
+        legend: "{{dc}}",
+        unit: Unit::PerSecond,
+        alert: None,
     },
 ];
 

@@ -73,7 +73,10 @@ impl KeyChanges {
         let mut has_asked = false;
         loop {
             let now = self.env.mono();
-            let (waiting, arrival) = turn.watch(|queue| Waiting::of(queue, holder, now));
+            let (waiting, arrival) = turn.watch(|queue| {
+                self.note_waiters(queue, now);
+                Waiting::of(queue, holder, now)
+            });
             waiting.late.into_iter().for_each(|pending| self.fail_locked(pending, holder));
             if waiting.has_ending
                 || waiting.next_late.is_none() && seeded_bug(Mutant::PatienceEndsWithWaiter)
@@ -98,6 +101,8 @@ impl KeyChanges {
             self.env.until(waiting.next_late.unwrap_or(due).min(due).min(poll), arrival).await;
             let stored = self.coordinator.own_record(&target).await.ok().flatten();
             if stored.and_then(|record| record.lock()) != Some(lock) {
+                let now = self.env.mono();
+                drop(turn.watch(|queue| self.note_waiters(queue, now)));
                 return;
             }
         }

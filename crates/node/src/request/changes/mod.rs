@@ -14,6 +14,7 @@ mod redis;
 mod serial;
 mod route;
 mod locks;
+mod waits;
 mod forward;
 mod rename;
 mod non_serial;
@@ -44,9 +45,9 @@ use crate::deps::Deps;
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
-use crate::telemetry::Arrival;
 use crate::telemetry::conditions::Conditions;
 use crate::telemetry::counters::Counters;
+use crate::telemetry::{Arrival, DurationHistogram};
 
 pub(crate) use edit::EditCall;
 use locks::Blocked;
@@ -54,6 +55,7 @@ use queue::EditQueues;
 pub use redis::{RedisCall, RedisScan};
 pub use scripts::{ScriptId, Scripts};
 pub(crate) use serial::{AskDriver, DriveTransaction, Driven, Forwarded, TransactionRequest};
+use waits::Waited;
 
 /// Routes changes, and runs their queues and transactions. Their gets, puts and offers are operations of the coordinator.
 /// Cheap to clone.
@@ -76,6 +78,7 @@ pub struct Shared {
     transactions: serial::Transactions,
     resolutions: serial::Resolutions,
     scripts: Scripts,
+    lock_waits: DurationHistogram,
 }
 
 /// A write that depends on the current value of its key: a change of a serial key, Redis operations, or a native edit.
@@ -127,6 +130,8 @@ struct Pending {
     fetched: Option<Box<Record>>,
     /// The step of a transaction that replaces the change.
     step: Option<Arc<Step>>,
+    /// Set once it has waited for a lock.
+    waited: Option<Arc<Waited>>,
     _slot: OperationSlot,
 }
 
@@ -206,6 +211,7 @@ impl KeyChanges {
             change_time_max: purge_after,
             transactions: serial::Transactions::default(),
             resolutions: serial::Resolutions::default(),
+            lock_waits: DurationHistogram::default(),
         });
         coordinator.set_changing_gets(Arc::<Shared>::downgrade(&shared));
         Self(shared)

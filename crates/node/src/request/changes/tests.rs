@@ -253,6 +253,7 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
             answer: Box::new(move |result| drop(sender.send(result.err().unwrap()))),
             preparation: None,
             fetched: None,
+            waited: None,
             step: None,
             _slot: bench.node.coordinator.enter().unwrap(),
         };
@@ -303,6 +304,7 @@ async fn a_step_that_ends_a_transaction_leaves_a_silent_proposer_without_denying
             answer,
             preparation: Some(Preparation::Step),
             fetched: None,
+            waited: None,
             step: Some(Arc::new(step.clone())),
             _slot: bench.node.coordinator.enter().unwrap(),
         };

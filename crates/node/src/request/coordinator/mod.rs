@@ -99,6 +99,7 @@ pub(crate) use failure::{not_applied, overloaded, unavailable};
 pub(super) use forward::{Forward, Message, Reached, Route};
 pub(super) use linearizable::ChangingGets;
 pub use operations::Operations;
+pub(super) use report::Subject;
 pub(super) use request::PutParams;
 pub use request::{Get, GetAnswer, Put};
 pub(super) use session::with_session;

@@ -22,10 +22,12 @@ use crate::telemetry::{Arrival, KeyNames, OpenSpan, Span, SpanKind};
 /// Identifies an operation in logs and traces.
 #[derive(Clone, Copy)]
 pub(in crate::request) struct Subject<'a> {
-    pub(super) operation: &'static str,
-    pub(super) target: &'a Target,
-    pub(super) level: Level,
-    pub(super) arrival: Arrival,
+    pub(in crate::request) operation: &'static str,
+    pub(in crate::request) target: &'a Target,
+    pub(in crate::request) level: Level,
+    pub(in crate::request) arrival: Arrival,
+    /// For a whole request: how long it has waited for locks, or for its group.
+    pub(in crate::request) waited: Option<Duration>,
 }
 
 impl Subject<'_> {
@@ -62,13 +64,31 @@ impl Coordinator {
         self.report(subject, &timeline);
     }
 
+    /// Whether [`report_request`](Self::report_request) may have anything to do for a request that has succeeded after `took`.
+    pub(in crate::request) fn is_reported(&self, arrival: Arrival, took: Duration) -> bool {
+        let slow = self.inner.tracer.settings().slow_request;
+        arrival.trace.is_some() || slow.is_some_and(|slow| took >= slow)
+    }
+
+    /// Reports a request of several operations, which ends now.
+    pub(in crate::request) fn report_request(
+        &self,
+        subject: Subject<'_>,
+        failure: Option<&Failure>,
+    ) {
+        let mut timeline = Timeline::new(&self.inner.tracer, subject.arrival);
+        timeline.now = self.inner.env.mono();
+        timeline.finish(failure);
+        self.report(subject, &timeline);
+    }
+
     fn record_spans(
         &self,
         open: &OpenSpan,
         subject: Subject<'_>,
         (timeline, end): (&Timeline, &End),
     ) {
-        let Subject { operation, target, level, .. } = subject;
+        let Subject { operation, target, level, waited, .. } = subject;
         let keyspace = target.keyspace.name.as_str();
         let describe = |span: Span| {
             let span = span
@@ -79,7 +99,11 @@ impl Coordinator {
                 .with("db.namespace", keyspace)
                 .with("atoll.consistency.level", level.to_string())
                 .failed(end.failure.clone());
-            let names = [("atoll.token", token(target)), ("atoll.key", self.key(target))];
+            let names = [
+                ("atoll.token", token(target)),
+                ("atoll.key", self.key(target)),
+                ("atoll.waited", waited.map(millis)),
+            ];
             names
                 .into_iter()
                 .filter_map(|(attribute, name)| Some((attribute, name?)))
@@ -126,7 +150,7 @@ impl Coordinator {
     fn log(
         &self,
         span: Option<OpenSpan>,
-        Subject { operation, target, level, .. }: Subject<'_>,
+        Subject { operation, target, level, waited, .. }: Subject<'_>,
         (timeline, end, skipped): (&Timeline, &End, u64),
     ) {
         let replicas = timeline.steps.iter().map(|step| self.call_summary(target, timeline, step));
@@ -139,8 +163,9 @@ impl Coordinator {
             key = self.key(target),
             level = %level,
             took = %millis(end.at.since(timeline.began)),
+            waited = waited.map(millis).map(tracing::field::display),
             failure = end.failure.as_deref(),
-            replicas = replicas.collect::<Vec<_>>().join("; "),
+            replicas = waited.is_none().then(|| replicas.collect::<Vec<_>>().join("; ")),
             trace,
             skipped,
             "{}",

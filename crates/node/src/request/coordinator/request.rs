@@ -80,7 +80,7 @@ impl Put {
 
 impl PutParams {
     pub(in crate::request) fn subject<'a>(&self, target: &'a Target) -> Subject<'a> {
-        Subject { operation: "put", target, level: self.level, arrival: self.arrival }
+        Subject { operation: "put", target, level: self.level, arrival: self.arrival, waited: None }
     }
 }
 
@@ -117,7 +117,7 @@ impl Get {
 
     pub(in crate::request) fn subject(&self) -> Subject<'_> {
         let Self { target, level, arrival, .. } = self;
-        Subject { operation: "get", target, level: *level, arrival: *arrival }
+        Subject { operation: "get", target, level: *level, arrival: *arrival, waited: None }
     }
 }
 

@@ -53,7 +53,7 @@ fn request_of(
     let limits = Limits::new((*target.keyspace).clone(), reports.sizes.check_quota(&target).err());
     let (keyspace, arrival) = (target.keyspace.clone(), params.arrival);
     let deadline = params.deadline.min(arrival.at.after(parts.purge.get_max()));
-    let (forwarded, measurement) = Default::default();
+    let (forwarded, measurement, waited) = Default::default();
     Ok(TransactionRequest {
         keyspace,
         transaction,
@@ -62,6 +62,7 @@ fn request_of(
         deadline,
         arrival,
         measurement,
+        waited,
     })
 }
 

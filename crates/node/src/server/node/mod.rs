@@ -231,9 +231,8 @@ impl Node {
         handoff.recover(&life.directory, facts.data_dir.as_deref());
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
         let directory = Directory::open(&deps, repair.clone(), boot, life.directory, founding);
-        let (refills, hinted) = (Some(directory.clone()), Some(hints.clone()));
-        let scrub =
-            Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub, refills, hinted);
+        let (refills, held) = (Some(directory.clone()), Some(hints.clone()));
+        let scrub = Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub, refills, held);
         let (coordinator, key_changes) = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
         start_store_workers(&deps);

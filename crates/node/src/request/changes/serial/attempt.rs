@@ -14,7 +14,7 @@ use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_protocol::serial::{Found, Proposal, Step, StepReply};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::{
-    Answer, BYTES_MAX, Driver, Effect, Job, JobResults, Ticket, transaction_of,
+    Answer, BYTES_MAX, Driver, Effect, Job, JobResults, Manner, Ticket, transaction_of,
 };
 use atoll_protocol::wire::{Failure, Invalid, QuorumKind};
 use bytes::Bytes;
@@ -345,6 +345,9 @@ impl Attempt<'_> {
                 let now = env.mono();
                 let is_in_time = now.since(*first.get_or_insert(now)) <= COMPUTE_SLICE;
                 let member = members.get(index).filter(|member| is_in_time && member.bind())?;
+                if member.manner == Manner::Waiting {
+                    member.sending.request.note_waiting_until(now);
+                }
                 Some(&member.sending.request.limits)
             };
             job.run(&mut begin, engine)

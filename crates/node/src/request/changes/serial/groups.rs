@@ -293,6 +293,9 @@ impl KeyChanges {
 impl Running {
     async fn run(mut self, mut queued: Vec<Queued>) {
         let (node, keyspace) = (self.node.clone(), self.keyspace.clone());
+        for (member, _) in &queued {
+            member.sending.request.note_waiting_until(self.began);
+        }
         let is_late =
             |(member, _): &mut Queued| member.sending.request.lock_deadline() <= self.began;
         for (_, sender) in queued.extract_if(.., is_late) {

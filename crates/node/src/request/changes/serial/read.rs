@@ -4,6 +4,8 @@
 //! 2. If it has only a promise, the get reads once more, because a round would take the writer's term.
 //! 3. Otherwise the proposer decides a change that returns the cell.
 
+use std::sync::Arc;
+
 use atoll_protocol::record::{Holder, Record};
 use atoll_protocol::serial::{Action, Change, is_settled};
 use atoll_protocol::topology::ClusterVersion;
@@ -12,6 +14,7 @@ use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
 use super::outcome::{DriverReply, Question};
+use crate::request::changes::waits::Waited;
 use crate::request::changes::{Decided, KeyChange, KeyChanges};
 use crate::request::coordinator::{Answer, Get, GetAnswer, not_applied};
 use crate::telemetry::Arrival;
@@ -33,7 +36,14 @@ impl KeyChanges {
             Err(failure) => return answer(Err(failure)),
         };
         self.tasks.spawn("settle-get", async move {
-            match node.read_beside_writer(&get, found).await {
+            let waited = Waited::default();
+            let result = node.read_beside_writer(&get, found, &waited).await;
+            let answer = if waited.get().is_zero() {
+                answer
+            } else {
+                node.reporting(get.subject(), Arc::new(waited), answer)
+            };
+            match result {
                 Some(result) => answer(result),
                 None => {
                     let arrival = Arrival { at: node.env.mono(), ..get.arrival };
@@ -49,6 +59,7 @@ impl KeyChanges {
         &self,
         get: &Get,
         mut found: Option<GetAnswer>,
+        waited: &Waited,
     ) -> Option<Result<GetAnswer, Failure>> {
         let mut has_met_promise = false;
         loop {
@@ -58,7 +69,7 @@ impl KeyChanges {
                 }
                 Some((Some(holder), found)) => {
                     let (_, locked) = found.record.cells().next()?;
-                    let cell = match self.ask_for_value(get, holder).await {
+                    let cell = match self.ask_for_value(get, holder, waited).await {
                         None => return Some(Err(Failure::locked(get.level))),
                         Some(DriverReply::Status(KeyStatus::Kept)) => Some(locked.clone()),
                         // The finish raises a version that a new floor has overtaken.
@@ -91,7 +102,12 @@ impl KeyChanges {
     }
 
     /// Asks the driver of the lock on the key of `get`. Returns `None` if the get must give up, a little before its deadline.
-    async fn ask_for_value(&self, get: &Get, holder: Holder) -> Option<DriverReply> {
+    async fn ask_for_value(
+        &self,
+        get: &Get,
+        holder: Holder,
+        waited: &Waited,
+    ) -> Option<DriverReply> {
         // The proposer times a lock that names no driver.
         if holder.driver.is_none() {
             return Some(DriverReply::Status(KeyStatus::Unknown));
@@ -100,6 +116,7 @@ impl KeyChanges {
         let question = || Question::Value(target.key.clone(), *read_at);
         let latest = since.after(deadline.since(since) * 7 / 8);
         let reply = self.env.until(latest, self.ask_driver(holder, since, &question)).await;
+        waited.set(waited.get() + self.env.mono().since(since));
         if matches!(reply, None | Some(DriverReply::Status(KeyStatus::Unknown))) {
             self.resolve(target.keyspace.id, holder, Some(target.key.clone()), since);
         }

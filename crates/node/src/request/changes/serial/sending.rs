@@ -10,6 +10,7 @@ use atoll_protocol::transaction::{Limits, Manner, Transaction};
 use atoll_protocol::wire::Failure;
 use parking_lot::Mutex;
 
+use crate::request::changes::waits::Waited;
 use crate::request::coordinator::{OperationSlot, Source};
 use crate::telemetry::Arrival;
 
@@ -24,6 +25,8 @@ pub(crate) struct TransactionRequest {
     pub(crate) arrival: Arrival,
     /// Admission control measures only the first round that waits for no other transaction, so a hot key does not look like an overload.
     pub(crate) measurement: Mutex<Option<Measurement>>,
+    /// The time before its last attempt began, or had the locks that it waited for. The way to another driver does not count.
+    pub(crate) waited: Waited,
 }
 
 /// Gives admission control the outcome and the end time of a round.
@@ -54,6 +57,10 @@ pub(super) struct Member {
 impl TransactionRequest {
     pub(super) fn source(&self) -> Source {
         self.forwarded.as_ref().map_or(Source::Client, |_| Source::Peer)
+    }
+
+    pub(super) fn note_waiting_until(&self, now: MonoTime) {
+        self.waited.set(now.since(self.arrival.at));
     }
 
     /// No attempt is repeated after half of the time.

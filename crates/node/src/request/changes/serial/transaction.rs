@@ -21,7 +21,7 @@ use atoll_protocol::transaction::{
     Answer, Driver, Manner, Results, RunTransaction, common_key, decision_key,
 };
 use atoll_protocol::types::Reply;
-use atoll_protocol::wire::{Failure, PeerReply, from_json, to_json};
+use atoll_protocol::wire::{ErrorCode, Failure, PeerReply, from_json, to_json};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -31,7 +31,7 @@ use super::outcome::{Question, SharedDriver};
 use super::sending::{Sending, TransactionRequest};
 use crate::cluster::net::PeerMethod;
 use crate::request::changes::KeyChanges;
-use crate::request::coordinator::{Reached, Route, Source, Target, not_applied};
+use crate::request::coordinator::{Reached, Route, Source, Subject, Target, not_applied};
 use crate::telemetry::counters::Counter;
 
 /// The pauses between attempts. The first follows at once.
@@ -60,6 +60,9 @@ struct Sharing {
     /// Whether a contended key of the transaction also has callers at other nodes.
     #[serde(default)]
     is_shared: bool,
+    /// How long it has waited for locks, or for its group.
+    #[serde(default)]
+    waited: Duration,
 }
 
 /// Takes the answer of a resolver that follows a claim.
@@ -99,12 +102,37 @@ impl KeyChanges {
     pub(crate) async fn transact(&self, request: TransactionRequest) -> Result<Driven, Failure> {
         let (slot, mut sharing) = (self.coordinator.enter()?, Sharing::default());
         let sending = Arc::new(Sending { request, above: AtomicU64::new(0), _slot: slot });
-        match Box::pin(self.route_transaction(&sending, &mut sharing)).await {
+        let routed = Box::pin(self.route_transaction(&sending, &mut sharing)).await;
+        sharing.waited = sending.request.waited.get();
+        let result = match routed {
             Ok(results) => Ok(Driven { results, sharing }),
             Err(failure) if sending.request.transaction.program.right() == Right::Read => {
                 Err(not_applied(failure))
             }
             Err(failure) => Err(failure),
+        };
+        if sending.request.forwarded.is_none() {
+            self.report_transaction(&sending.request, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Reports a client's transaction under its first key.
+    fn report_transaction(&self, request: &TransactionRequest, failure: Option<&Failure>) {
+        let (arrival, took) = (request.arrival, self.env.mono().since(request.arrival.at));
+        let is_locked = failure.is_some_and(|failure| failure.code() == Some(ErrorCode::Locked));
+        let waited = if is_locked { took } else { request.waited.get() };
+        self.count_wait(waited);
+        if failure.is_none() && !self.coordinator.is_reported(arrival, took) {
+            return;
+        }
+        let first = request.transaction.keys.first();
+        let key =
+            first.map_or_else(|| decision_key(request.transaction.id), |(key, _)| key.clone());
+        if let Ok(target) = &self.locate_in(&request.keyspace, key) {
+            let (level, waited) = (Level::Quorum, Some(waited));
+            let subject = Subject { operation: "transaction", target, level, arrival, waited };
+            self.coordinator.report_request(subject, failure);
         }
     }
 
@@ -213,8 +241,12 @@ impl KeyChanges {
             _ => Resend::Never,
         };
         let (route, payload) = (Route::new(drivers, resend, refusal), transaction.payload.clone());
+        request.note_waiting_until(self.env.mono());
         match self.coordinator.forward_call(&drive, payload, target, route, *deadline).await {
-            Reached::Peer(_, driven) => Ok(driven),
+            Reached::Peer(_, driven) => {
+                request.waited.set(request.waited.get().saturating_add(driven.sharing.waited));
+                Ok(driven)
+            }
             Reached::Failed(failure) => Err(failure),
             Reached::Own(_) => unreachable!("this node is no candidate"),
         }

@@ -24,6 +24,7 @@ use crate::request::accounts::Slot;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::transaction::run;
+use crate::telemetry::request_latency::RequestKind;
 
 /// The shortest run between regions: a transaction takes as long as two or three writes.
 const REMOTE_RUN_MIN: usize = 3;
@@ -44,7 +45,7 @@ impl ClientService {
             let result =
                 Box::pin(service.answer_transaction(&call, payload, params, &mut reply_to)).await;
             reply_to.record_latency(
-                kind_of(call.right, Level::Quorum),
+                RequestKind::Transaction(call.right),
                 params.arrival.at,
                 result.as_ref().err(),
             );
@@ -148,7 +149,11 @@ impl RedisService {
         let params =
             RequestParams { expected: Some(ExpectedKeyspace::of(&open.keyspace)), ..params };
         let result = run(&service.admin.reports, name, transaction, params, measurement).await;
-        service.parts.record_latency(kind, params.arrival.at, result.as_ref().err());
+        service.parts.record_latency(
+            RequestKind::Transaction(right),
+            params.arrival.at,
+            result.as_ref().err(),
+        );
         self.release(slot, client, result.as_ref().err());
         match result?.1 {
             Results::Replied(reply) => Ok(reply),

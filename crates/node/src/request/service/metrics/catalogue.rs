@@ -14,7 +14,7 @@ macro_rules! metrics {
 
 metrics! {
     LAG = gauge "atoll.replication.lag" "s", "Age of the oldest write of this node that is not known to be stored in another datacenter, less half the round trip.";
-    REQUESTS = histogram "atoll.coordinator.request.duration" "s", "Gets and puts of clients, from the request to the answer.";
+    REQUESTS = histogram "atoll.coordinator.request.duration" "s", "Gets, puts and transactions of clients, from the request to the answer.";
 
     BUILD = gauge "atoll.build.info" "{build}", "Always 1; the version of the node is a label.";
     DISK_STALLED = gauge "atoll.disk.stalled" "{disk}", "1 while disk operations hang or take seconds; otherwise 0.";
@@ -29,6 +29,7 @@ metrics! {
     READ_MEMORY = gauge "atoll.memory.reads" "By", "Memory reserved for reads and their unsent replies.";
     READS_WAITING = gauge "atoll.memory.waiting_reads" "{request}", "Reads that wait for memory.";
     STUCK_LOCKS = gauge "atoll.transactions.stuck_locks" "{lock}", "Locks that this node has been unable to resolve for 10 s or more.";
+    LOCK_WAITS = histogram "atoll.transactions.lock_wait" "s", "How long requests have waited for the locks of transactions, or for their group. Waits under 1 ms are omitted.";
     MEMORY_LIMIT = gauge "atoll.memory.limit" "By", "Memory that the process may use: the limit of its control group, or the physical memory if that is less.";
     CONDITION = gauge "atoll.node.condition" "{condition}", "1 for each thing that is wrong with the node, as `atoll status` shows it.";
     LOG_LOST = counter "atoll.log.lost" "{line}", "Lines that the log has lost: it was not read, or its disk was full.";

@@ -36,17 +36,17 @@ use crate::runtime::disk::disk_space;
 use crate::runtime::env::Env;
 use crate::runtime::logging;
 use crate::telemetry::counters::Counters;
-use crate::telemetry::{Family, Metric, Snapshot, protocols};
+use crate::telemetry::{Family, Metric, Sample, Snapshot, Value, protocols};
 
 use catalogue::{
     BUILD, CA_EXPIRY, CLIENT_EXPIRY, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, COMPRESSION_RATIO,
     CONDITION, CPU_LIMIT, CPU_TIME, DATA_BYTES, DISK_FREE, DISK_SIZE, DISK_STALLED, EXPIRY,
     FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES, GARBAGE_BYTES, GATEWAY_EXPIRY, HINTS_OLDEST,
-    HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES,
-    OPERATIONS, OVERLOADED, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS,
-    PURGE_BLOCKED, PURGE_WAITING, READ_MEMORY, READS_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
-    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, STUCK_LOCKS, SYNC_P99,
-    UNSORTED_BYTES, UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
+    HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOCK_WAITS, LOG_LOST, MEMORY_LIMIT,
+    MEMORY_RESIDENT, NODES, OPERATIONS, OVERLOADED, PARTITIONS, PATH_LOST, PATH_RECEIVED,
+    PATH_SENT, PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READ_MEMORY, READS_WAITING, READY,
+    REPAIR_AGE, REPAIR_CYCLE, REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS,
+    STUCK_LOCKS, SYNC_P99, UNSORTED_BYTES, UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -91,6 +91,11 @@ impl Service {
         families.extend(self.of_background());
         let samples = self.parts.scaling.durations().samples();
         families.push(Family { metric: REQUESTS, samples });
+        let value = Value::Durations(self.parts.key_changes.lock_waits());
+        families.push(Family {
+            metric: LOCK_WAITS,
+            samples: vec![Sample { labels: Vec::new(), value }],
+        });
         families.extend(self.protocols().metrics());
         families.extend(self.parts.deps.counters.metrics());
         let dc = view.dc_name(self.parts.deps.cluster.own_dc()).map(ToString::to_string);
