@@ -208,7 +208,7 @@ async fn a_slow_transaction_is_logged_and_traced_with_its_wait() {
     let cli = cluster.cli();
     cli.ok(&["keyspace", "create", "market", "--kind", "serial"]).await;
     let order = br#"{"op": "add", "key": "secret", "by": 1}"#;
-    // The log and the late traces have rate limits, which the rounds of a transaction share.
+    // Late traces have a rate limit, which the rounds of a transaction share.
     until("a transaction is logged and traced", async || {
         cli.run_with_input(&["batch", "--atomic", "-k", "market"], order).await.expect_code(0);
         let log = std::fs::read_to_string(cluster.log("eu-0")).unwrap();

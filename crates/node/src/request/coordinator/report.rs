@@ -17,7 +17,7 @@ use atoll_protocol::wire::Failure;
 
 use super::timeline::{CallKind, CallOutcome, End, Step, Timeline};
 use super::{Coordinator, Target};
-use crate::telemetry::{Arrival, KeyNames, OpenSpan, Span, SpanKind};
+use crate::telemetry::{Arrival, KeyNames, OpenSpan, Span, SpanKind, Tracer};
 
 /// Identifies an operation in logs and traces.
 #[derive(Clone, Copy)]
@@ -52,7 +52,9 @@ impl Coordinator {
         if let Some(span) = &span {
             self.record_spans(span, subject, (timeline, end));
         }
-        if is_notable && let Some(skipped) = self.inner.tracer.take_line() {
+        let take_line =
+            if subject.waited.is_some() { Tracer::take_request_line } else { Tracer::take_line };
+        if is_notable && let Some(skipped) = take_line(&self.inner.tracer) {
             self.log(span, subject, (timeline, end, skipped));
         }
     }

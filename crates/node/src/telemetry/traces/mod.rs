@@ -75,6 +75,7 @@ struct Inner {
     syncs: Arc<SyncMeter>,
     late_traces: PerSecond,
     lines: PerSecond,
+    request_lines: PerSecond,
 }
 
 impl Tracer {
@@ -102,7 +103,9 @@ impl Tracer {
     ) -> Self {
         let late_traces = PerSecond::new(LATE_TRACES_PER_SECOND);
         let lines = PerSecond::new(LINES_PER_SECOND);
-        let inner = Inner { env, settings, spans, dropped, syncs, late_traces, lines };
+        let request_lines = PerSecond::new(LINES_PER_SECOND);
+        let inner =
+            Inner { env, settings, spans, dropped, syncs, late_traces, lines, request_lines };
         Self { inner: Arc::new(inner) }
     }
 
@@ -136,6 +139,11 @@ impl Tracer {
     /// suppress this line.
     pub fn take_line(&self) -> Option<u64> {
         self.inner.lines.take(self.inner.env.mono())
+    }
+
+    /// As [`take_line`](Self::take_line), for a whole request. Its own rounds end before it, and would use up a shared limit.
+    pub fn take_request_line(&self) -> Option<u64> {
+        self.inner.request_lines.take(self.inner.env.mono())
     }
 
     /// Hands a span to the exporter; drops it if the queue is full or nothing is exported.
