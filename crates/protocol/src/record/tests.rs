@@ -595,7 +595,7 @@ fn what_encode_never_writes_is_refused() {
         bytes
     };
     let bad = [
-        (vec![5, 0, 0, 0], "unknown version"),
+        (vec![6, 0, 0, 0], "unknown version"),
         (vec![2, 0, 0, 0], "the version does not match the cells"),
         (vec![1, 2, 0, 0], "truncated serial state"),
         (vec![1, 3, 0, 0], "unknown conflict mode"),

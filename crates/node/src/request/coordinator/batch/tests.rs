@@ -19,6 +19,7 @@ use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of_three;
 use crate::request::coordinator::tests::{coordinator, requests};
+use crate::request::coordinator::{Answer, ChangingGets, GetAnswer};
 use crate::store::replica::StoredKey;
 
 struct Fixture {
@@ -184,7 +185,16 @@ async fn a_replaced_directory_confirms_nothing() {
 
 #[tokio::test]
 async fn an_unsettled_serial_record_is_no_answer() {
-    let node = Fixture::new(1).await;
+    #[derive(Default)]
+    struct Unsettled(parking_lot::Mutex<Vec<Answer<GetAnswer>>>);
+    impl ChangingGets for Unsettled {
+        fn settle(self: Arc<Self>, _: Get, _: Option<GetAnswer>, answer: Answer<GetAnswer>) {
+            self.0.lock().push(answer);
+        }
+        fn touch(self: Arc<Self>, _: Get, _: std::time::Duration, _: Answer<GetAnswer>) {}
+    }
+    let (node, unsettled) = (Fixture::new(1).await, Arc::<Unsettled>::default());
+    node.coordinator.set_changing_gets(Arc::<Unsettled>::downgrade(&unsettled));
     let mut get = Get { level: Level::Quorum, ..requests(&node.deps, None).0 };
     let keyspace = Arc::make_mut(&mut get.target.keyspace);
     keyspace.id = keyspace.id.to_serial();
@@ -198,6 +208,7 @@ async fn an_unsettled_serial_record_is_no_answer() {
     let [request] = node.sent().await;
     node.answer(&request, &[Held::Digest(batch::digest(&promise))]);
     assert!(found.try_recv().is_err(), "the proposer decides");
+    assert_eq!(unsettled.0.lock().len(), 1);
 }
 
 #[tokio::test]
