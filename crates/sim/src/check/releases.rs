@@ -81,9 +81,13 @@ const LAST_SECTION: u16 = 18 | CRITICAL;
 const DOCUMENT_VERSION: u8 = 8;
 const RECORD_VERSION: u8 = 4;
 
+/// The variant of the last step of a transaction, `Forget`.
+const LAST_STEP: u8 = 3;
+
 /// Whether the previous release decodes `frame`, which a peer has sent.
 pub(crate) fn is_known(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
+        Some(Kind::PeerRequest) if has_later_step(frame) => false,
         Some(Kind::PeerRequest) => check(frame, |request, payload| match request {
             PeerRequest::Repair { .. } | PeerRequest::Extend { .. } => is_known_record(payload),
             PeerRequest::Call(call) => METHODS.contains(&&*call.method),
@@ -171,6 +175,12 @@ fn check<M: DeserializeOwned>(frame: &Frame, is_known: fn(M, &[u8]) -> bool) -> 
     is_known(message, payload)
 }
 
+fn has_later_step(frame: &Frame) -> bool {
+    frame.payload.first().is_some_and(|variant| *variant > LAST_STEP)
+        && wire::from_extended_frame::<PeerRequest>(frame)
+            .is_ok_and(|request| request.extensions.is_transaction_step)
+}
+
 fn is_known_edit(edit: &Edit) -> bool {
     use SectionEdit::{
         DefaultAccess, Finalize, Link, LocalAddress, LostMajority, RateLimit, Residency, Tables,
@@ -224,7 +234,12 @@ mod tests {
             let meta = [&plain.meta[..], &tag.to_le_bytes(), &[0; 4]].concat().into();
             assert_eq!(is_known(&Frame { meta, ..plain.clone() }), expected, "{tag}");
         }
-        for (method, expected) in [("repair.orphans", true), ("node.later", false)] {
+        for (method, expected) in [
+            ("transaction.drive", true),
+            ("transaction.outcome", false),
+            ("repair.orphans", true),
+            ("node.later", false),
+        ] {
             let call = PeerRequest::Call(Call::named(method, &GetBuild::default()));
             assert_eq!(is_known(&frame(&call, &[])), expected, "{method}");
         }

@@ -22,6 +22,7 @@ mod seals;
 mod unreplicated;
 mod state;
 mod traffic;
+mod transactions;
 mod values;
 
 use std::collections::BTreeMap;

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use super::Recorder;
 use super::audited::Commands;
 use super::situations::{LinkWatch, NodeWatch};
+use super::transactions::TransactionWatch;
 use crate::check::releases::finalized_by;
 use crate::history::KeyId;
 use crate::plan::Release;
@@ -54,6 +55,7 @@ struct TapLink {
     commands: Mutex<Commands>,
     admitted: Once,
     watch: Mutex<LinkWatch>,
+    transactions: Mutex<TransactionWatch>,
 }
 
 impl TapTransport {
@@ -80,6 +82,7 @@ impl TapTransport {
             commands: Mutex::default(),
             admitted: Once::new(),
             watch: Mutex::new(watch),
+            transactions: Mutex::default(),
         })
     }
 }
@@ -124,6 +127,10 @@ impl TapLink {
                     self.known_topologies
                         .lock()
                         .extend(known.map(|known| (frame.request, known.checksum)));
+                    None
+                }
+                Ok(PeerRequest::Call(call)) => {
+                    self.transactions.lock().on_call_received(&self.recorder, &call, frame.request);
                     None
                 }
                 Ok(PeerRequest::Moves(request)) => {
@@ -219,6 +226,9 @@ impl TapLink {
                         "bulk transfer sent"
                     })
                 }
+                Ok(PeerReply::Call(_)) => {
+                    self.transactions.lock().on_call_answered(&self.recorder, frame)
+                }
                 Ok(PeerReply::Older { .. }) => self.recorder.reach("older record not sent"),
                 Ok(_) | Err(_) => {}
             },
@@ -268,6 +278,7 @@ impl TapLink {
                 for (operation, key, record) in
                     offers.unwrap_or_else(|| vec![(operation, key, frame.payload.clone())])
                 {
+                    self.transactions.lock().on_offer_sent(&self.recorder, &key, &record);
                     let operand = Operand::decode(record.clone());
                     if operand.is_ok_and(|operand| operand.head().accepted().is_some()) {
                         self.recorder.reach("offer sent without its value");

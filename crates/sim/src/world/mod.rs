@@ -399,6 +399,11 @@ impl World {
             .sum()
     }
 
+    /// The number of attempts of transactions that the running nodes have begun to resolve, since each started.
+    pub(crate) fn resolved_attempts(&self) -> u64 {
+        self.total(Counter::TransactionsResolved)
+    }
+
     fn total(&self, counter: Counter) -> u64 {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
         lives.map(|(_, node)| node.counters().get(counter)).sum()

@@ -12,6 +12,10 @@ fn transacting(scenario: Scenario) -> Scenario {
     })
 }
 
+fn regions(rtt_ms: u64) -> Scenario {
+    Scenario::dcs(&[1, 1, 1]).replicas(1).adjusted(|plan| plan.shape.rtt_ms = rtt_ms).seeds(1..=4)
+}
+
 #[test]
 fn transactions_survive_their_drivers() {
     let scenario = transacting(Scenario::nodes(3))
@@ -63,11 +67,84 @@ fn the_census_finishes_a_commit_that_no_request_meets() {
 #[test]
 #[ignore = "slow"]
 fn every_datacenter_commits_under_contention() {
-    Scenario::dcs(&[1, 1, 1])
-        .replicas(1)
-        .adjusted(|plan| plan.shape.rtt_ms = 85)
+    regions(85).drill(Drill::ContendedTransactions);
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_datacenter_commits_before_finalization() {
+    regions(85).at_version(7).drill(Drill::ContendedTransactions);
+}
+
+/// Only here does the timer of a lock outlive its waiters.
+#[test]
+#[ignore = "slow"]
+fn impatient_clients_free_a_lock_that_names_no_driver() {
+    Scenario::nodes(3).at_version(7).seeds(1..=4).drill(Drill::DeadDriversLock);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_hot_key_commits_four_times_per_round_trip_whatever_the_clocks_of_clients() {
+    regions(85)
+        .drill(Drill::HotTransactions)
+        .all_had(&["group of several transactions", "transaction at the common driver"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn gets_beside_a_buyer_neither_fail_nor_resolve() {
+    regions(85).drill(Drill::GetsBesideBuyer).all_had(&["get answered by a driver"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_region_that_commits_groups_starves_no_writer() {
+    regions(85).drill(Drill::WriterBesideGroups).all_had(&["group of several transactions"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_driver_is_not_resolved() {
+    regions(10).drill(Drill::SlowDriver);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_locks_of_a_restarted_driver_are_resolved_at_once() {
+    Scenario::nodes(3).seeds(1..=4).drill(Drill::RestartedDriversLock);
+}
+
+#[test]
+#[ignore = "slow"]
+fn transactions_free_the_keys_of_a_dead_common_driver() {
+    regions(85).drill(Drill::DeadCommonDriver);
+}
+
+#[test]
+#[ignore = "slow"]
+fn retries_commit_once_if_a_driver_dies_after_its_claims() {
+    regions(85).drill(Drill::GroupKilledAfterClaims).all_had(&["retry met a claim"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn retries_get_their_results_if_a_driver_dies_after_its_decision() {
+    regions(85).drill(Drill::GroupKilledAfterDecision).all_had(&["retry met a claim"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_old_node_gets_no_claims_and_no_questions() {
+    transacting(Scenario::nodes(3))
+        .at_version(7)
+        .old_node(2, None)
         .seeds(1..=4)
-        .drill(Drill::ContendedTransactions);
+        .during(2_000..3_000, kill(0))
+        .run()
+        .all_had(&["transaction committed"])
+        .none_had("group of several transactions")
+        .none_had("get answered by a driver");
 }
 
 #[test]

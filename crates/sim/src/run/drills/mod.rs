@@ -9,7 +9,9 @@ mod damage;
 mod dead_node;
 mod deltas;
 mod doubts;
+mod drivers;
 mod founders;
+mod groups;
 mod newcomers;
 mod purge_leaders;
 mod quotas;
@@ -102,6 +104,22 @@ pub enum Drill {
     HotCounter,
     /// Three datacenters of one node run transactions on overlapping keys.
     ContendedTransactions,
+    /// Thirty clients in three datacenters of one node run transactions on one key.
+    HotTransactions,
+    /// Three datacenters of one node get a key on which one client runs transactions.
+    GetsBesideBuyer,
+    /// One of three datacenters of one node commits groups without a pause, and another one writes their key.
+    WriterBesideGroups,
+    /// A write waits for a driver whose disk hangs briefly. Needs three datacenters of one node, 10 ms apart.
+    SlowDriver,
+    /// The driver of a transaction restarts with its locks, and a client then reads the keys. Needs three nodes.
+    RestartedDriversLock,
+    /// The common driver dies with a lock, which only transactions meet. Needs three datacenters of one node.
+    DeadCommonDriver,
+    /// The driver of a group dies after its claims, and all members are retried. Needs three datacenters of one node.
+    GroupKilledAfterClaims,
+    /// Like `GroupKilledAfterClaims`, but the driver dies after its decision.
+    GroupKilledAfterDecision,
     /// Two of three disks are emptied, while the third replica of a serial counter is behind. The nodes then restart, and get a fourth.
     TwoEmptiedDisks,
     /// Like `TwoEmptiedDisks`, but the nodes restart as soon as their refills have ended.
@@ -147,6 +165,14 @@ impl Drill {
             Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
             Self::UnfinishedCommit => transactions::leave_commit_unfinished,
             Self::ContendedTransactions => transactions::contend,
+            Self::HotTransactions => groups::share_hot_key,
+            Self::GetsBesideBuyer => groups::get_beside_buyer,
+            Self::WriterBesideGroups => groups::write_beside_busy_region,
+            Self::SlowDriver => drivers::wait_for_slow_driver,
+            Self::RestartedDriversLock => drivers::meet_restarted_drivers_lock,
+            Self::DeadCommonDriver => drivers::kill_waiting_driver,
+            Self::GroupKilledAfterClaims => drivers::kill_after_claims,
+            Self::GroupKilledAfterDecision => drivers::kill_after_decision,
             Self::TwoEmptiedDisks => doubts::empty_two_disks,
             Self::RestartInDoubt => doubts::restart_in_doubt,
             Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,

@@ -26,7 +26,7 @@ use crate::run::recovery::{Operator, wait_for};
 use crate::run::serial::definition;
 use crate::world::World;
 
-const KEYSPACE: &str = "accounts";
+pub(super) const KEYSPACE: &str = "accounts";
 
 /// The time in which a key of a dead driver must become usable.
 const FREED_WITHIN: Duration = Duration::from_secs(3);
@@ -41,7 +41,7 @@ const SWEPT_WITHIN: Duration = Duration::from_secs(120);
 const CONTENTION: (Duration, u64) = (Duration::from_secs(30), 10);
 
 /// Kills the driver of a transaction as soon as another node has seen its `stage`, and returns the transaction's keys.
-fn kill_driver(world: &mut World, stage: fn(&Record) -> bool) -> Option<[StoredKey; 3]> {
+pub(super) fn kill_driver(world: &mut World, stage: fn(&Record) -> bool) -> Option<[StoredKey; 3]> {
     let keyspace = create_keyspace(world)?;
     let id = RequestId::from_parts(world.exec.wall(FOUNDER), 1);
     Operator::start(world, 1, async move |Operator { mut admin, .. }| {
@@ -135,7 +135,7 @@ pub(super) fn contend(world: &mut World) -> Option<()> {
     })
 }
 
-fn create_keyspace(world: &mut World) -> Option<KeyspaceId> {
+pub(super) fn create_keyspace(world: &mut World) -> Option<KeyspaceId> {
     command(
         world,
         FOUNDER,
@@ -152,14 +152,18 @@ fn create_keyspace(world: &mut World) -> Option<KeyspaceId> {
     )
 }
 
-async fn transfer(
+pub(super) async fn transfer(
     admin: &mut Admin,
     node: usize,
     id: RequestId,
-    keys: [&'static str; 2],
+    keys: [&str; 2],
 ) -> Option<Results> {
-    let add = |(key, amount): (&'static str, i64)| {
-        KeyWrite::new(key.into(), Change::always(Action::Add(Addition::of(amount))), Bytes::new())
+    let add = |(key, amount): (&str, i64)| {
+        KeyWrite::new(
+            key.to_owned().into(),
+            Change::always(Action::Add(Addition::of(amount))),
+            Bytes::new(),
+        )
     };
     let transaction =
         Transaction::new(id, Program::Writes(keys.into_iter().zip([-1, 1]).map(add).collect()))
