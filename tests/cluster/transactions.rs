@@ -1,12 +1,12 @@
 //! Transactions through the command line, the SDK and HTTP.
 
-use atoll_client::{BatchResult, Error, ErrorKind, Level, RequestId};
+use atoll_client::{BatchResult, Client, Error, ErrorKind, Level, RequestId};
 use futures_util::future::try_join_all;
 use serde_json::json;
 
 use crate::gateway::Gateway;
 use crate::grants::{run, shop};
-use crate::harness::{Cli, Cluster, Outcome, Seats, until};
+use crate::harness::{Cli, Cluster, Outcome, Seats, counter, until};
 use crate::serial::serial;
 
 const ORDER: &str = r#"{"op": "set", "key": "order/1", "value": "2 tea", "if_absent": true}
@@ -175,4 +175,108 @@ async fn concurrent_functions_keep_the_total_with_each_node_down_in_turn() {
         matches!(refused, Error::NotCommitted { index: 0, .. })
             && refused.kind() == ErrorKind::Invalid
     );
+}
+
+/// Stores `count` values of 1 MB in the new serial keyspace `files`, and returns their keys.
+async fn store_files(cluster: &Cluster, count: usize) -> Vec<String> {
+    let cli = transactional(cluster).await;
+    run(&cli, "keyspace create files --conflict serial --record-bytes-max 1MiB")
+        .await
+        .expect_code(0);
+    let files = cluster.client().await.keyspace("files");
+    let keys: Vec<_> = (0..count).map(|number| format!("f{number}")).collect();
+    for key in &keys {
+        until("the file is stored", async || {
+            files.set(key, vec![b'x'; 1_000_000]).await.map_err(|error| error.to_string())
+        })
+        .await;
+    }
+    keys
+}
+
+/// The lines of a batch that checks that all `keys` exist.
+fn checks(keys: &[String]) -> String {
+    let check = |key| format!("{}\n", json!({"op": "check", "key": key, "if_present": true}));
+    keys.iter().map(check).collect::<Vec<_>>().concat()
+}
+
+async fn written_bytes(client: &Client) -> u64 {
+    let reports = client.storage().await.unwrap();
+    reports.iter().map(|report| report.told.as_ref().unwrap().written_bytes).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_atomic_read_above_the_limit_is_refused_before_it_has_read_its_values() {
+    let cluster = Cluster::single().await;
+    let keys = store_files(&cluster, 100).await;
+    let client = cluster.client().await;
+    let before = counter(&client, "gets").await;
+    let lines: Vec<_> =
+        keys.iter().map(|key| json!({"op": "get", "key": key}).to_string()).collect();
+    atomic(&cluster.cli(), &lines.join("\n"), &["-k", "files"])
+        .await
+        .expect_code(2)
+        .expect_words(&["the limit is 4194304"]);
+    // Five values exceed the limit, and the memory of atomic reads has room for 13 more.
+    let gets = counter(&client, "gets").await - before;
+    assert!((5..50).contains(&gets), "{gets} values were read");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn checks_of_large_values_do_not_write_them_again() {
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let keys = store_files(&cluster, 20).await;
+    let client = cluster.client().await;
+    let stored = until("all replicas have the values", async || {
+        let written = written_bytes(&client).await;
+        (written >= 3 * 20 * 1_000_000).then_some(written).ok_or(format!("{written} bytes"))
+    })
+    .await;
+    // The locks of the second transaction follow the finishes of the first.
+    for _ in 0..2 {
+        atomic(&cluster.cli(), &checks(&keys), &["-k", "files"]).await.expect_code(0);
+    }
+    let written = written_bytes(&client).await - stored;
+    assert!(written < 20 * 1_000_000, "locks and finishes have written {written} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_locks_of_a_killed_driver_fail_no_get_and_tear_no_transaction() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    transactional(&cluster).await;
+    let client = cluster.client().await;
+    let accounts = client.keyspace("s");
+    let keys = |group: usize| (0..50).map(move |index| format!("g{group}-{index}"));
+    let write = async |group| {
+        loop {
+            let batch = keys(group).fold(accounts.batch(), |batch, key| batch.add(key, 1));
+            // Any outcome is right while nodes are killed.
+            drop(batch.atomic().await);
+        }
+    };
+    let committed = until("transactions commit", async || {
+        let count = counter(&client, "transactions_committed").await;
+        (count >= 32).then_some(()).ok_or(format!("{count} commits"))
+    });
+    tokio::select! {
+        _ = futures_util::future::join_all((0..8).map(write)) => unreachable!("writers never end"),
+        // The writers are not retried, so no request of theirs removes the locks.
+        () = committed => (0..3).for_each(|node| cluster.kill(node)),
+    }
+    cluster.restart_all().await;
+    let client = cluster.client().await;
+    let accounts = client.keyspace("s");
+    for group in 0..8 {
+        let mut counts = Vec::new();
+        for key in keys(group) {
+            counts.push(accounts.get(key).await.unwrap().bytes().cloned());
+        }
+        counts.dedup();
+        assert_eq!(counts.len(), 1, "the keys of group {group} have {counts:?}");
+    }
+    assert!(counter(&client, "transactions_resolved").await > 0, "the kill has left no lock");
+    assert_eq!(counter(&client, "lock_timeouts").await, 0);
 }
