@@ -72,7 +72,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     for command in SETUP {
         cluster.atoll(Build::Old, command).await?;
     }
-    transactions::create(&cluster)?;
+    transactions::create(&cluster).await?;
     cluster.atoll(Build::Old, "keyspace create load").await?;
     let loadgen = Loadgen::start(&cluster, "load")?;
     let writers: Vec<_> =
@@ -105,7 +105,10 @@ impl Upgrade<'_> {
         self.roll_back().await?;
         follower.upgrade(cluster).await?;
         self.upgrade_again().await?;
+        let id = transactions::new_id()?;
+        transactions::repeat(cluster, &id).await?;
         finalization::finalize(cluster).await?;
+        transactions::repeat(cluster, &id).await?;
         self.verify("the upgrade is finalized").await?;
         self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
         self.run_old_clients().await?;
@@ -178,11 +181,14 @@ impl Upgrade<'_> {
     }
 
     async fn restart(&mut self, node: usize, build: Build) -> Result<()> {
+        let id = transactions::new_id()?;
+        transactions::repeat(self.cluster, &id).await?;
         self.nodes.stop(node).await?;
         // The node misses writes, so it receives hints.
         join_all(self.writers.iter().map(Writer::progress)).await;
         self.nodes.start(self.cluster, node, build).await?;
-        self.verify(&format!("n{node} is restarted ({build:?})")).await
+        self.verify(&format!("n{node} is restarted ({build:?})")).await?;
+        transactions::repeat(self.cluster, &id).await
     }
 
     async fn move_data(&self, build: Build, command: &str) -> Result<()> {
