@@ -975,6 +975,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     FailureNotDecided = "failure-not-decided", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a retry gets another result";
 
+    /// Any record with an attempt's lock is taken for the locked cell (`protocol/record/paxos`).
+    /// Circumstance: the first round of the lock has reached a minority, and another write overtakes it.
+    UnchosenLockTrusted = "unchosen-lock-trusted", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction computes on a value that was replaced";
+
     /// A claim replaces that of another group (`protocol/serial/step`).
     /// Circumstance: a retry at another driver.
     ClaimOverwritesClaim = "claim-overwrites-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),

@@ -40,7 +40,7 @@ pub struct Term {
 }
 
 /// One accept round, which may hold many changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RoundId {
     /// The Paxos ballot under which the round was proposed.
     pub term: Term,
@@ -94,6 +94,13 @@ impl Record {
     #[inline]
     pub fn lock(&self) -> Option<Lock> {
         self.note()?.lock()
+    }
+
+    /// Its cell, if it has the lock that `round` has taken. A round that was not chosen can have the same lock on another cell.
+    pub fn locked_by(&self, round: RoundId) -> Option<&Cell> {
+        let is_chosen =
+            self.rounds().first() == Some(&round) || seeded_bug(Mutant::UnchosenLockTrusted);
+        self.cells().next().map(|(_, cell)| cell).filter(|_| is_chosen && self.lock().is_some())
     }
 
     /// The lock on this serial key, with its driver.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Precondition, Version};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, CellBody, Claim, Holder, Lock, Note, Record, Term, Verdict};
+use crate::record::{Cell, CellBody, Claim, Holder, Lock, Note, Record, RoundId, Term, Verdict};
 use crate::time::WallTime;
 use crate::types::RequestId;
 use crate::version::Timestamp;
@@ -70,7 +70,9 @@ pub struct Locked {
     pub(crate) cell: Cell,
     /// The size of the value.
     pub(crate) bytes: usize,
-    /// The time of the round.
+    /// The round that has taken the lock.
+    pub(crate) round: RoundId,
+    /// The time of that round.
     pub(crate) at: WallTime,
 }
 
@@ -122,6 +124,7 @@ impl Step {
             Some(StepReply::Locked(Locked {
                 cell: cell()?,
                 bytes,
+                round: record?.accepted()?,
                 at: WallTime::from_micros(time),
             }))
         };

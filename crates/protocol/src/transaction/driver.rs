@@ -18,7 +18,7 @@ use bytes::Bytes;
 use super::group::{Group, Hold, Key, Role};
 use super::{Answer, Job, JobResults, KeyStatus, ReadAt, Transaction, decision_key};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, Claim, Holder, Lock, StoredResult, Term, Verdict};
+use crate::record::{Cell, Claim, Holder, Lock, RoundId, StoredResult, Term, Verdict};
 use crate::serial::{Found, Needs, Precondition, Proposal, Step, StepReply};
 use crate::time::WallTime;
 use crate::wire::{ErrorCode, Failure};
@@ -45,8 +45,9 @@ pub enum Effect {
     Prepare,
     /// Have a proposer of the key decide the step, and call [`Driver::on_reply`]. The number counts the earlier sendings.
     Send(Ticket, Bytes, Step, u32),
-    /// Reserve this many bytes, read the cells under the attempt's lock on these keys, and call [`Driver::on_fetched`].
-    Fetch(Vec<Bytes>, usize),
+    /// Reserve this many bytes, read the cells that these rounds have [locked](crate::record::Record::locked_by), and call
+    /// [`Driver::on_fetched`].
+    Fetch(Vec<(Bytes, RoundId)>, usize),
     /// Run the job, and call [`Driver::on_computed`].
     Compute(Job),
     /// Run the accept phase of the proposal, and call [`Driver::on_decided`] or [`Driver::on_overtaken`].
@@ -211,9 +212,10 @@ impl Driver {
         else {
             return KeyStatus::Unknown;
         };
+        let Some(locked) = &key.locked else {
+            return if key.hold == Hold::Asked { KeyStatus::Working } else { KeyStatus::Unknown };
+        };
         match (&self.stage, &key.write) {
-            _ if key.hold == Hold::Asked => KeyStatus::Working,
-            _ if key.locked.is_none() => KeyStatus::Unknown,
             (Stage::Finishing(Fate::Committed) | Stage::Done(Fate::Committed), Some(cell)) => {
                 KeyStatus::Written(cell.clone())
             }
@@ -232,7 +234,7 @@ impl Driver {
             {
                 KeyStatus::Working
             }
-            _ => KeyStatus::Kept,
+            _ => KeyStatus::Kept(locked.round),
         }
     }
 
@@ -507,7 +509,11 @@ impl Driver {
         if keys.is_empty() {
             return self.compute();
         }
-        let names = keys.iter().map(|index| self.group.key(*index).name.clone()).collect();
+        let name = |index: &usize| {
+            let key = self.group.keys.get(*index)?;
+            Some((key.name.clone(), key.locked.as_ref()?.round))
+        };
+        let names = keys.iter().filter_map(name).collect();
         self.stage = Stage::Fetching(keys);
         self.effects.push_back(Effect::Fetch(names, bytes));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, Holder, Lock};
+use crate::record::{Cell, Holder, Lock, RoundId};
 
 /// The rounds for which an older transaction waits. An uncontended transaction holds its locks for two or three.
 const OLDER_ROUNDS: u32 = 4;
@@ -33,8 +33,8 @@ pub enum ReadAt {
 pub enum KeyStatus {
     /// The attempt has committed this cell.
     Written(Cell),
-    /// The lock was taken, and the attempt has not replaced the cell under it.
-    Kept,
+    /// This round has taken the lock, and the attempt has not replaced the cell under it.
+    Kept(RoundId),
     /// It will know soon.
     Working,
     /// It cannot tell.

@@ -32,7 +32,7 @@ impl TransactionWatch {
         // The number is the variant of the reply.
         let status = || decode_payload::<(u32, KeyStatus)>(&reply.payload);
         if self.questions.remove(&reply.request)
-            && matches!(status(), Ok((_, KeyStatus::Kept | KeyStatus::Written(_))))
+            && matches!(status(), Ok((_, KeyStatus::Kept(_) | KeyStatus::Written(_))))
         {
             recorder.reach("get answered by a driver");
         }

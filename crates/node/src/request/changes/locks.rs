@@ -109,8 +109,12 @@ impl KeyChanges {
     }
 
     fn fail_locked(&self, pending: Pending, held: Holder) {
+        let target = &pending.request.target;
         if pending.waits_for(held) {
             self.counters.increment(Counter::LockTimeouts);
+        } else if pending.holder().is_some_and(|own| own.waits) {
+            // It gives way to an older attempt, whose driver may be dead.
+            self.resolve(target.keyspace.id, held, Some(target.key.clone()), self.env.mono());
         }
         (pending.answer)(Err(Failure::locked(pending.request.level)));
     }

@@ -314,7 +314,7 @@ impl Cluster {
             };
             match self.call(node, 3_000, status).await?? {
                 KeyStatus::Written(cell) => return Some(cell),
-                KeyStatus::Kept => return Some(record.cells().next()?.1.clone()),
+                KeyStatus::Kept(round) => return record.locked_by(round).cloned(),
                 KeyStatus::Working => {}
                 KeyStatus::Unknown => break,
             }

@@ -105,7 +105,13 @@ impl Store {
             }
             Effect::Fetch(keys, bytes) => {
                 assert!(bytes <= BYTES_MAX);
-                driver.on_fetched(keys.iter().map(|key| Ok(self.cell(key))).collect());
+                driver.on_fetched(
+                    keys.iter()
+                        .map(|(key, round)| {
+                            Ok(self.records[key].locked_by(*round).unwrap().clone())
+                        })
+                        .collect(),
+                );
             }
             Effect::Compute(job) => driver.on_computed(job.run(&mut |_| Some(&limits), &NoScripts)),
             Effect::Decide(verdict) => {
@@ -343,10 +349,14 @@ fn a_get_waits_only_for_a_decision_that_may_write_its_key() {
         transaction(1, Program::Writes(vec![check("checked", Precondition::Absent), add("a")]));
     let mut run = store.begin(Form::Group, &[&member]);
     let statuses = |run: &Run| {
-        [("a", ReadAt::Once), ("a", ReadAt::Outcome), ("checked", ReadAt::Outcome)]
-            .map(|(key, at)| run.driver.status_of(key.as_bytes(), at))
+        [("a", ReadAt::Once), ("a", ReadAt::Outcome), ("checked", ReadAt::Outcome)].map(
+            |(key, at)| {
+                Some(run.driver.status_of(key.as_bytes(), at))
+                    .filter(|status| !matches!(status, KeyStatus::Kept(_)))
+            },
+        )
     };
-    let (working, kept) = (|| KeyStatus::Working, || KeyStatus::Kept);
+    let (working, kept) = (|| Some(KeyStatus::Working), || None);
     assert_eq!(statuses(&run), [working(), working(), working()]);
     let compute = store.run_until(&mut run, |effect| matches!(effect, Effect::Compute(_))).unwrap();
     assert_eq!(statuses(&run), [kept(), working(), working()]);
@@ -354,8 +364,25 @@ fn a_get_waits_only_for_a_decision_that_may_write_its_key() {
     assert_eq!(statuses(&run), [working(), working(), kept()]);
     store.run_until(&mut run, |_| false);
     run.driver.shrink();
-    let written = || KeyStatus::Written(store.cell(b"a"));
+    let written = || Some(KeyStatus::Written(store.cell(b"a")));
     assert_eq!(statuses(&run), [written(), written(), kept()]);
+}
+
+#[test]
+fn only_the_round_that_took_a_lock_has_its_cell() {
+    let [mut store, mut minority] = [(); 2].map(|()| Store::default());
+    let member = adding(1, &["a"]);
+    let [mut run, mut unchosen] =
+        [&mut store, &mut minority].map(|store| store.begin(Form::Group, &[&member]));
+    store.put("a", "5".into());
+    store.run_until(&mut run, |effect| matches!(effect, Effect::Compute(_)));
+    minority.run_until(&mut unchosen, |effect| matches!(effect, Effect::Compute(_)));
+    let KeyStatus::Kept(round) = run.driver.status_of(b"a", ReadAt::Once) else {
+        panic!("not locked")
+    };
+    let [chosen, other] = [&store, &minority].map(|store| &store.records[&b"a"[..]]);
+    assert_eq!(chosen.lock(), other.lock());
+    assert_eq!((chosen.locked_by(round), other.locked_by(round)), (Some(&store.cell(b"a")), None));
 }
 
 #[test]

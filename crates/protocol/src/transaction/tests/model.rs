@@ -120,11 +120,10 @@ impl Cluster {
         let (lock, proposal) = own.unwrap();
         if let Effect::Fetch(keys, _) = effect {
             self.tasks.wait_ticks(self.below(600)).await;
-            let fetch = |key| {
-                let locked = (0..3)
-                    .map(|replica| self.record(replica, key))
-                    .find(|record| record.lock() == Some(lock));
-                locked.map(|record| record.cells().next().unwrap().1.clone()).ok_or_else(unknown)
+            let fetch = |(key, round): &(_, _)| {
+                (0..3)
+                    .find_map(|replica| self.record(replica, key).locked_by(*round).cloned())
+                    .ok_or_else(unknown)
             };
             let cells = keys.iter().map(fetch).collect();
             return Box::new(move |driver| driver.on_fetched(cells));

@@ -9,7 +9,7 @@ use atoll_protocol::backoff::Backoff;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::{Cell, Lock, Verdict};
+use atoll_protocol::record::{Cell, Lock, RoundId, Verdict};
 use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_protocol::serial::{Found, Proposal, Step, StepReply};
 use atoll_protocol::time::MonoTime;
@@ -308,7 +308,11 @@ impl Attempt<'_> {
         reply
     }
 
-    async fn fetch_all(&self, keys: Vec<Bytes>, bytes: usize) -> Vec<Result<Cell, Failure>> {
+    async fn fetch_all(
+        &self,
+        keys: Vec<(Bytes, RoundId)>,
+        bytes: usize,
+    ) -> Vec<Result<Cell, Failure>> {
         let OwnAttempt { deadline, memory, .. } = self.own();
         let wanted = u32::try_from(bytes).unwrap_or(u32::MAX);
         let reserving = self.node.transactions.memory.0.clone().acquire_many_owned(wanted);
@@ -316,18 +320,17 @@ impl Attempt<'_> {
             return vec![Err(overloaded(Limit::ReadMemory)); keys.len()];
         };
         *memory.lock() = Some(reserved);
-        join_all(keys.into_iter().map(|key| self.fetch(key))).await
+        join_all(keys.into_iter().map(|(key, round)| self.fetch(key, round))).await
     }
 
-    /// Reads the cell under the attempt's lock. Every record with that lock has it, so the nearest replica usually suffices.
-    async fn fetch(&self, key: Bytes) -> Result<Cell, Failure> {
-        let (OwnAttempt { lock, deadline, .. }, local) = (self.own(), self.node.cluster.own_dc());
+    /// Reads the cell that `round` has locked. The nearest replica usually has it.
+    async fn fetch(&self, key: Bytes, round: RoundId) -> Result<Cell, Failure> {
+        let (deadline, local) = (&self.own().deadline, self.node.cluster.own_dc());
         let target = self.node.locate_in(self.keyspace, key)?;
         for level in [Level::One, Level::Quorum] {
             let get = Get::plain(target.clone(), level, local, *deadline, self.arrival());
             if let Ok(found) = self.node.coordinator.read_unsettled(get).await
-                && found.record.lock() == Some(*lock)
-                && let Some((_, cell)) = found.record.cells().next()
+                && let Some(cell) = found.record.locked_by(round)
             {
                 return Ok(cell.clone());
             }

@@ -216,7 +216,9 @@ impl KeyChanges {
         let first = members.first().expect("a group has a member");
         let (own, transaction) = (self.cluster.own(), &first.sending.request.transaction);
         let has_groups = members.len() > 1 || self.has_groups();
-        let is_lone = members.len() == 1 && transaction.is_deduplicated();
+        // The order of waiting groups must not depend on the time in a client's request ID.
+        let is_lone =
+            members.len() == 1 && transaction.is_deduplicated() && first.manner != Manner::Waiting;
         let hidden =
             is_lone.then(|| self.locate_in(keyspace, decision_key(transaction.id))).transpose()?;
         let (form, (id, target)) = match hidden

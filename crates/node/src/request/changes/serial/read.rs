@@ -71,7 +71,9 @@ impl KeyChanges {
                     let (_, locked) = found.record.cells().next()?;
                     let cell = match self.ask_for_value(get, holder, waited).await {
                         None => return Some(Err(Failure::locked(get.level))),
-                        Some(DriverReply::Status(KeyStatus::Kept)) => Some(locked.clone()),
+                        Some(DriverReply::Status(KeyStatus::Kept(round))) => {
+                            found.record.locked_by(round).cloned()
+                        }
                         // The finish raises a version that a new floor has overtaken.
                         Some(DriverReply::Status(KeyStatus::Written(cell)))
                             if cell.timestamp > locked.timestamp =>

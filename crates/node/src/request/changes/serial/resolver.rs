@@ -33,6 +33,9 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_s
 /// A resolution that takes longer than this lacks a majority.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 
+/// How long a replica may store a finish after a majority has, beside the network delay: a few syncs of a busy disk.
+const FINISH_LAG: Duration = Duration::from_millis(20);
+
 type Subject = (KeyspaceId, Lock);
 
 /// The resolutions in progress.
@@ -149,7 +152,17 @@ impl KeyChanges {
         {
             return false;
         }
-        // A lock can arrive after its finish, and this replica can have missed the finish.
+        if self.is_unlocked_here(subject).await {
+            return true;
+        }
+        let round_trip =
+            holder.driver.and_then(|driver| self.peers.rtt(driver)).unwrap_or_default();
+        self.env.sleep(round_trip + FINISH_LAG).await;
+        self.is_unlocked_here(subject).await
+    }
+
+    /// Whether this replica no longer has the lock on any key. A lock can arrive after its finish, and a replica can miss the finish.
+    async fn is_unlocked_here(&self, subject: Subject) -> bool {
         let (keyspace, mut unlocked) = (self.keyspace_by_id(subject.0), BTreeSet::new());
         for key in self.resolutions.keys(subject) {
             let target =
@@ -159,7 +172,7 @@ impl KeyChanges {
                 None => None,
             };
             unlocked.extend(
-                (stored.and_then(|record| record.lock()) != Some(holder.lock)).then_some(key),
+                (stored.and_then(|record| record.lock()) != Some(subject.1)).then_some(key),
             );
         }
         self.resolutions.is_over(subject, &unlocked)

@@ -182,8 +182,11 @@ impl KeyChanges {
 
     /// The indices of the keys for which `request` should go to the common driver.
     async fn contended_keys(&self, request: &TransactionRequest) -> Vec<u16> {
+        if !self.has_groups() {
+            return Vec::new();
+        }
         let marked = self.marked_keys(request);
-        if !marked.is_empty() || !self.has_groups() {
+        if !marked.is_empty() {
             return marked;
         }
         let locks = self.foreign_locks(request);
