@@ -8,7 +8,8 @@ use atoll_client::{Client, Level};
 use serde_json::Value;
 
 use crate::gateway::Gateway;
-use crate::harness::{Cli, Cluster, Seats, replicas_equal, until};
+use crate::harness::{Cli, Cluster, Seats, replicas_equal, replicas_equal_in, until};
+use crate::transactions::{atomic, checks, transactional};
 
 const KEYS: usize = 240;
 
@@ -323,4 +324,66 @@ async fn a_value_that_cannot_be_repaired_blocks_neither_writes_nor_other_repairs
     let request = "PUT /v1/keyspaces/default/keys/key-120\nAtoll-Context: none";
     let response = gateway.send(request, "new").await;
     assert!((200..300).contains(&response.status), "{response:?}");
+}
+
+/// A node has a value of 100 KB in its files, and later locks without the value in its log (decision 0110). `lose` then damages
+/// the value or its table, which it is given, and returns the number of damaged files.
+async fn a_locked_value_survives(lose: impl FnOnce(&Cluster, &Path) -> usize) {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let cli = transactional(&cluster).await;
+    cli.ok(&["keyspace", "alter", "s", "--record-bytes-max", "1MiB"]).await;
+    let (client, large) = (cluster.client().await, value(120).repeat(66));
+    let check = async || atomic(&cli, &checks(&["large".to_owned()]), &[]).await.expect_code(0);
+    let get = async |level| cli.run(&["get", "large", "--level", level, "-o", "raw"]).await;
+    until("the new limit admits the value", async || {
+        client.keyspace("s").set("large", large.clone()).await.map_err(|error| error.to_string())
+    })
+    .await;
+    replicas_equal_in(&client, "s", "large", 3).await;
+    assert!(cluster.stop(DAMAGED).await.success());
+    let table: PathBuf = newest_table(&cluster.path("eu-2/storage"));
+    cluster.restart_all().await;
+    // The lock of the second transaction follows the finish of the first.
+    for _ in 0..2 {
+        check().await;
+    }
+    replicas_equal_in(&client, "s", "large", 3).await;
+    cluster.kill(DAMAGED);
+    assert!(lose(&cluster, &table) >= 1, "no file has the value");
+    cluster.restart_all().await;
+
+    for level in ["ONE", "QUORUM"].repeat(5) {
+        assert!(get(level).await.expect_code(0).stdout == large, "another value at {level}");
+    }
+    check().await;
+    repaired(&cluster, 1).await;
+    check().await;
+    replicas_equal_in(&client, "s", "large", 3).await;
+    cli.ok(&["scan", "--level", "ALL"]).await;
+    (0..DAMAGED).for_each(|node| cluster.kill(node));
+    let alone = until("the repaired node answers alone", async || {
+        let got = get("ONE").await;
+        if got.code == Some(0) { Ok(got.stdout) } else { Err(got.to_string()) }
+    });
+    assert!(alone.await == large, "the repaired node has another value");
+    sound(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_locked_value_survives_the_loss_of_its_table() {
+    a_locked_value_survives(|_, table| {
+        let mut bytes = fs::read(table).unwrap();
+        // The table has so few keys that all are in its first block.
+        bytes[8] ^= 8;
+        fs::write(table, bytes).unwrap();
+        1
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_locked_value_survives_the_loss_of_its_value_file() {
+    a_locked_value_survives(|cluster, _| damage(cluster, DAMAGED, &["wal", "vlog"])).await;
 }

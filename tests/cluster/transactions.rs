@@ -1,19 +1,23 @@
 //! Transactions through the command line, the SDK and HTTP.
 
-use atoll_client::{BatchResult, Client, Error, ErrorKind, Level, RequestId};
-use futures_util::future::try_join_all;
+use std::cell::Cell;
+
+use atoll_client::{BatchResult, Client, Error, ErrorKind, Level, RequestId, Role};
+use futures_util::future::{join, join_all, try_join_all};
 use serde_json::json;
 
 use crate::gateway::Gateway;
 use crate::grants::{run, shop};
-use crate::harness::{Cli, Cluster, Outcome, Seats, counter, until};
+use crate::harness::{
+    Cli, Cluster, Outcome, Seats, admin_port, connect, counter, http, name, until,
+};
 use crate::serial::serial;
 
 const ORDER: &str = r#"{"op": "set", "key": "order/1", "value": "2 tea", "if_absent": true}
 {"op": "add", "key": "stock/tea", "by": -2, "min": 0}"#;
 
 /// Creates the serial keyspace `s`, and waits until the cluster has finalized itself.
-async fn transactional(cluster: &Cluster) -> Cli {
+pub(crate) async fn transactional(cluster: &Cluster) -> Cli {
     let cli = serial(cluster).await;
     until("transactions are enabled", async || {
         let read = atomic(&cli, r#"{"op": "get", "key": "any"}"#, &[]).await;
@@ -23,7 +27,7 @@ async fn transactional(cluster: &Cluster) -> Cli {
     cli
 }
 
-async fn atomic(cli: &Cli, lines: &str, options: &[&str]) -> Outcome {
+pub(crate) async fn atomic(cli: &Cli, lines: &str, options: &[&str]) -> Outcome {
     cli.run_with_input(&[&["batch", "--atomic"], options].concat(), lines.as_bytes()).await
 }
 
@@ -195,7 +199,7 @@ async fn store_files(cluster: &Cluster, count: usize) -> Vec<String> {
 }
 
 /// The lines of a batch that checks that all `keys` exist.
-fn checks(keys: &[String]) -> String {
+pub(crate) fn checks(keys: &[String]) -> String {
     let check = |key| format!("{}\n", json!({"op": "check", "key": key, "if_present": true}));
     keys.iter().map(check).collect::<Vec<_>>().concat()
 }
@@ -262,7 +266,7 @@ async fn the_locks_of_a_killed_driver_fail_no_get_and_tear_no_transaction() {
         (count >= 32).then_some(()).ok_or(format!("{count} commits"))
     });
     tokio::select! {
-        _ = futures_util::future::join_all((0..8).map(write)) => unreachable!("writers never end"),
+        _ = join_all((0..8).map(write)) => unreachable!("writers never end"),
         // The writers are not retried, so no request of theirs removes the locks.
         () = committed => (0..3).for_each(|node| cluster.kill(node)),
     }
@@ -279,4 +283,63 @@ async fn the_locks_of_a_killed_driver_fail_no_get_and_tear_no_transaction() {
     }
     assert!(counter(&client, "transactions_resolved").await > 0, "the kill has left no lock");
     assert_eq!(counter(&client, "lock_timeouts").await, 0);
+}
+
+/// The number of lock waits in the metrics of all nodes.
+async fn lock_waits(cluster: &Cluster) -> usize {
+    let mut waits = 0;
+    for node in 0..cluster.members.len() {
+        let (_, metrics) = http(&admin_port(&cluster.cli(), node).await, "GET /metrics").await;
+        waits += metrics
+            .lines()
+            .filter(|line| line.starts_with("atoll_transactions_lock_wait_seconds_count"))
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap())
+            .sum::<usize>();
+    }
+    waits
+}
+
+/// Repeats `request` on each key of a running transaction, until more waits are counted than the transaction explains.
+async fn waits_are_counted(cluster: &Cluster, cli: &Cli, what: &str, request: impl AsyncFn(&str)) {
+    let keys: Vec<_> = (0..16).map(|number| format!("{what}-{number}")).collect();
+    let set = |key| json!({"op": "set", "key": key, "value": "v"}).to_string();
+    let lines = keys.iter().map(set).collect::<Vec<_>>().join("\n");
+    until(&format!("the waits of {what} are counted"), async || {
+        let (before, is_running) = (lock_waits(cluster).await, Cell::new(true));
+        let transaction = async {
+            atomic(cli, &lines, &[]).await.expect_code(0);
+            is_running.set(false);
+        };
+        let requests = keys.iter().map(async |key| {
+            while is_running.get() {
+                request(key).await;
+            }
+        });
+        join(transaction, join_all(requests)).await;
+        let waits = lock_waits(cluster).await - before;
+        // The transaction itself counts at most once on each node.
+        (waits > cluster.members.len()).then_some(()).ok_or(format!("{waits} waits"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn gets_and_writes_that_meet_a_lock_are_counted() {
+    let regions = [("eu", 1), ("us", 1)];
+    let cluster = Cluster::start(Seats::one().await, &regions, &["--allow-faults"]).await;
+    let cli = transactional(&cluster).await;
+    let mut profile = cluster.profile();
+    profile.dc = Some(name("us"));
+    let (near, far) = (cluster.client().await, connect(&profile, Role::Client).await);
+    run(&cluster.cli(), "fault delay 30ms eu us").await.expect_code(0);
+    // A get in the driver's own region may have its answer too soon to count.
+    waits_are_counted(&cluster, &cli, "gets", async |key: &str| {
+        far.keyspace("s").get(key).await.unwrap();
+    })
+    .await;
+    waits_are_counted(&cluster, &cli, "writes", async |key: &str| {
+        near.keyspace("s").set(key, "plain").await.unwrap();
+    })
+    .await;
 }

@@ -193,8 +193,13 @@ pub(crate) async fn connected(profile: &ProfileFile, running: &[&str]) {
 /// Waits until `key` can be read at each of its `replicas` replicas, and all have the same record. No get is needed:
 /// `explain` asks each replica what it has, and repairs nothing.
 pub(crate) async fn replicas_equal(client: &Client, key: &str, replicas: usize) {
+    replicas_equal_in(client, "default", key, replicas).await;
+}
+
+/// Like [`replicas_equal`], for a key of `keyspace`.
+pub(crate) async fn replicas_equal_in(client: &Client, keyspace: &str, key: &str, replicas: usize) {
     until(&format!("all replicas of {key} are equal"), async || {
-        let explained = client.explain("default", key).await.unwrap();
+        let explained = client.explain(keyspace, key).await.unwrap();
         let digests: Vec<_> = explained
             .replicas
             .iter()

@@ -42,7 +42,7 @@ use atoll_protocol::time::WallTime;
 use rustls_pki_types::UnixTime;
 
 pub(crate) use cli::{Cli, Outcome};
-pub(crate) use cluster::{Cluster, connect, connected, replicas_equal};
+pub(crate) use cluster::{Cluster, connect, connected, replicas_equal, replicas_equal_in};
 pub(crate) use collector::Collector;
 pub(crate) use counters::counter;
 pub(crate) use dev::DevCluster;

@@ -55,6 +55,20 @@ impl Strace {
         self.inject(node, &["fdatasync", "fsync"], "delay_enter=600s", folder).await
     }
 
+    /// Makes the disk of `node` report `blocks` free blocks of 4 KiB, until the fault is lifted. Writes to it still succeed.
+    pub(crate) async fn leave_free(
+        &self,
+        node: &Process,
+        blocks: u64,
+        folder: &Path,
+    ) -> FailingCalls {
+        // The start of `struct statfs`: type, block size, total, free and available blocks, two counts of inodes, ID, name length
+        // and fragment size.
+        let fields = [0, 4_096, 1_000 * blocks, blocks, blocks, 0, 0, 0, 255, 4_096];
+        let bytes = fields.map(|field| format!("{:016x}", field.to_be())).concat();
+        self.inject(node, &["statfs"], &format!("poke_exit=@arg2={bytes}"), folder).await
+    }
+
     async fn inject(
         &self,
         node: &Process,

@@ -8,6 +8,7 @@ mod data_types_setting;
 mod databases;
 mod development;
 mod expiry;
+mod full;
 mod import;
 mod limits;
 mod logins;

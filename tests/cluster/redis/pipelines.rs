@@ -189,3 +189,27 @@ async fn a_pipeline_that_go_redis_would_repeat_is_cut_short() {
     assert!(replies[started..].iter().all(|reply| reply.starts_with("-NOTRUN")), "{replies:?}");
     redis.check(&format!("GET {started} => nil$\nGET 4999 => nil$")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn local_quorum_reads_keep_their_place_among_the_writes_of_an_lww_pipeline() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let gateways = Gateways::enable(&mut cluster, 0, OPEN).await;
+    let create = "redis create 0 cache --kind lww --read-level LOCAL_QUORUM --pipelines ordered";
+    atoll(&cluster.cli(), create).await;
+    let mut redis = gateways.database(0).await;
+    let (mut values, mut dialogue) = (vec!["nil$".to_owned(); 150], Vec::new());
+    // Each write is followed by a read of its key, and each round by a long run of reads.
+    for round in 1..=4 {
+        for key in (0..values.len()).step_by(5 - round) {
+            dialogue.push((format!("GET {key}"), values[key].clone()));
+            values[key] = format!("${key}-{round}");
+            dialogue.push((format!("SET {key} {key}-{round}"), "+OK".to_owned()));
+            dialogue.push((format!("GET {key}"), values[key].clone()));
+        }
+        let reads = values.iter().enumerate().rev();
+        dialogue.extend(reads.map(|(key, value)| (format!("GET {key}"), value.clone())));
+    }
+    let (commands, expected): (Vec<_>, Vec<_>) = dialogue.into_iter().unzip();
+    assert_eq!(redis.pipeline(&commands).await, expected);
+}
