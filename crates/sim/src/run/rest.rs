@@ -120,6 +120,16 @@ pub(super) fn settle_key_index(world: &mut World, repaired: MonoTime) {
     world.run_until(repaired.after(INDEX_RETRY), |world| !world.tasks().iter().any(is_pending));
 }
 
+/// The timeout of one step of a resolution. Without faults, all its steps fit into that.
+const RESOLUTION: Duration = Duration::from_secs(2);
+
+/// Waits for a resolution in flight. The purge census can begin one at any time, for a decision whose last step was lost.
+pub(super) fn settle_resolutions(world: &mut World) {
+    let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("resolve-transaction") > Some(&0);
+    let end = world.exec.now().after(RESOLUTION);
+    world.run_until(end, |world| !world.tasks().iter().any(is_pending));
+}
+
 /// Checks for leaked tasks, by comparison with the idle counts from before the first operation (I13).
 pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>]) {
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {
