@@ -191,7 +191,15 @@ impl Replacer {
             let (moves, epoch) = (topology.moves().len(), topology.epoch());
             self.operator.note(format!("{moves} partitions in epoch {epoch}"));
             if control.is_over() {
-                self.change(self.unblocking(&topology)).await;
+                let edits = self.unblocking(&topology);
+                if self.change(edits.clone()).await.is_none() {
+                    // A machine that has come back cannot be declared lost again. The refusal says to drain it.
+                    let drain = |edit| match edit {
+                        Edit::Lose { node } => Edit::Weigh { node, capacity: 0 },
+                        other => other,
+                    };
+                    self.change(edits.into_iter().map(drain).collect()).await;
+                }
                 // Another voter may have lost its disk since the machines were declared lost.
                 self.operator.force_if_needed(&self.names()).await;
             }
