@@ -19,6 +19,16 @@ groups:
         annotations:
           summary: '{{ $value }} node(s) of {{ $labels.dc }} refuse requests, limited by: {{ $labels.resource }}'
           runbook_url: docs/recover/alerts.md#atolloverloaded
+  - name: 'Atoll: Transactions'
+    rules:
+      - alert: AtollTransactionsFail
+        expr: '((sum(rate(atoll_coordinator_request_duration_seconds_count{operation="transaction",result=~"unavailable|timeout|overloaded"}[5m])) or vector(0)) / sum(rate(atoll_coordinator_request_duration_seconds_count{operation="transaction"}[5m]))) > 0.01'
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the transactions fail'
+          runbook_url: docs/recover/alerts.md#atolltransactionsfail
   - name: 'Atoll: Clients and audit'
     rules:
       - alert: AtollAuditLogFails
