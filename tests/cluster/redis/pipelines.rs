@@ -174,6 +174,19 @@ async fn long_pipelines_lose_nothing_across_regions() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn a_rate_limit_delays_the_runs_of_a_pipeline_and_refuses_none() {
+    let regions = [("eu", 1), ("us", 1)];
+    let mut cluster = Cluster::start(Seats::one().await, &regions, &[]).await;
+    let gateways = Gateways::enable(&mut cluster, 0, OPEN).await;
+    atoll(&cluster.cli(), "redis create 0 shop").await;
+    let mut redis = gateways.database(0).await;
+    atoll(&cluster.cli(), "client limit app 50").await;
+    let counts: Vec<_> = (0..150).map(|key| format!("INCR {key}")).collect();
+    assert_eq!(redis.pipeline(&counts).await.iter().find(|reply| *reply != ":1"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_pipeline_that_go_redis_would_repeat_is_cut_short() {
     let regions = [("eu", 1), ("us", 1)];
     let mut cluster = Cluster::start(Seats::one().await, &regions, &["--allow-faults"]).await;

@@ -363,7 +363,9 @@ impl Lanes {
         let Some(requests_min) = first.database.run_requests_min else { return false };
         let waiting =
             self.held.iter().take_while(|next| next.id.0 == first.id.0 && next.may_join());
-        let waiting = waiting.map(|next| (&next.id.1, &next.operation));
+        let commands_max =
+            first.database.backend.service.run_commands_max(&first.database.identity);
+        let waiting = waiting.take(commands_max).map(|next| (&next.id.1, &next.operation));
         let Some(run) = self.runs.next(waiting, requests_min) else { return false };
         // Alone, the commands would have spread over many round trips, so a rate limit only delays the run.
         let database = first.database.for_parts();

@@ -94,6 +94,29 @@ pub enum Change {
     Database(DatabaseEdit),
 }
 
+impl Change {
+    /// Whether a client can notice that a node has not learned of it yet. Adding, draining and removing nodes only moves replicas,
+    /// which requests follow under any topology.
+    pub fn is_observable(&self) -> bool {
+        let moves_replicas = |edit: &Edit| {
+            matches!(
+                edit,
+                Edit::Add { .. }
+                    | Edit::Weigh { .. }
+                    | Edit::Lose { .. }
+                    | Edit::Remove { .. }
+                    | Edit::Pause
+                    | Edit::Resume
+            )
+        };
+        match self {
+            Self::Edits(edits) => !edits.iter().all(moves_replicas),
+            Self::Remove { .. } | Self::Replace { .. } | Self::Revert { .. } => false,
+            _ => true,
+        }
+    }
+}
+
 /// How nodes leave the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Removal {

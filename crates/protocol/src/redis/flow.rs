@@ -42,7 +42,9 @@ pub enum Halt {
     #[error("the earlier commands of this pipeline kept failing")]
     Stalled,
     /// The reply would come too late.
-    #[error("the client would soon time out and repeat its pipeline; send shorter pipelines")]
+    #[error(
+        "the client would soon time out and repeat its pipeline; send shorter pipelines, or use a database with `--pipelines concurrent`"
+    )]
     Late,
     /// Replies cannot be sent.
     #[error("its client has left")]

@@ -1,6 +1,6 @@
 //! Reads and changes the topology for a client.
 //!
-//! Invariant: a change is answered only after the healthy nodes were asked to fetch it, whatever its kind.
+//! Invariant: a change that clients can observe is answered only after the healthy nodes were asked to fetch it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,8 +78,11 @@ impl AdminService {
                         .await
                 }
                 change => {
+                    let is_observable = change.is_observable();
                     let executed = service.parts.changes.execute(change, expected, deadline).await;
-                    if let Ok((_, topology)) = &executed {
+                    if let Ok((_, topology)) = &executed
+                        && is_observable
+                    {
                         service.spread(topology, deadline).await;
                     }
                     executed

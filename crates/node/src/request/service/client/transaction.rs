@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use atoll_protocol::admission::Priority;
 use atoll_protocol::codec::encode_payload;
-use atoll_protocol::identity::Identity;
+use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
@@ -101,6 +101,13 @@ impl RedisService {
     pub fn has_transactions(&self, open: &OpenDatabase) -> bool {
         open.keyspace.id.is_serial()
             && self.0.parts.deps.cluster.view().topology.cluster_version() >= ClusterVersion::V7
+    }
+
+    /// The most commands of one run of `client`. They count against its rate limit at once, so a quarter of a second's worth.
+    pub fn run_commands_max(&self, client: &Identity) -> usize {
+        let Role::Client { name } = &client.role else { return usize::MAX };
+        let limit = self.0.parts.deps.cluster.view().topology.rate_limits().get(name).copied();
+        limit.map_or(usize::MAX, |limit| limit.get() as usize / 4)
     }
 
     /// How many requests a [run](Program::Run) must replace to be worth its cost; `None` if the database has no runs.
