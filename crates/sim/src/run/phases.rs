@@ -40,7 +40,7 @@ use super::quotas::Tenant;
 use super::residency::Residents;
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
-    heal_without_reads, settle_audit, settle_key_index, settle_resolutions,
+    heal_without_reads, settle_audit, settle_key_index,
 };
 use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
@@ -382,7 +382,6 @@ fn liveness(
     settle_pubsub(world, healed);
     settle_audit(world, healed);
     settle_key_index(world, repaired);
-    settle_resolutions(world);
     if !world.all_up() {
         world
             .recorder

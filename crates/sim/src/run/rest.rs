@@ -124,14 +124,15 @@ pub(super) fn settle_key_index(world: &mut World, repaired: MonoTime) {
 const RESOLUTION: Duration = Duration::from_secs(2);
 
 /// Waits for a resolution in flight. The purge census can begin one at any time, for a decision whose last step was lost.
-pub(super) fn settle_resolutions(world: &mut World) {
+fn settle_resolutions(world: &mut World) {
     let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("resolve-transaction") > Some(&0);
     let end = world.exec.now().after(RESOLUTION);
     world.run_until(end, |world| !world.tasks().iter().any(is_pending));
 }
 
 /// Checks for leaked tasks, by comparison with the idle counts from before the first operation (I13).
-pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>]) {
+pub(super) fn check_rest(world: &mut World, resting: &[BTreeMap<&'static str, usize>]) {
+    settle_resolutions(world);
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {
         let links = now.get("peer-link").copied().unwrap_or(0);
         let usual_links = before.get("peer-link").copied().unwrap_or(0);
