@@ -326,9 +326,9 @@ async fn a_value_that_cannot_be_repaired_blocks_neither_writes_nor_other_repairs
     assert!((200..300).contains(&response.status), "{response:?}");
 }
 
-/// A node has a value of 100 KB in its files, and later locks without the value in its log (decision 0110). `lose` then damages
-/// the value or its table, which it is given, and returns the number of damaged files.
-async fn a_locked_value_survives(lose: impl FnOnce(&Cluster, &Path) -> usize) {
+/// A node has a value of 100 KB in its files, and later locks without the value in its log (decision 0110). Its files with this
+/// `extension` are then damaged, at the position that `position` gives for their size.
+async fn a_locked_value_survives(extension: &str, position: fn(usize) -> usize) {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = transactional(&cluster).await;
     cli.ok(&["keyspace", "alter", "s", "--record-bytes-max", "1MiB"]).await;
@@ -341,7 +341,6 @@ async fn a_locked_value_survives(lose: impl FnOnce(&Cluster, &Path) -> usize) {
     .await;
     replicas_equal_in(&client, "s", "large", 3).await;
     assert!(cluster.stop(DAMAGED).await.success());
-    let table: PathBuf = newest_table(&cluster.path("eu-2/storage"));
     cluster.restart_all().await;
     // The lock of the second transaction follows the finish of the first.
     for _ in 0..2 {
@@ -349,7 +348,17 @@ async fn a_locked_value_survives(lose: impl FnOnce(&Cluster, &Path) -> usize) {
     }
     replicas_equal_in(&client, "s", "large", 3).await;
     cluster.kill(DAMAGED);
-    assert!(lose(&cluster, &table) >= 1, "no file has the value");
+    let files =
+        fs::read_dir(cluster.path("eu-2/storage")).unwrap().map(|entry| entry.unwrap().path());
+    let files: Vec<_> =
+        files.filter(|path| path.extension().is_some_and(|own| own == extension)).collect();
+    assert!(!files.is_empty(), "no file has the value");
+    for path in files {
+        let mut bytes = fs::read(&path).unwrap();
+        let position = position(bytes.len());
+        bytes[position] ^= 8;
+        fs::write(path, bytes).unwrap();
+    }
     cluster.restart_all().await;
 
     for level in ["ONE", "QUORUM"].repeat(5) {
@@ -372,18 +381,12 @@ async fn a_locked_value_survives(lose: impl FnOnce(&Cluster, &Path) -> usize) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_locked_value_survives_the_loss_of_its_table() {
-    a_locked_value_survives(|_, table| {
-        let mut bytes = fs::read(table).unwrap();
-        // The table has so few keys that all are in its first block.
-        bytes[8] ^= 8;
-        fs::write(table, bytes).unwrap();
-        1
-    })
-    .await;
+    // A table has so few keys that all are in its first block.
+    a_locked_value_survives("sst", |_| 8).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_locked_value_survives_the_loss_of_its_value_file() {
-    a_locked_value_survives(|cluster, _| damage(cluster, DAMAGED, &["wal", "vlog"])).await;
+    a_locked_value_survives("vlog", |bytes| bytes / 2).await;
 }

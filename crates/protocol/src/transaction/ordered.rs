@@ -96,7 +96,7 @@ impl Stamp {
         Self(Seen::Available(record.digest(), key.exists()))
     }
 
-    fn is_same(self, later: Self) -> bool {
+    fn equals(self, later: Self) -> bool {
         match (self.0, later.0) {
             (Seen::Serial(before), Seen::Serial(after)) => is_snapshot(&[before], &[after]),
             (Seen::Available(before, existed), Seen::Available(after, exists)) => {
@@ -192,7 +192,7 @@ impl<E: Clone> OrderedReads<E> {
                     let is_same = before
                         .clone()
                         .zip(after)
-                        .is_some_and(|(before, after)| before.is_same(after));
+                        .is_some_and(|(before, after)| before.equals(after));
                     let is_same =
                         is_same || seeded_bug(Mutant::PipelineComparesReplies) && *earlier == reply;
                     (Some(Ok(reply)), is_same)

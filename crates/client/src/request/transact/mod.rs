@@ -280,9 +280,10 @@ impl Transaction {
         let (keys, requests) = requests.into_iter().unzip::<_, _, Vec<_>, Vec<_>>();
         let batch = AtomicBatch::new(self.keyspace.clone(), requests).deadline(self.limits.left());
         batch.await.map_err(|error| match error {
-            Error::NotCommitted { index, cause, .. } if index < keys.len() => {
-                at_key(&keys[index], *cause)
-            }
+            Error::NotCommitted { index, key, cause } => match keys.get(index) {
+                Some(key) => at_key(key, *cause),
+                None => Error::NotCommitted { index, key, cause },
+            },
             error => error,
         })
     }

@@ -27,6 +27,11 @@ type Event = Box<dyn FnOnce(&mut Driver)>;
 /// A transaction that waits at a driver, and the inbox for its answer.
 pub(super) type Queued = (Arc<Transaction>, Manner, Rc<Inbox<Answer>>);
 
+enum Progress {
+    Answer(usize, Answer),
+    Decided,
+}
+
 /// The lock of an attempt, and its proposal.
 type Own = (Lock, Rc<RefCell<Proposal>>);
 
@@ -43,8 +48,7 @@ impl Cluster {
     pub(super) fn resolve(self: &Rc<Self>, node: usize, lock: Lock, key: Option<Bytes>) {
         let this = self.clone();
         self.tasks.spawn(Some(node), async move {
-            this.drive(node, &RefCell::new(Driver::resolving(lock, key)), None, |_, _| {}, || {})
-                .await
+            this.drive(node, &RefCell::new(Driver::resolving(lock, key)), None, drop).await
         });
     }
 
@@ -66,14 +70,13 @@ impl Cluster {
         node: usize,
         driver: &RefCell<Driver>,
         own: Option<Own>,
-        answer: impl Fn(usize, Answer),
-        mut on_decided: impl FnMut(),
+        mut report: impl FnMut(Progress),
     ) {
         let (inbox, mut running, limits) = (self.tasks.inbox::<Message>(), 0, limits());
         loop {
             while let Some(effect) = { driver.borrow_mut().next_effect() } {
                 match effect {
-                    Effect::Answer(member, ended) => answer(member, ended),
+                    Effect::Answer(member, ended) => report(Progress::Answer(member, ended)),
                     // Some members have withdrawn.
                     Effect::Compute(job) => driver.borrow_mut().on_computed(
                         job.run(&mut |_| (self.below(16) > 0).then_some(&limits), &NoScripts),
@@ -90,7 +93,7 @@ impl Cluster {
                 }
             }
             if driver.borrow().is_decided() {
-                on_decided();
+                report(Progress::Decided);
             }
             if running == 0 {
                 return assert!(driver.borrow().has_ended(), "{driver:#?} is stuck");
@@ -186,16 +189,15 @@ impl Cluster {
             },
         ));
         self.drivers.borrow_mut().entry(holder.lock).or_insert(driver.clone());
-        let answer = |member: usize, answer| self.tasks.deliver(&members[member].2, answer);
         let mut reserved = Some(reserved);
-        let release = || {
-            reserved
+        let report = |progress| match progress {
+            Progress::Answer(member, answer) => self.tasks.deliver(&members[member].2, answer),
+            Progress::Decided => reserved
                 .take()
                 .into_iter()
-                .for_each(|keys| self.schedule(node, |schedule| schedule.release(keys)))
+                .for_each(|keys| self.schedule(node, |schedule| schedule.release(keys))),
         };
-        self.drive(node, &driver, Some((holder.lock, Rc::new(proposal.into()))), answer, release)
-            .await;
+        self.drive(node, &driver, Some((holder.lock, Rc::new(proposal.into()))), report).await;
     }
 
     /// One sending at `node`, with up to three attempts. Its keys are unlocked in the background.
@@ -211,8 +213,12 @@ impl Cluster {
                 let (this, reply, follower) =
                     (self.clone(), inbox.clone(), Driver::following(claim, transaction.clone()));
                 self.tasks.spawn(Some(node), async move {
-                    let answer = |_, answer| this.tasks.deliver(&reply, answer);
-                    this.drive(node, &follower.into(), None, answer, || {}).await;
+                    let report = |progress| {
+                        if let Progress::Answer(_, answer) = progress {
+                            this.tasks.deliver(&reply, answer);
+                        }
+                    };
+                    this.drive(node, &follower.into(), None, report).await;
                 });
                 answer = self.tasks.receive(&inbox, LONG).await?;
             }

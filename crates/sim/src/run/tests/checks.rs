@@ -69,12 +69,12 @@ fn a_lasting_suspicion_is_reported() {
 
 #[test]
 fn an_additional_task_is_reported() {
-    let world = started(&plan(1, 1));
+    let mut world = started(&plan(1, 1));
     let mut resting = world.tasks();
-    rest::check_rest(&world, &resting);
+    rest::check_rest(&mut world, &resting);
     assert_clean(&world);
     *resting[0].get_mut("operation-timers").unwrap() -= 1;
-    rest::check_rest(&world, &resting);
+    rest::check_rest(&mut world, &resting);
     assert_reported("I13/P9 boundedness", &world);
 }
 

@@ -191,7 +191,7 @@ async fn an_unsettled_serial_record_is_no_answer() {
         fn settle(self: Arc<Self>, _: Get, _: Option<GetAnswer>, answer: Answer<GetAnswer>) {
             self.0.lock().push(answer);
         }
-        fn touch(self: Arc<Self>, _: Get, _: std::time::Duration, _: Answer<GetAnswer>) {}
+        fn touch(self: Arc<Self>, _: Get, _: Duration, _: Answer<GetAnswer>) {}
     }
     let (node, unsettled) = (Fixture::new(1).await, Arc::<Unsettled>::default());
     node.coordinator.set_changing_gets(Arc::<Unsettled>::downgrade(&unsettled));
