@@ -1,7 +1,7 @@
 //! Linearizable gets whose quorum read is not settled, and touches.
 //!
 //! 1. If the record has a lock, the get asks the lock's driver. It waits for that one attempt at most, and delays no writer.
-//! 2. If it has only a promise, the get reads once more, because a round would take the writer's term.
+//! 2. If it has only a promise, the get reads once more if it has the time, because a round would take the writer's term.
 //! 3. Otherwise the proposer decides a change that returns the cell.
 
 use std::sync::Arc;
@@ -19,6 +19,9 @@ use crate::request::changes::{Decided, KeyChange, KeyChanges};
 use crate::request::coordinator::{Answer, Get, GetAnswer, not_applied};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
+
+/// The round trips of a second read and a round after it: the way to the proposer, its pause for the rival, two phases, and one to spare.
+const REREAD_ROUND_TRIPS: u32 = 6;
 
 impl KeyChanges {
     /// Completes `get`. `found` is the result of its quorum read, if that has one.
@@ -91,7 +94,11 @@ impl KeyChanges {
                 }
                 // Its value has expired.
                 Some((None, found)) if found.record.promise().is_none() => return None,
-                _ if std::mem::replace(&mut has_met_promise, true) => return None,
+                _ if std::mem::replace(&mut has_met_promise, true)
+                    || !self.has_time_to_reread(get) =>
+                {
+                    return None;
+                }
                 _ => {}
             }
             let arrival = Arrival { at: self.env.mono(), ..get.arrival };
@@ -101,6 +108,11 @@ impl KeyChanges {
                 Err(failure) => return Some(Err(failure)),
             };
         }
+    }
+
+    /// Whether a round would still fit after another read. Otherwise a promise that its proposer has left would never be replaced.
+    fn has_time_to_reread(&self, get: &Get) -> bool {
+        get.deadline.since(self.env.mono()) >= self.round_trip(&get.target) * REREAD_ROUND_TRIPS
     }
 
     /// Asks the driver of the lock on the key of `get`. Returns `None` if the get must give up, a little before its deadline.
