@@ -1,5 +1,6 @@
 //! Minimal scenarios for bugs that the simulator has found. Append new ones at the end.
 
+use atoll_protocol::topology::ClusterVersion;
 use atoll_sim::plan::{DirectoryPart, Fault, FaultKind};
 
 use crate::builder::{SavedPlan, Scenario};
@@ -163,6 +164,7 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
 #[ignore = "slow"]
 fn an_interrupted_change_is_not_repeated_after_its_reversal() {
     SavedPlan::load(include_str!("reverted_change.json"))
+        .reseeded(38)
         .reproduces(["ballot overtaken by two epochs"]);
 }
 
@@ -219,7 +221,7 @@ fn overtaken_gossip_brings_back_no_suspicion() {
 #[ignore = "slow"]
 fn messages_reach_a_node_that_only_their_publisher_hears() {
     SavedPlan::load(include_str!("heard_node_marked_down.json"))
-        .reseeded(5)
+        .reseeded(2)
         .reproduces(["message published for a connected node that is marked down"]);
 }
 
@@ -245,7 +247,7 @@ fn a_forced_change_gives_the_votes_to_serving_nodes() {
 fn a_damaged_table_is_repaired_under_load() {
     SavedPlan::load(include_str!("salvage_under_load.json"))
         .adjusted(|plan| {
-            (plan.seed, plan.knobs.periodic_ms) = (2, Some(500));
+            (plan.seed, plan.knobs.periodic_ms) = (3, Some(500));
             (plan.workload.data.feeds, plan.workload.data.publish_burst) = (0, 0);
             plan.knobs.wan.iter_mut().for_each(|wan| wan.load_percent = 30);
         })
@@ -438,6 +440,8 @@ fn hints_heal_the_writes_of_an_overload() {
 #[ignore = "slow"]
 fn the_lag_ends_after_abstentions_on_a_flooded_link() {
     SavedPlan::load(include_str!("abstentions_on_a_flooded_link.json"))
+        // Before version 8, more votes carry a record.
+        .adjusted(|plan| plan.knobs.cluster_version = Some(ClusterVersion::V7))
         .reproduces(["serving replica abstained"]);
 }
 
@@ -501,7 +505,7 @@ fn finalization_lets_a_key_from_the_future_accept_request_ids() {
 #[ignore = "slow"]
 fn a_feed_advances_with_a_timeout_of_few_round_trips() {
     SavedPlan::load(include_str!("feed_with_a_short_timeout.json"))
-        .reseeded(3)
+        .reseeded(2)
         .reproduces(["feed cursor expired during the last scan"]);
 }
 
