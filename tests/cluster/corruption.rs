@@ -327,8 +327,8 @@ async fn a_value_that_cannot_be_repaired_blocks_neither_writes_nor_other_repairs
 }
 
 /// A node has a value of 100 KB in its files, and later locks without the value in its log (decision 0110). Its files with this
-/// `extension` are then damaged, at the position that `position` gives for their size.
-async fn a_locked_value_survives(extension: &str, position: fn(usize) -> usize) {
+/// `extension` are then damaged, at the position that `position` finds in them.
+async fn a_locked_value_survives(extension: &str, position: fn(&[u8]) -> Option<usize>) {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = transactional(&cluster).await;
     cli.ok(&["keyspace", "alter", "s", "--record-bytes-max", "1MiB"]).await;
@@ -339,6 +339,10 @@ async fn a_locked_value_survives(extension: &str, position: fn(usize) -> usize) 
         client.keyspace("s").set("large", large.clone()).await.map_err(|error| error.to_string())
     })
     .await;
+    // These keys move the value's entry out of the block that has the store's format, without which no node starts.
+    for number in 0..KEYS {
+        client.keyspace("s").set(key(number), value(1)).await.unwrap();
+    }
     replicas_equal_in(&client, "s", "large", 3).await;
     assert!(cluster.stop(DAMAGED).await.success());
     cluster.restart_all().await;
@@ -352,13 +356,16 @@ async fn a_locked_value_survives(extension: &str, position: fn(usize) -> usize) 
         fs::read_dir(cluster.path("eu-2/storage")).unwrap().map(|entry| entry.unwrap().path());
     let files: Vec<_> =
         files.filter(|path| path.extension().is_some_and(|own| own == extension)).collect();
-    assert!(!files.is_empty(), "no file has the value");
+    let mut damaged = 0;
     for path in files {
         let mut bytes = fs::read(&path).unwrap();
-        let position = position(bytes.len());
+        let Some(position) = position(&bytes) else { continue };
         bytes[position] ^= 8;
         fs::write(path, bytes).unwrap();
+        damaged += 1;
     }
+    assert!(damaged > 0, "no file has the value");
+
     cluster.restart_all().await;
 
     for level in ["ONE", "QUORUM"].repeat(5) {
@@ -381,12 +388,12 @@ async fn a_locked_value_survives(extension: &str, position: fn(usize) -> usize) 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_locked_value_survives_the_loss_of_its_table() {
-    // A table has so few keys that all are in its first block.
-    a_locked_value_survives("sst", |_| 8).await;
+    a_locked_value_survives("sst", |table| table.windows(5).position(|bytes| bytes == b"large"))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_locked_value_survives_the_loss_of_its_value_file() {
-    a_locked_value_survives("vlog", |bytes| bytes / 2).await;
+    a_locked_value_survives("vlog", |file| Some(file.len() / 2)).await;
 }

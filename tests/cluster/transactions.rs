@@ -215,15 +215,20 @@ async fn an_atomic_read_above_the_limit_is_refused_before_it_has_read_its_values
     let cluster = Cluster::single().await;
     let keys = store_files(&cluster, 100).await;
     let client = cluster.client().await;
-    let before = counter(&client, "gets").await;
     let lines: Vec<_> =
         keys.iter().map(|key| json!({"op": "get", "key": key}).to_string()).collect();
-    atomic(&cluster.cli(), &lines.join("\n"), &["-k", "files"])
-        .await
-        .expect_code(2)
-        .expect_words(&["the limit is 4194304"]);
+    let refused = async || {
+        let before = counter(&client, "gets").await;
+        let outcome = atomic(&cluster.cli(), &lines.join("\n"), &["-k", "files"]).await;
+        outcome.expect_code(2).expect_words(&["the limit is 4194304"]);
+        counter(&client, "gets").await - before
+    };
+    // The node has seen only small values, so it starts as many gets as their smallest reservations allow.
+    let gets = refused().await;
+    assert!((5..100).contains(&gets), "{gets} values were read");
     // Five values exceed the limit, and the memory of atomic reads has room for 13 more.
-    let gets = counter(&client, "gets").await - before;
+    let gets = refused().await;
+
     assert!((5..50).contains(&gets), "{gets} values were read");
 }
 

@@ -83,6 +83,6 @@ async fn deleting_a_missing_key_proposes_nothing() {
     let mut redis = gateways.database(0).await;
     redis.check("SET present 1 => +OK").await;
     let before = changes().await;
-    redis.check("DEL a present b => :1\nGETDEL c => nil$\nEXISTS present => :0").await;
+    redis.check("DEL a => :0\nDEL present => :1\nGETDEL c => nil$\nEXISTS present => :0").await;
     assert_eq!(changes().await, before + 1);
 }

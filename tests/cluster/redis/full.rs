@@ -51,8 +51,11 @@ async fn deletes_of_many_keys_succeed_on_a_full_disk() {
     // Writes stop at `free_bytes_min`, and deletes at 6/8 of it.
     let blocks = atoll_storage::Options::default().free_bytes_min * 7 / 8 / 4_096;
     let full = strace.leave_free(cluster.node(0), blocks, &cluster.path("")).await;
-    // The node measures the disk only after it has written another MiB.
-    let write = format!("SET probe {}", "v".repeat(400_000));
+    // The node measures the disk only after it has written another MiB, and it does not write an unchanged value again.
+    let value = "v".repeat(400_000);
+    redis.pipeline(&(0..3).map(|key| format!("SET large{key} {value}")).collect::<Vec<_>>()).await;
+    let write = format!("SET probe {value}");
+
     only_deletes_succeed(&mut redis, &write, "-…the disk is full…").await;
     full.lift().await;
     redis.becomes("SET a 1", "+OK").await;

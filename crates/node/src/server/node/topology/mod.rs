@@ -47,7 +47,9 @@ pub(super) fn closing(
     if by_file == Closing::Never {
         return Ok(by_file);
     }
-    if topology.epoch() == Epoch(1) && meta.directory()?.is_none() {
+    // The data of early releases has no directory record either, and then the file may be unreadable.
+    let is_first_start = topology.epoch() == Epoch(1) && meta.directory()?.is_none();
+    if is_first_start && by_file == Closing::AtFinalization {
         meta.store_starts_closed()?;
     }
     Ok(if meta.starts_closed()? { Closing::AtFounding } else { by_file })
