@@ -34,6 +34,8 @@ pub(crate) struct SavedPlan {
     saved: Plan,
     /// The saved plan, or the variant of it that reaches the situation.
     effective: Plan,
+    /// A variant that exposes the seeded bug, if the other two do not.
+    witness: Option<Plan>,
 }
 
 /// The same plan, run once for each seed.
@@ -292,7 +294,7 @@ impl Scenario {
 impl SavedPlan {
     pub(crate) fn load(json: &str) -> Self {
         let saved: Plan = serde_json::from_str(json).expect("the file is a plan");
-        Self { effective: saved.clone(), saved }
+        Self { effective: saved.clone(), saved, witness: None }
     }
 
     /// Expects the situation with `seed` instead of the plan's own, which still runs.
@@ -306,6 +308,12 @@ impl SavedPlan {
         self
     }
 
+    /// Also runs this variant of the saved plan, which exposes the seeded bug but need not reach the situation.
+    pub(crate) fn with_witness(mut self, change: impl FnOnce(&mut Plan)) -> Self {
+        change(self.witness.insert(self.saved.clone()));
+        self
+    }
+
     /// Runs the plan. Panics on any violation, or unless it had all `situations`, which must be specific to its bug.
     #[track_caller]
     pub(crate) fn reproduces<const N: usize>(self, situations: [&str; N]) {
@@ -313,6 +321,9 @@ impl SavedPlan {
         let run = |plan: Plan| Scenario { seeds: plan.seed..=plan.seed, plan }.run();
         if self.saved != self.effective {
             run(self.saved);
+        }
+        if let Some(witness) = self.witness {
+            run(witness);
         }
         run(self.effective).all_had(&situations);
     }

@@ -165,6 +165,7 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
 fn an_interrupted_change_is_not_repeated_after_its_reversal() {
     SavedPlan::load(include_str!("reverted_change.json"))
         .reseeded(38)
+        .with_witness(|plan| plan.workload.think_ms = 2_503)
         .reproduces(["ballot overtaken by two epochs"]);
 }
 
@@ -506,6 +507,7 @@ fn finalization_lets_a_key_from_the_future_accept_request_ids() {
 fn a_feed_advances_with_a_timeout_of_few_round_trips() {
     SavedPlan::load(include_str!("feed_with_a_short_timeout.json"))
         .reseeded(2)
+        .with_witness(|plan| plan.seed = 14)
         .reproduces(["feed cursor expired during the last scan"]);
 }
 
