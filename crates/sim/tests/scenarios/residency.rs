@@ -9,13 +9,20 @@ fn with_residents(scenario: Scenario) -> Scenario {
     scenario.adjusted(|plan| plan.workload.data.resident_pause_ms = 20)
 }
 
+fn replica_at_home_down() -> Scenario {
+    with_residents(Scenario::dcs(&[3, 3])).lasting(9_000).during(1_000..7_000, kill(0))
+}
+
 #[test]
 fn nothing_stays_abroad_although_a_replica_at_home_was_down() {
-    let scenario = with_residents(Scenario::dcs(&[3, 3]))
-        .seeds(1..=2)
-        .lasting(9_000)
-        .during(1_000..7_000, kill(0));
-    scenario.run().all_had(&["residency rule adopted"]);
+    replica_at_home_down().seeds(1..=2).run().all_had(&["residency rule adopted"]);
+}
+
+/// Few seeds expose `touch-hint-kept-abroad`.
+#[test]
+#[ignore = "slow"]
+fn a_touch_leaves_no_hint_abroad() {
+    replica_at_home_down().seeds(16..=16).run().all_had(&["residency rule adopted"]);
 }
 
 #[test]
