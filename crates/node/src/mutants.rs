@@ -511,7 +511,7 @@ atoll_seeded_bug::mutants! {
 
     /// A node serves although it cannot read the topology (`cluster/state/removal`).
     /// Circumstance: its release is too old.
-    UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Tests("scenarios", "lifecycle::a_node_that_cannot"),
+    UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Tests("atoll_node", "a_release_is_too_old_while"),
         "a node serves with outdated grants";
 
     /// A put that fails in local storage is not forwarded (`request/service/put/forward`).
@@ -808,7 +808,7 @@ atoll_seeded_bug::mutants! {
 
     /// An empty founder ignores that it has refused a peer as too old (`healing/data_dir/founding`).
     /// Circumstance: an upgrade replaces two of three machines, and skips a release.
-    FoundsBesideOldPeer = "founds-beside-old-peer", "Atoll design", "P1", Tests("scenarios", "lifecycle::empty_founders"),
+    FoundsBesideOldPeer = "founds-beside-old-peer", "Atoll design", "P1", Tests("atoll_node", "a_new_founder_waits_for_a_peer"),
         "two nodes serve an empty store";
 
     /// A node is declared lost without a probe (`control/changes/probe`).
@@ -874,7 +874,7 @@ atoll_seeded_bug::mutants! {
     /// The first topology decision finalizes the cluster version even in a cluster that has run an older release
     /// (`control/topology/founding`).
     /// Circumstance: a cluster is upgraded at epoch 1.
-    FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
+    FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Tests("atoll_node", "a_new_cluster_closes_all"),
         "an upgrade cannot be rolled back";
 
     /// Messages are not sent to a node that others have marked down, although the publisher hears it (`request/pubsub`).
@@ -999,7 +999,7 @@ atoll_seeded_bug::mutants! {
 
     /// A driver keeps its own proposer although changes wait in another datacenter (`request/changes/serial/outcome`).
     /// Circumstance: one region commits groups without a pause.
-    DriverIgnoresWaiters = "driver-ignores-waiters", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
+    DriverIgnoresWaiters = "driver-ignores-waiters", "Atoll 2027-01", "P12", Tests("atoll_node", "a_key_is_contended_once"),
         "the other regions cannot write the key";
 
     /// The purge census ignores locks and unfinished decisions (`healing/purge/census`).
@@ -1034,7 +1034,7 @@ atoll_seeded_bug::mutants! {
 
     /// Failed reads are not rechecked while another file is being repaired (`healing/scrub/sectors`).
     /// Circumstance: a bad sector beside a damaged file whose repair waits for a peer.
-    RechecksWaitForRepair = "rechecks-wait-for-repair", "Atoll 2027-01", "P7", Tests("scenarios", "regressions::a_bad_sector_is_confirmed"),
+    RechecksWaitForRepair = "rechecks-wait-for-repair", "Atoll 2027-01", "P7", Tests("atoll_node", "failed_reads_are_rechecked"),
         "a node refuses writes for minutes, and reports it late";
 
     /// A page of a feed waits for optional steps that cannot end in their share of its time (`request/feed`).

@@ -38,8 +38,9 @@ fn a_new_server_backs_off_from_a_peer_with_a_full_disk() {
 #[test]
 #[ignore = "slow"]
 fn busy_serial_keys_move_without_unknown_outcomes() {
-    for factor in [1, 2] {
-        let regions = Scenario::dcs(&[factor + 1, factor, factor]).replicas(factor).seeds(1..=2);
+    // Few seeds have a write in flight at the end of a move; 32 does.
+    for (factor, seeds) in [(1, 1..=2), (2, 1..=2), (1, 32..=32)] {
+        let regions = Scenario::dcs(&[factor + 1, factor, factor]).replicas(factor).seeds(seeds);
         regions.adjusted(|plan| plan.shape.rtt_ms = 240).drill(Drill::BusySerialKeys);
     }
 }

@@ -64,6 +64,8 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use atoll_protocol::topology::Edit;
+
     use super::*;
     use crate::deps::tests::first_of_three;
 
@@ -80,5 +82,16 @@ mod tests {
         assert!(cluster.hear_of_removal(&refusal("eu-1", 7)));
         assert!(!cluster.hear_of_removal(&refusal("eu-1", 7)), "that is no news");
         assert!(cluster.is_removed());
+    }
+
+    #[tokio::test]
+    async fn a_release_is_too_old_while_an_unreadable_topology_is_the_latest() {
+        let folder = tempfile::tempdir().unwrap();
+        let cluster = first_of_three(&folder).cluster;
+        let next = cluster.view().topology.after(&[Edit::Pause]).unwrap();
+        cluster.note_unreadable(next.epoch());
+        assert!(cluster.is_release_too_old());
+        cluster.change_topology(next).unwrap();
+        assert!(!cluster.is_release_too_old());
     }
 }

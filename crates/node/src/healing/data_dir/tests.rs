@@ -305,3 +305,15 @@ async fn a_refused_founder_at_epoch_1_holds_only_until_its_upgrade() {
         assert!(!restarted.awaits_cluster() && !start().awaits_cluster());
     }
 }
+
+#[tokio::test]
+async fn a_new_founder_waits_for_a_peer_that_it_has_refused_as_too_old() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    deps.meta.store_first_start(FirstStart::FromFile).unwrap();
+    let directory = serving(&deps);
+    assert!(!directory.is_on_hold());
+    directory.note_too_old(&"eu-3".parse().unwrap(), &Hello::unsent(Epoch(5))).await;
+    assert!(directory.is_on_hold());
+    assert_eq!(deps.meta.refused_peers().unwrap().len(), 1);
+}

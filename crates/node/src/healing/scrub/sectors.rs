@@ -74,3 +74,46 @@ impl Scrub {
         files
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use atoll_storage::{Engine, Options};
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::deps::tests::{disk_of, first_of_three};
+    use crate::healing::repair::{Repair, RepairPacing};
+    use crate::runtime::throttle::RateLimit;
+    use crate::store::replica::JoinRecords;
+
+    #[tokio::test]
+    async fn failed_reads_are_rechecked_while_a_repair_waits() {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        let engine =
+            Engine::open(disk_of(&folder, "other"), Options::default(), Arc::new(JoinRecords));
+        let inner = Inner {
+            deps: deps.clone(),
+            engine: Arc::new(engine.unwrap()),
+            repair: Repair::new(&deps, RepairPacing { cycle: Duration::MAX }),
+            hints: None,
+            directory: None,
+            limit: RateLimit { bytes_per_second_max: 0 },
+        };
+        let scrub = Scrub { inner: Arc::new(inner), state: Arc::default() };
+        deps.conditions.raise(ConditionKind::ReadsFail, "", "a read has failed");
+        let repair = async {
+            while deps.conditions.has(ConditionKind::ReadsFail) {
+                deps.env.sleep(POLL_INTERVAL / 10).await;
+            }
+        };
+        let mut due = Some(deps.env.mono());
+        let ended =
+            tokio::time::timeout(POLL_INTERVAL * 30, scrub.recheck_during(repair, &mut due));
+        ended.await.expect("the repair waits for a recheck");
+        assert_eq!(due, None);
+    }
+}

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::codec::decode_payload;
+use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::{Cell, CellBody, Record, Term};
+use atoll_protocol::record::{Cell, CellBody, Lock, Record, Term};
 use atoll_protocol::redis::{NoScripts, Operation, Step};
 use atoll_protocol::serial::{self, Action, Change};
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
+use super::serial::Question;
 use super::{EditCall, KeyChange, KeyChanges, Pending, Preparation, RedisCall};
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
@@ -322,4 +323,18 @@ async fn a_step_that_ends_a_transaction_leaves_a_silent_proposer_without_denying
     let envelope = Envelope { request, epoch: bench.get.target.planned(), budget: None };
     peers.complete(wire::to_frame(&refusal, Bytes::new(), envelope).unwrap());
     assert!(answered.await.unwrap().err().unwrap().may_have_applied());
+}
+
+#[tokio::test]
+async fn a_key_is_contended_once_changes_in_another_datacenter_wait_for_its_lock() {
+    let Bench { deps, node, get, _folder } = Bench::in_dcs(&["eu", "us"]);
+    let token = get.target.stored.token();
+    let attempt = Term { time: Timestamp(1), incarnation: Incarnation(1) };
+    let question =
+        (Lock::new(RequestId::from_parts(deps.env.wall(), 1), attempt), Question::End(vec![token]));
+    let payload = encode_payload(&question).unwrap();
+    for (asker, is_contended) in [(NodeIndex(0), false), (NodeIndex(1), true)] {
+        node.answer_peer(asker, &payload).await;
+        assert_eq!(node.queues.is_contended(token, deps.env.mono()), is_contended);
+    }
 }

@@ -36,8 +36,12 @@ fn start_release(world: &mut World, release: Release) -> Option<()> {
 }
 
 pub(super) fn reinstall_previous_release(world: &mut World) -> Option<()> {
+    reinstall(world, Release::Previous)
+}
+
+fn reinstall(world: &mut World, release: Release) -> Option<()> {
     switch_off(world, OLD);
-    world.install(OLD.0, Release::Previous);
+    world.install(OLD.0, release);
     start_empty(world, OLD);
     pause(world);
     require(world, FAILS_CLOSED, "it answers a get", |world| !accepts(world, OLD, get()))?;
@@ -47,8 +51,12 @@ pub(super) fn reinstall_previous_release(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn replace_machines_beside_old_release(world: &mut World) -> Option<()> {
+    replace_machines_beside(world, Release::TooOld)
+}
+
+fn replace_machines_beside(world: &mut World, release: Release) -> Option<()> {
     let (before, emptied) = (newest(world).ancestry(), [FOUNDER, ProcessId(1)]);
-    world.install(OLD.0, Release::TooOld);
+    world.install(OLD.0, release);
     world.stop(OLD.0);
     emptied.into_iter().for_each(|founder| switch_off(world, founder));
     emptied.into_iter().for_each(|founder| start_empty(world, founder));
@@ -71,4 +79,25 @@ pub(super) fn replace_machines_beside_old_release(world: &mut World) -> Option<(
     require(world, RECOVERABLE, "they do not join the cluster", |world| {
         world.topologies().iter().all(|topology| topology.ancestry().id == before.id)
     })
+}
+
+/// A new founder also waits until it has met all others, so no single mutant makes it serve. A release that is not too old does.
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::tests::{assert_reported, plan, started};
+
+    #[test]
+    fn a_reinstalled_node_that_serves_is_reported() {
+        let mut world = started(&plan(3, 3));
+        assert_eq!(reinstall(&mut world, Release::Current), None);
+        assert_reported("I48 a node that cannot read the topology serves no client", &world);
+    }
+
+    #[test]
+    fn empty_founders_that_serve_are_reported() {
+        let mut world = started(&plan(3, 3));
+        assert_eq!(replace_machines_beside(&mut world, Release::Current), None);
+        assert_reported("I47 empty founders beside a refused peer found no second cluster", &world);
+    }
 }

@@ -13,6 +13,8 @@ mod propose;
 mod moved;
 
 pub(crate) use outcome::AskDriver;
+#[cfg(test)]
+pub(super) use outcome::Question;
 pub(super) use resolver::Resolutions;
 pub(crate) use sending::{Forwarded, TransactionRequest};
 pub(crate) use transaction::{DriveTransaction, Driven};

@@ -47,7 +47,7 @@ const REPLY_VALUE_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct AskDriver {}
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Question {
+pub(crate) enum Question {
     /// What a get of this key returns.
     Value(Bytes, ReadAt),
     /// Whether the attempt has ended. Changes of the keys with these tokens wait for that.
