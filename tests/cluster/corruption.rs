@@ -63,7 +63,7 @@ fn damage_with_value(cluster: &Cluster, index: usize, extensions: &[&str], numbe
             _ if !extensions.contains(&extension) => None,
             // A table begins with its data.
             "sst" => Some(bytes.len() / 4),
-            _ => bytes.windows(large.len()).position(|window| window == large),
+            _ => find(&bytes, large),
         };
         if let Some(position) = position {
             bytes[position] ^= 8;
@@ -326,9 +326,9 @@ async fn a_value_that_cannot_be_repaired_blocks_neither_writes_nor_other_repairs
     assert!((200..300).contains(&response.status), "{response:?}");
 }
 
-/// A node has a value of 100 KB in its files, and later locks without the value in its log (decision 0110). Its files with this
-/// `extension` are then damaged, at the position that `position` finds in them.
-async fn a_locked_value_survives(extension: &str, position: fn(&[u8]) -> Option<usize>) {
+/// A node has a value of 100 KB in its files, and later locks without the value in its log (decision 0110). Its files are then
+/// damaged where `position` says, given their extension and content.
+async fn a_locked_value_survives(position: fn(&str, &[u8]) -> Option<usize>) {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = transactional(&cluster).await;
     cli.ok(&["keyspace", "alter", "s", "--record-bytes-max", "1MiB"]).await;
@@ -352,14 +352,12 @@ async fn a_locked_value_survives(extension: &str, position: fn(&[u8]) -> Option<
     }
     replicas_equal_in(&client, "s", "large", 3).await;
     cluster.kill(DAMAGED);
-    let files =
-        fs::read_dir(cluster.path("eu-2/storage")).unwrap().map(|entry| entry.unwrap().path());
-    let files: Vec<_> =
-        files.filter(|path| path.extension().is_some_and(|own| own == extension)).collect();
     let mut damaged = 0;
-    for path in files {
+    for entry in fs::read_dir(cluster.path("eu-2/storage")).unwrap() {
+        let path = entry.unwrap().path();
+        let Some(extension) = path.extension() else { continue };
         let mut bytes = fs::read(&path).unwrap();
-        let Some(position) = position(&bytes) else { continue };
+        let Some(position) = position(extension.to_str().unwrap(), &bytes) else { continue };
         bytes[position] ^= 8;
         fs::write(path, bytes).unwrap();
         damaged += 1;
@@ -388,12 +386,22 @@ async fn a_locked_value_survives(extension: &str, position: fn(&[u8]) -> Option<
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_locked_value_survives_the_loss_of_its_table() {
-    a_locked_value_survives("sst", |table| table.windows(5).position(|bytes| bytes == b"large"))
+    a_locked_value_survives(|extension, file| find(file, b"large").filter(|_| extension == "sst"))
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_locked_value_survives_the_loss_of_its_value_file() {
-    a_locked_value_survives("vlog", |file| Some(file.len() / 2)).await;
+    // A flush either keeps the log as a value file, or copies its values to a compressed one.
+    a_locked_value_survives(|extension, file| match extension {
+        "wal" => find(file, &value(120)),
+        "vlog" => Some(file.len() / 2),
+        _ => None,
+    })
+    .await;
+}
+
+fn find(file: &[u8], bytes: &[u8]) -> Option<usize> {
+    file.windows(bytes.len()).position(|window| window == bytes)
 }

@@ -18,6 +18,9 @@ use crate::topology::succeeds;
 /// One node at cluster version 1.
 const RELEASED: &str = "tests/fixtures/data-40105c18/data.tar.gz";
 
+/// The same, with new keyspaces open to all clients.
+const RELEASED_OPEN: &str = "tests/fixtures/data-e788ebc1/data.tar.gz";
+
 const FINALIZE: [&str; 6] = ["upgrade", "finalize", "--confirm", CLUSTER, "-o", "json"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,7 +59,7 @@ async fn an_upgrade_is_finalized_only_when_confirmed_and_all_members_run() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn an_unreadable_topology_file_does_not_close_new_keyspaces() {
-    let mut cluster = Cluster::unpack(RELEASED).await;
+    let mut cluster = Cluster::unpack(RELEASED_OPEN).await;
     let open = std::fs::read_to_string(cluster.topology()).unwrap();
     cluster.write("topology.toml", format!("{open}[[node"));
     start(&mut cluster).await;

@@ -107,6 +107,7 @@ mod tests {
         deps.conditions.raise(ConditionKind::ReadsFail, "", "a read has failed");
         let repair = async {
             while deps.conditions.has(ConditionKind::ReadsFail) {
+                // bounded poll: the timeout below ends it.
                 deps.env.sleep(POLL_INTERVAL / 10).await;
             }
         };
