@@ -3,7 +3,7 @@
 use super::programs::SCENARIOS;
 
 /// Name prefixes of the black-box tests that call `Seats::all`. One that is missing still runs alone, but holds up the others.
-pub(super) const EXCLUSIVE: [&str; 19] = [
+pub(super) const EXCLUSIVE: [&str; 20] = [
     "bursts::",
     "console::the_pages_pass_their_checks_in_a_browser",
     "consumers::costs::",
@@ -19,6 +19,7 @@ pub(super) const EXCLUSIVE: [&str; 19] = [
     "languages::the_examples",
     "long_siblings::",
     "manual::",
+    "redis::development::a_distant_node",
     "sessions::",
     "threads::",
     "traces::",
