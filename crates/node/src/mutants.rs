@@ -366,7 +366,7 @@ atoll_seeded_bug::mutants! {
 
     /// A replica that reaches its limit between two partitions reports the end of the range (`store/replica/spans`).
     /// Circumstance: a request for many partitions that have more keys than the page.
-    UnreadSpansEmpty = "unread-spans-empty", "scans Atoll design", "P3", Tests("atoll_node", "coordinator::scan::"),
+    UnreadSpansEmpty = "unread-spans-empty", "scans Atoll design", "P3", Tests("atoll_node", "request::scan::"),
         "a scan misses the keys of later partitions";
 
     /// A scan uses the key index before the startup pass has filled it (`store/replica/key_index`).

@@ -13,6 +13,17 @@ fn a_longer_life_does_not_undo_a_deletion() {
 }
 
 #[test]
+fn a_longer_life_does_not_undo_an_earlier_deletion_under_lww() {
+    let stored = [Conflict::Lww; 3].map(Record::empty);
+    let mut replicas = Replicas { stored, ..Replicas::new() };
+    replicas.run(0, "set k v pxat 50");
+    replicas.repair();
+    replicas.run(1, "del k");
+    replicas.run(0, "persist k");
+    replicas.assert_converges_to("none");
+}
+
+#[test]
 fn a_native_delete_removes_the_fields_that_it_saw() {
     let mut replicas = Replicas::after("hset k user ann");
     replicas.delete_natively(0);
