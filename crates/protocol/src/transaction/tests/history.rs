@@ -1,6 +1,6 @@
 //! Checks that a history of transactions and single operations is strictly serializable, by searching for an order.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -21,35 +21,37 @@ pub(super) struct Operation {
     pub(super) ended: Option<(u64, Results)>,
 }
 
+/// Tries the orders with the fewest operations of unknown outcome first, because each of those doubles the number of orders.
 pub(super) fn is_serializable(history: &[Operation]) -> bool {
-    search(history, 0, State::default(), &mut BTreeSet::new())
-}
-
-fn search(
-    history: &[Operation],
-    done: u64,
-    state: State,
-    seen: &mut BTreeSet<(u64, State)>,
-) -> bool {
-    let left = || history.iter().enumerate().filter(|(index, _)| done & 1 << index == 0);
-    let Some(first_end) =
-        left().filter_map(|(_, operation)| Some(operation.ended.as_ref()?.0)).min()
-    else {
-        return true;
-    };
-    if !seen.insert((done, state)) {
-        return false;
+    let operations = || history.iter().enumerate();
+    let unknown: u64 =
+        operations().map(|(index, operation)| u64::from(operation.ended.is_none()) << index).sum();
+    let mut seen = BTreeMap::<(u64, State), Vec<u64>>::new();
+    let mut queue = VecDeque::from([(0_u64, State::default())]);
+    while let Some((done, state)) = queue.pop_front() {
+        let left = || operations().filter(|(index, _)| done & 1 << index == 0);
+        let ends = left().filter_map(|(_, operation)| Some(operation.ended.as_ref()?.0));
+        let Some(first_end) = ends.min() else { return true };
+        // An order that has reached this point with only some of these unknown operations can continue in all the same ways.
+        let earlier = seen.entry((done & !unknown, state)).or_default();
+        if earlier.iter().any(|earlier| earlier & !done == 0) {
+            continue;
+        }
+        earlier.push(done);
+        for (index, operation) in left().filter(|(_, operation)| operation.began <= first_end) {
+            match apply(operation, state).map(|state| (done | 1 << index, state)) {
+                Some(next) if operation.ended.is_some() => queue.push_front(next),
+                next => queue.extend(next),
+            }
+        }
+        // A value with a TTL may expire at any time.
+        for key in (0..3).filter(|key| state[*key].is_some_and(|(_, has_ttl)| has_ttl)) {
+            let mut without = state;
+            without[key] = None;
+            queue.push_front((done, without));
+        }
     }
-    let next = left()
-        .filter(|(_, operation)| operation.began <= first_end)
-        .filter_map(|(index, operation)| Some((done | 1 << index, apply(operation, state)?)));
-    // A value with a TTL may expire at any time.
-    let expired = (0..3).filter(|key| state[*key].is_some_and(|(_, has_ttl)| has_ttl)).map(|key| {
-        let mut without = state;
-        without[key] = None;
-        (done, without)
-    });
-    next.chain(expired).any(|(done, state)| search(history, done, state, seen))
+    false
 }
 
 /// The state after `operation`, if it can have had its result in `state`.
