@@ -62,12 +62,18 @@ impl Job {
         engine: &dyn ScriptEngine,
     ) -> JobResults {
         let Self { tasks, cells, now } = self;
-        let (mut results, mut writes, mut written) = (Vec::new(), vec![None; cells.len()], 0);
+        let (mut results, mut written) = (Vec::new(), 0);
+        let mut writes: Vec<Option<Cell>> = vec![None; cells.len()];
         let position = |key: &Bytes| cells.binary_search_by(|(name, _)| name.cmp(key)).ok();
         for Task { member, transaction, keys, refusal } in tasks {
             let Some(limits) = begin(member) else { continue };
+            for key in &keys {
+                if let Some(Some(cell)) = writes.get_mut(*key) {
+                    written -= expire(cell, now);
+                }
+            }
             let current = |key: &usize| match writes.get(*key)? {
-                Some(cell) if !seeded_bug(Mutant::MemberMissesEarlierWrite) => Some(at(cell, now)),
+                Some(cell) if !seeded_bug(Mutant::MemberMissesEarlierWrite) => Some(cell.clone()),
                 _ => cells.get(*key)?.1.clone(),
             };
             let computed = refusal.unwrap_or_else(|| {
@@ -92,10 +98,13 @@ impl Job {
     }
 }
 
-/// What a later member sees of a `cell` that an earlier one has written, perhaps with an expiry in the past.
-fn at(cell: &Cell, now: WallTime) -> Cell {
-    if cell.is_visible(now) {
-        return cell.clone();
+/// Deletes a `cell` that an earlier member has written with an expiry in the past, and returns the bytes that this frees.
+///
+/// The expiry that a later member sees must be stored, or a node with a slower clock would show the value again.
+fn expire(cell: &mut Cell, now: WallTime) -> usize {
+    if cell.body.is_deletion() || cell.is_visible(now) {
+        return 0;
     }
-    Cell { timestamp: cell.timestamp, expires_at: None, body: CellBody::Tombstone }
+    let deleted = Cell { timestamp: cell.timestamp, expires_at: None, body: CellBody::Tombstone };
+    std::mem::replace(cell, deleted).value_bytes()
 }

@@ -62,6 +62,12 @@ fn histories_are_strictly_serializable() {
     run_seeds(0..20, Timestamp(0));
 }
 
+/// A read sees that an earlier member of its group has written an expired value, and a node with a slow clock then adds to it.
+#[test]
+fn an_expiry_within_a_group_is_final() {
+    model::run(2_095, Timestamp(0));
+}
+
 /// Every sending of a request ID then asks for the same term.
 #[test]
 fn retries_have_their_own_locks_below_a_frontier_in_the_future() {
