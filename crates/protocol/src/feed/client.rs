@@ -6,11 +6,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, CodecError};
-use crate::ids::{KeyspaceId, Name};
+use crate::ids::{KeyspaceId, Name, ReaderId};
 use crate::quorum::Level;
+use crate::record::{Cell, Checked, Lock};
 use crate::scan::{KeyFilter, Segment};
 use crate::time::WallTime;
 use crate::topology::Right;
+use crate::version::Timestamp;
 use crate::wire::{CellMeta, Effect, Method, Rule, from_json, to_json};
 
 /// The longest wait for a change. It is below the idle timeout of common proxies.
@@ -40,6 +42,9 @@ pub struct ReadFeed {
     /// How long to wait for a change once the consumer has caught up. The request's timeout must be longer.
     #[serde(default)]
     pub wait: Duration,
+    /// Asks for the [parts](FeedPage::parts) of transactions too. It needs a whole serial keyspace, and cluster version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader: Option<ReaderId>,
 }
 
 /// Ends a long poll on the same connection, whose reply is no longer needed. Does nothing if it has ended already.
@@ -83,6 +88,41 @@ pub struct FeedPage {
     /// Set for a feed of a whole serial keyspace if no transaction was decided among the keys of this page since the previous pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_quiet: bool,
+    /// For a [reader](ReadFeed::reader): the version of each of the states, also of a deleted key.
+    #[serde(skip)]
+    pub versions: Vec<Timestamp>,
+    /// For a reader: the groups of transactions that have committed, or become done, since the previous pass. Some may be repeats.
+    #[serde(skip)]
+    pub parts: Vec<FeedPart>,
+}
+
+/// What a committed group of transactions has done in one keyspace. Groups that backups ignore have none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FeedPart {
+    /// Identifies the group in all its keyspaces.
+    pub group: Lock,
+    /// All its keyspaces, if it has several.
+    pub keyspaces: Vec<KeyspaceId>,
+    /// Its keys in this keyspace.
+    pub keys: PartKeys,
+}
+
+/// The keys of a [`FeedPart`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum PartKeys {
+    /// The part names the reader.
+    Known {
+        /// The new cells, whose timestamps are their versions.
+        written: Vec<(Bytes, Cell)>,
+        /// The keys that it has only read or checked.
+        checked: Vec<Checked>,
+    },
+    /// It does not name the reader.
+    Unnamed,
+    /// It has forgotten them.
+    Done,
 }
 
 /// The guarantee of a complete pass: the consumer has every write that was acknowledged before `time`, or a later state of its key,
@@ -123,6 +163,7 @@ impl ReadFeed {
             start,
             states_max: 0,
             wait: Duration::ZERO,
+            reader: None,
         }
     }
 
@@ -170,7 +211,17 @@ impl Method for CancelFeed {
 impl FeedPage {
     /// Creates a page that has no states, and does not complete a pass over the keys.
     pub fn new(keyspace: KeyspaceId, cursor: Bytes, now: WallTime) -> Self {
-        Self { keyspace, states: Vec::new(), cursor, mark: None, now, examined: 0, is_quiet: false }
+        Self {
+            keyspace,
+            states: Vec::new(),
+            cursor,
+            mark: None,
+            now,
+            examined: 0,
+            is_quiet: false,
+            versions: Vec::new(),
+            parts: Vec::new(),
+        }
     }
 
     /// The JSON result and the payload of the reply.
@@ -187,6 +238,13 @@ impl FeedPage {
     /// [`CodecError`] if it is malformed.
     pub fn decode(json: &str, payload: &[u8]) -> Result<Self, CodecError> {
         Ok(Self { states: codec::decode_payload(payload)?, ..from_json(json)? })
+    }
+}
+
+impl FeedPart {
+    /// The part of `group` with these `keys`.
+    pub fn new(group: Lock, keyspaces: Vec<KeyspaceId>, keys: PartKeys) -> Self {
+        Self { group, keyspaces, keys }
     }
 }
 

@@ -24,7 +24,9 @@ mod client;
 mod tests;
 
 pub use candidate::{Candidate, Step, merge};
-pub use client::{CancelFeed, FeedPage, FeedStart, FeedState, Mark, ReadFeed, WAIT_MAX};
+pub use client::{
+    CancelFeed, FeedPage, FeedPart, FeedStart, FeedState, Mark, PartKeys, ReadFeed, WAIT_MAX,
+};
 pub use cursor::{Cursor, CursorError, Scope};
 pub use expiry::{Clock, Stamp};
 pub use history::{Continuity, StartHistory, SyncMode};

@@ -165,6 +165,10 @@ pub struct KeyspaceId(pub u64);
 /// The id of the `default` keyspace, which every cluster has.
 pub const DEFAULT_KEYSPACE_ID: KeyspaceId = KeyspaceId(1);
 
+/// Id of one run of a backup program, which picks it at random. Decisions keep their keys for the readers that they name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ReaderId(pub u64);
+
 /// Id of one operation at its coordinator; unique within the coordinator's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OperationId(pub u64);

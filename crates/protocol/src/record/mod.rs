@@ -59,7 +59,7 @@ pub(crate) use ledger::{
     Account, AccountEntry, Field, Ledger, LedgerVersion, Range, StoredRequest,
 };
 pub(crate) use lineage::{ExpiredFields, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin};
-pub use note::{Claim, Holder, Lock, Verdict};
+pub use note::{Checked, CheckedCell, Claim, Holder, Lock, PartState, Verdict};
 pub(crate) use note::{Note, StoredResult};
 pub use operand::Operand;
 pub use paxos::{ROUNDS_MAX, RoundId, Term};

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::encoding::{decode_cell, encode_cell};
 use super::{Cell, Term};
-use crate::ids::{Incarnation, NodeIndex};
+use crate::ids::{Incarnation, KeyspaceId, NodeIndex, ReaderId};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
@@ -22,12 +22,8 @@ const LOCK: u8 = 3;
 const CLAIM: u8 = 4;
 const VERDICT: u8 = 5;
 
-/// The states of a decision. It is done once it has no keys.
-const COMMITTED: u8 = 2;
-const DONE: u8 = 3;
-
-/// The flags of a decision, and the lengths of its lists of keyspaces and readers. This release uses none of them.
-const UNLINKED: [u8; 3] = [0; 3];
+/// The flag of a decision that backups ignore.
+const IGNORED: u8 = 1;
 
 /// Identifies one attempt of a group of transactions. Locks are ordered by the age of their IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -71,7 +67,7 @@ pub(crate) struct StoredResult {
     pub(crate) encoded: Bytes,
 }
 
-/// The decision of a group of transactions.
+/// The decision of a group of transactions. A group with several keyspaces stores a *part* in each, which has nothing of the others.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Verdict {
@@ -81,11 +77,53 @@ pub struct Verdict {
     pub(crate) is_v4: bool,
     /// It is not purged before the deadlines of its request IDs.
     pub(crate) kept_until: WallTime,
+    /// How far the group has come in this keyspace.
+    pub state: PartState,
+    /// The keyspaces of the group in their order, if it has several.
+    pub keyspaces: Vec<KeyspaceId>,
+    /// The backup programs for which it keeps its keys; `None` if backups can take its writes for plain ones.
+    pub readers: Option<Vec<ReaderId>>,
     pub(crate) results: Vec<StoredResult>,
-    /// The new cells with their keys, until all of them are written.
+    /// The new cells with their keys, until it is done.
     pub cells: Vec<(Bytes, Cell)>,
-    /// The other locked keys with their versions, for as long.
-    pub(crate) checked: Vec<(Bytes, Timestamp)>,
+    /// The other locked keys, for as long.
+    pub checked: Vec<Checked>,
+}
+
+/// The state of a [`Verdict`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum PartState {
+    /// It takes the outcome of the part in the nearest earlier keyspace.
+    Prepared = 1,
+    /// Its cells may be written.
+    Committed = 2,
+    /// It has committed, and forgotten its keys.
+    Done = 3,
+}
+
+/// A key that a group has read or checked, but not written.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Checked {
+    /// The key.
+    pub key: Bytes,
+    /// The version that the group has found.
+    pub version: Timestamp,
+    /// That version's cell, for backups.
+    pub cell: CheckedCell,
+}
+
+/// Where a backup finds the cell of a [`Checked`] key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum CheckedCell {
+    /// The decision has no readers, or no room for it.
+    Omitted,
+    /// Here.
+    Included(Cell),
+    /// In a decision that had committed before this group locked the key, and that backups do not ignore.
+    Earlier,
 }
 
 /// The state of transactions in a serial record.
@@ -121,17 +159,76 @@ impl Holder {
     }
 }
 
+impl Checked {
+    /// `key` at `version`.
+    pub fn new(key: Bytes, version: Timestamp, cell: CheckedCell) -> Self {
+        Self { key, version, cell }
+    }
+
+    /// Its cell, if the decision has it.
+    pub fn included(&self) -> Option<&Cell> {
+        if let CheckedCell::Included(cell) = &self.cell { Some(cell) } else { None }
+    }
+
+    fn encode(&self, mut out: Out<'_>) {
+        put_bytes(&self.key, out);
+        out(&self.version.0.to_le_bytes());
+        match &self.cell {
+            CheckedCell::Omitted => out(&[0]),
+            CheckedCell::Included(cell) => {
+                out(&[1]);
+                encode_cell(0, cell, &mut out);
+            }
+            CheckedCell::Earlier => out(&[2]),
+        }
+    }
+
+    fn decode(bytes: &mut Bytes) -> Option<Self> {
+        let (key, version) = (take_bytes(bytes)?, Timestamp(bytes.try_get_u64_le().ok()?));
+        let cell = match bytes.try_get_u8().ok()? {
+            0 => CheckedCell::Omitted,
+            1 => CheckedCell::Included(take_cell(bytes)?),
+            2 => CheckedCell::Earlier,
+            _ => return None,
+        };
+        Some(Self { key, version, cell })
+    }
+}
+
 impl Verdict {
     /// This decision, once its keys are unlocked.
     pub(crate) fn done(&self) -> Self {
-        Self { results: self.results.clone(), cells: Vec::new(), checked: Vec::new(), ..*self }
+        Self {
+            state: PartState::Done,
+            keyspaces: self.keyspaces.clone(),
+            readers: self.readers.clone(),
+            results: self.results.clone(),
+            cells: Vec::new(),
+            checked: Vec::new(),
+            ..*self
+        }
+    }
+
+    /// Whether a backup program may still need its keys.
+    pub fn has_readers(&self) -> bool {
+        self.readers.as_ref().is_some_and(|readers| !readers.is_empty())
+    }
+
+    /// The size of the values that it stores.
+    pub fn value_bytes(&self) -> usize {
+        let checked = self.checked.iter().filter_map(Checked::included);
+        self.cells.iter().map(|(_, cell)| cell).chain(checked).map(Cell::value_bytes).sum()
     }
 
     fn encode(&self, out: Out<'_>) {
         encode_head(VERDICT, self.attempt, out);
         out(&self.kept_until.as_micros().to_le_bytes());
-        out(&[if self.cells.is_empty() { DONE } else { COMMITTED }]);
-        out(&UNLINKED);
+        let readers = self.readers.as_deref().unwrap_or_default();
+        let count = |count: usize| u8::try_from(count).expect("both lists are short");
+        let flags = if self.readers.is_none() { IGNORED } else { 0 };
+        out(&[self.state as u8, flags, count(self.keyspaces.len()), count(readers.len())]);
+        self.keyspaces.iter().for_each(|keyspace| out(&keyspace.0.to_le_bytes()));
+        readers.iter().for_each(|reader| out(&reader.0.to_le_bytes()));
         out(&length(self.results.len()));
         for StoredResult { id, digest, encoded } in &self.results {
             out([*id, *digest].map(u128::to_le_bytes).as_flattened());
@@ -139,12 +236,7 @@ impl Verdict {
         }
         self.encode_cells(out);
         out(&length(self.checked.len()));
-        for (key, version) in &self.checked {
-            put_bytes(key, out);
-            out(&version.0.to_le_bytes());
-            // No cell follows.
-            out(&[0]);
-        }
+        self.checked.iter().for_each(|checked| checked.encode(out));
     }
 
     fn encode_v4(&self, out: Out<'_>) {
@@ -165,21 +257,28 @@ impl Verdict {
     }
 
     fn decode(attempt: Term, bytes: &mut Bytes) -> Option<Self> {
-        let (kept_until, state) = (take_time(bytes)?, bytes.try_get_u8().ok()?);
-        bytes.starts_with(&UNLINKED).then(|| bytes.advance(UNLINKED.len()))?;
+        let kept_until = take_time(bytes)?;
+        let [state, flags, keyspaces, readers] = bytes.try_get_u32_le().ok()?.to_le_bytes();
+        let states = [PartState::Prepared, PartState::Committed, PartState::Done];
+        let state = states.into_iter().find(|known| *known as u8 == state)?;
+        let keyspaces = take_ids(bytes, keyspaces, KeyspaceId)?;
+        let readers = match (flags, readers) {
+            (0, count) => Some(take_ids(bytes, count, ReaderId)?),
+            (IGNORED, 0) => None,
+            _ => return None,
+        };
         let results = take_list(bytes, |bytes| {
             let (id, digest) = (bytes.try_get_u128_le().ok()?, bytes.try_get_u128_le().ok()?);
             Some(StoredResult { id, digest, encoded: take_bytes(bytes)? })
         })?;
-        let cells = take_cells(bytes)?;
-        let checked = take_list(bytes, |bytes| {
-            let checked = (take_bytes(bytes)?, Timestamp(bytes.try_get_u64_le().ok()?));
-            (bytes.try_get_u8() == Ok(0)).then_some(checked)
-        })?;
-        (state == if cells.is_empty() { DONE } else { COMMITTED }).then_some(Self {
+        let (cells, checked) = (take_cells(bytes)?, take_list(bytes, Checked::decode)?);
+        (state != PartState::Done || cells.is_empty() && checked.is_empty()).then_some(Self {
             attempt,
             is_v4: false,
             kept_until,
+            state,
+            keyspaces,
+            readers,
             results,
             cells,
             checked,
@@ -190,7 +289,17 @@ impl Verdict {
         let (digest, kept_until) = (bytes.try_get_u128_le().ok()?, take_time(bytes)?);
         let results = vec![StoredResult { id: 0, digest, encoded: take_bytes(bytes)? }];
         let cells = take_cells(bytes)?;
-        Some(Self { attempt, is_v4: true, kept_until, results, cells, checked: Vec::new() })
+        Some(Self {
+            attempt,
+            is_v4: true,
+            kept_until,
+            state: if cells.is_empty() { PartState::Done } else { PartState::Committed },
+            keyspaces: Vec::new(),
+            readers: Some(Vec::new()),
+            results,
+            cells,
+            checked: Vec::new(),
+        })
     }
 }
 
@@ -293,6 +402,10 @@ fn take_cell(bytes: &mut Bytes) -> Option<Cell> {
 
 fn take_cells(bytes: &mut Bytes) -> Option<Vec<(Bytes, Cell)>> {
     take_list(bytes, |bytes| Some((take_bytes(bytes)?, take_cell(bytes)?)))
+}
+
+fn take_ids<T>(bytes: &mut Bytes, count: u8, id: fn(u64) -> T) -> Option<Vec<T>> {
+    (0..count).map(|_| bytes.try_get_u64_le().ok().map(id)).collect()
 }
 
 fn take_list<T>(bytes: &mut Bytes, take: fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {

@@ -13,6 +13,7 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::PartState;
 use super::{Cell, Claim, Holder, Lock, Note, Record, RecordError, Verdict};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
@@ -120,7 +121,8 @@ impl Record {
 
     /// Whether a transaction still has to change this record: it has a lock, or a decision whose cells may not be written yet.
     pub fn is_in_transaction(&self) -> bool {
-        self.lock().is_some() || self.verdict().is_some_and(|verdict| !verdict.cells.is_empty())
+        self.lock().is_some()
+            || self.verdict().is_some_and(|verdict| verdict.state != PartState::Done)
     }
 
     /// The time before which a transaction needs this record, so that it must not be purged.

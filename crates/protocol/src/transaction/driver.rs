@@ -18,7 +18,10 @@ use bytes::Bytes;
 use super::group::{Group, Hold, Key, Role};
 use super::{Answer, Job, JobResults, KeyStatus, ReadAt, Transaction, decision_key};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, Claim, Holder, Lock, RoundId, StoredResult, Term, Verdict};
+use crate::record::{
+    Cell, Checked, CheckedCell, Claim, Holder, Lock, PartState, RoundId, StoredResult, Term,
+    Verdict,
+};
 use crate::serial::{Found, Needs, Precondition, Proposal, Step, StepReply};
 use crate::time::WallTime;
 use crate::wire::{ErrorCode, Failure};
@@ -325,7 +328,9 @@ impl Driver {
         if seeded_bug(Mutant::FinishBeforeDecide) {
             self.write_cells(&verdict);
         }
-        for (key, _) in verdict.checked.iter().filter(|_| seeded_bug(Mutant::CheckTakesNoLock)) {
+        for Checked { key, .. } in
+            verdict.checked.iter().filter(|_| seeded_bug(Mutant::CheckTakesNoLock))
+        {
             self.finish(key.clone(), self.holder.lock, None);
         }
         if self.group.is_empty() {
@@ -543,7 +548,13 @@ impl Driver {
             keys.iter().filter_map(|key| Some((key.name.clone(), key.write.clone()?))).collect();
         let checked =
             keys.iter().filter(|key| key.users > 0 && key.write.is_none() && !cells.is_empty());
-        let version = |key: &Key| Some((key.name.clone(), key.locked.as_ref()?.cell.timestamp));
+        let version = |key: &Key| {
+            Some(Checked::new(
+                key.name.clone(),
+                key.locked.as_ref()?.cell.timestamp,
+                CheckedCell::Omitted,
+            ))
+        };
         let mut checked: Vec<_> = checked.filter_map(version).collect();
         if driver.is_none() {
             results = vec![StoredResult { id: 0, ..results.pop().unwrap_or_default() }];
@@ -553,6 +564,9 @@ impl Driver {
             attempt: lock.attempt,
             is_v4: driver.is_none(),
             kept_until,
+            state: if cells.is_empty() { PartState::Done } else { PartState::Committed },
+            keyspaces: Vec::new(),
+            readers: Some(Vec::new()),
             results,
             cells,
             checked,
@@ -615,7 +629,8 @@ impl Driver {
         let is_own = verdict.attempt == own.attempt || seeded_bug(Mutant::OtherAttemptApplied);
         let winner = if is_own { own } else { Lock { attempt: verdict.attempt, ..own } };
         let written = verdict.cells.iter().map(|(key, cell)| (key, Some(cell.clone())));
-        for (key, cell) in written.chain(verdict.checked.iter().map(|(key, _)| (key, None))) {
+        for (key, cell) in written.chain(verdict.checked.iter().map(|checked| (&checked.key, None)))
+        {
             self.finish(key.clone(), winner, cell);
         }
     }

@@ -31,7 +31,9 @@ pub use group::Answer;
 pub use job::{Job, JobResults};
 pub use ordered::{Found, OrderedReads, Pass, Stamp};
 pub use program::{Cause, Computed, KeyWrite, Limits, Program, Results};
-pub use request::{GetLock, LockReport, RunTransaction, Transaction, TransactionReply};
+pub use request::{
+    AcrossReply, GetLock, LockReport, RunAcross, RunTransaction, Transaction, TransactionReply,
+};
 pub use schedule::{Manner, Reserved, Schedule};
 pub use waiting::{KeyStatus, ReadAt, is_snapshot, patience};
 
@@ -42,6 +44,9 @@ use crate::types::RequestId;
 
 /// The most bytes of values that a transaction or a group reads, and that it writes.
 pub const BYTES_MAX: usize = 4 << 20;
+
+/// The most keyspaces of a transaction.
+pub const KEYSPACES_MAX: usize = 4;
 
 /// The end of every hidden key. The bytes are random, so that no application's key has them.
 const DECISION_SUFFIX: [u8; 16] =

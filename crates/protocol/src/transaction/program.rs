@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BYTES_MAX, KEYS_MAX, transaction_of};
+use super::{BYTES_MAX, KEYS_MAX, KEYSPACES_MAX, transaction_of};
 use crate::collections::VecSet;
 use crate::keyspace::Keyspace;
 use crate::limits::KEY_BYTES_MAX;
@@ -203,7 +203,20 @@ impl Program {
     /// # Errors
     /// It has too many, no, repeated or invalid keys, too many bytes, or an action that a transaction cannot run.
     pub fn check(&self) -> Result<(), Invalid> {
+        self.check_across(&vec![0; self.len()])
+    }
+
+    /// The same, if `places` has the index of each key's keyspace.
+    pub(super) fn check_across(&self, places: &[u8]) -> Result<(), Invalid> {
         let invalid = |detail: String| Err(Invalid::Message { detail });
+        if places.len() != self.len() {
+            return invalid("each operation needs one keyspace".to_owned());
+        }
+        if places.iter().any(|place| usize::from(*place) >= KEYSPACES_MAX) {
+            return invalid(format!(
+                "a transaction uses at most {KEYSPACES_MAX} keyspaces; split it"
+            ));
+        }
         let keys_max = if let Self::Run(_) = self { Run::KEYS_MAX } else { KEYS_MAX };
         if !(1..=keys_max).contains(&self.len()) {
             return invalid(format!(
@@ -223,7 +236,7 @@ impl Program {
                     "the key of operation {index} is reserved for the decisions of transactions"
                 ));
             }
-            if !seen.insert(key.clone()) {
+            if !seen.insert((places.get(index), key.clone())) {
                 return invalid(format!(
                     "operation {index} repeats the key `{:.64}`; combine the operations on it, and put a check's condition on the write",
                     key.escape_ascii().to_string()

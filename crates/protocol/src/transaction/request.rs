@@ -9,7 +9,7 @@ use crate::codec::{CodecError, decode_payload, encode_payload};
 use crate::ids::{KeyspaceId, Name};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Lock, StoredResult, Verdict};
-use crate::serial::Needs;
+use crate::serial::{Action, Needs};
 use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::RequestId;
@@ -37,6 +37,28 @@ pub struct RunTransaction {
 pub struct TransactionReply {
     /// The keyspace in which it ran, which is part of the contexts of its keys.
     pub keyspace: KeyspaceId,
+}
+
+/// Runs the reads or writes in the payload in several keyspaces. The payload of the reply has their [`Results`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RunAcross {
+    /// Two to [`KEYSPACES_MAX`](super::KEYSPACES_MAX) serial keyspaces, each with the grant that its operations need.
+    pub keyspaces: Vec<(Name, Right)>,
+    /// For each operation, the index of its keyspace.
+    pub places: Vec<u8>,
+    /// Identifies all sendings of this transaction.
+    #[serde(with = "id_as_text")]
+    pub id: RequestId,
+}
+
+/// The reply to [`RunAcross`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AcrossReply {
+    /// The IDs of the call's keyspaces, in its order.
+    pub keyspaces: Vec<KeyspaceId>,
 }
 
 /// Asks which transaction has locked a key.
@@ -72,6 +94,8 @@ pub struct Transaction {
     pub payload: Bytes,
     /// The keys of the program, each with what its lock must return.
     pub keys: Vec<(Bytes, Needs)>,
+    /// For each key, the index of its keyspace in the call.
+    pub places: Vec<u8>,
     pub(super) digest: u128,
 }
 
@@ -83,6 +107,17 @@ impl Method for RunTransaction {
 
     fn rule(&self) -> Rule<'_> {
         Rule::Grant(&self.keyspace, self.right)
+    }
+}
+
+impl Method for RunAcross {
+    const NAME: &'static str = "transaction.run-across";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = AcrossReply;
+
+    // The node checks the other keyspaces in the same way.
+    fn rule(&self) -> Rule<'_> {
+        self.keyspaces.first().map_or(Rule::Anyone, |(name, right)| Rule::Grant(name, *right))
     }
 }
 
@@ -100,6 +135,13 @@ impl TransactionReply {
     /// The reply from `keyspace`.
     pub fn new(keyspace: KeyspaceId) -> Self {
         Self { keyspace }
+    }
+}
+
+impl AcrossReply {
+    /// The reply from `keyspaces`.
+    pub fn new(keyspaces: Vec<KeyspaceId>) -> Self {
+        Self { keyspaces }
     }
 }
 
@@ -126,9 +168,18 @@ impl Transaction {
     /// # Errors
     /// The program is [invalid](Program::check).
     pub fn new(id: RequestId, program: Program) -> Result<Self, Invalid> {
-        program.check()?;
+        let places = vec![0; program.len()];
+        Self::across(id, program, places)
+    }
+
+    /// The transaction `id`, whose operations are in the keyspaces with these indices.
+    ///
+    /// # Errors
+    /// The program is [invalid](Program::check), or has too many keyspaces.
+    pub fn across(id: RequestId, program: Program, places: Vec<u8>) -> Result<Self, Invalid> {
+        program.check_across(&places)?;
         let payload = encode_payload(&program).map_err(malformed)?;
-        Ok(Self::of(id, program, payload))
+        Ok(Self::of(id, program, payload, places))
     }
 
     /// The transaction of a `call` with this `payload`.
@@ -142,18 +193,36 @@ impl Transaction {
             let detail = "the transaction needs another right or more keys than announced";
             return Err(Invalid::Message { detail: detail.to_owned() });
         }
-        Ok(Self::of(call.id, program, payload))
+        let places = vec![0; program.len()];
+        Ok(Self::of(call.id, program, payload, places))
     }
 
-    fn of(id: RequestId, program: Program, payload: Bytes) -> Self {
+    fn of(id: RequestId, program: Program, payload: Bytes, places: Vec<u8>) -> Self {
         let keys = program.keys().into_iter().map(|(key, .., needs)| (key, needs)).collect();
-        Self { id, program, keys, digest: xxh3_128(&payload), payload }
+        Self { id, program, keys, places, digest: xxh3_128(&payload), payload }
     }
 
     /// The call that runs it in `keyspace`.
     pub fn call(&self, keyspace: Name) -> RunTransaction {
         let keys = u16::try_from(self.program.len()).unwrap_or(u16::MAX);
         RunTransaction { keyspace, id: self.id, right: self.program.right(), keys }
+    }
+
+    /// The call that runs it in `keyspaces`, to which its [places](Self::places) refer.
+    pub fn call_across(&self, keyspaces: Vec<Name>) -> RunAcross {
+        let keyspaces = (0..).zip(keyspaces).map(|(place, name)| (name, self.right_in(place)));
+        RunAcross { keyspaces: keyspaces.collect(), places: self.places.clone(), id: self.id }
+    }
+
+    /// The grant that it needs in the keyspace `place`. Checks alone need only a read grant.
+    fn right_in(&self, place: u8) -> Right {
+        let Program::Writes(writes) = &self.program else { return self.program.right() };
+        let mut own = writes.iter().zip(&self.places).filter(|(_, own)| **own == place);
+        if own.all(|(write, _)| write.change.action == Action::Read) {
+            Right::Read
+        } else {
+            Right::Write
+        }
     }
 
     /// Whether all its sendings must get one result. Reads have no effect, and Redis commands are sent once.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::*;
 use crate::ids::{Incarnation, NodeIndex};
 use crate::purge::{PurgeFrontier, Trimmed};
+use crate::record::{Checked, CheckedCell, PartState};
 use crate::record::{Claim, Holder, Note, Record, RoundId, StoredResult, Term, Verdict};
 use crate::serial::{
     Action, Change, Needs, Next, Precondition, Proposal, Proposer, Step, StepReply, Work,
@@ -32,6 +33,9 @@ fn locked(cell: Cell) -> Record {
 
 fn decision(cells: Vec<(Bytes, Cell)>) -> Record {
     let verdict = Verdict {
+        state: PartState::Committed,
+        keyspaces: Vec::new(),
+        readers: Some(Vec::new()),
         attempt: term(2),
         is_v4: true,
         kept_until: WallTime::from_micros(8),
@@ -184,12 +188,15 @@ fn stored_groups_still_decode() {
     let holder = Holder { lock: lock(5, 9), driver: Some(NodeIndex(3)), waits: true };
     let kept_until = WallTime::from_micros(8);
     let verdict = Verdict {
+        state: PartState::Committed,
+        keyspaces: Vec::new(),
+        readers: Some(Vec::new()),
         attempt: term(2),
         is_v4: false,
         kept_until,
         results: vec![StoredResult { id: 4, digest: 6, encoded: "r".into() }],
         cells: vec![("k".into(), value(4, "w"))],
-        checked: vec![("c".into(), Timestamp(1))],
+        checked: vec![Checked::new("c".into(), Timestamp(1), CheckedCell::Omitted)],
     };
     let expected = [
         record(value(3, "v"), Some(Note::Lock(holder.into()))),
