@@ -1005,6 +1005,66 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     CommitReleasesClaim = "commit-releases-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a transaction applies twice";
 
+    /// A resolver takes a prepared part for a committed one (`protocol/transaction/chain`).
+    /// Circumstance: the driver dies before its commit.
+    PreparedIsCommitted = "prepared-is-committed", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies in only one keyspace";
+
+    /// A resolver discards a prepared part without asking the earlier keyspace (`protocol/transaction/chain`).
+    /// Circumstance: the driver dies after its commit.
+    PreparedIsAborted = "prepared-is-aborted", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies in only one keyspace";
+
+    /// A group commits although a later part was not stored (`protocol/transaction/driver`).
+    /// Circumstance: a resolver in the later keyspace.
+    CommitIgnoresFailedPart = "commit-ignores-failed-part", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies in only one keyspace";
+
+    /// A group commits without waiting for its later parts (`protocol/transaction/driver`).
+    /// Circumstance: the driver dies, or a part is lost.
+    CommitBesidePrepare = "commit-beside-prepare", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies in only one keyspace";
+
+    /// A driver answers before the later parts are committed (`protocol/transaction/driver`).
+    /// Circumstance: the first keyspace is then erased.
+    AnswerBeforeMarks = "answer-before-marks", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "an acknowledged write is lost";
+
+    /// The first part forgets its keys while a later one is prepared (`protocol/transaction/driver`).
+    /// Circumstance: the later keyspace is down until the first part is purged.
+    ForgetBeforeMarks = "forget-before-marks", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a transaction applies in only one keyspace";
+
+    /// A driver lets gets return a locked cell after its first part has committed (`protocol/transaction/driver`).
+    /// Circumstance: a get in the later keyspace.
+    GetOvertakesMark = "get-overtakes-mark", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a get misses a write that another has seen";
+
+    /// A discard removes a part that has committed (`protocol/serial/step`).
+    /// Circumstance: a slow resolver, and an erased first keyspace.
+    DiscardRemovesCommitted = "discard-removes-committed", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a committed write is lost";
+
+    /// Each part stores the results of all keyspaces (`protocol/transaction/placed`).
+    /// Circumstance: a resident keyspace.
+    PartHasAllResults = "part-has-all-results", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a sum is stored abroad";
+
+    /// All operations have the limits of one keyspace (`protocol/transaction/program`).
+    /// Circumstance: keyspaces with different quotas.
+    LimitsOfFirstKeyspace = "limits-of-first-keyspace", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "a full keyspace takes a write";
+
+    /// A decision does not list the keys that were only read (`protocol/transaction/decision`).
+    /// Circumstance: a backup.
+    PartOmitsReadKeys = "part-omits-read-keys", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "an order is restored without the account that it has checked";
+
+    /// A decision with readers forgets its keys at once (`protocol/transaction/driver`).
+    /// Circumstance: a backup.
+    PartIgnoresReaders = "part-ignores-readers", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
+        "no restore is known to be whole";
+
     /// An empty decision key counts as an abort under any term (`protocol/transaction/driver`).
     /// Circumstance: a driver pauses until its decision is purged.
     PurgedDecisionIsAbort = "purged-decision-is-abort", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),

@@ -6,7 +6,7 @@
 
 use super::{PurgeFrontier, Trimmed};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, Record, Term};
+use crate::record::{Cell, PartState, Record, Term};
 use crate::version::Dot;
 
 impl PurgeFrontier {
@@ -19,7 +19,7 @@ impl PurgeFrontier {
         let ignores = match record.verdict() {
             None if record.claim().is_some() => Mutant::PurgeDropsClaim,
             None => Mutant::PurgeDropsLock,
-            Some(verdict) if verdict.cells.is_empty() => Mutant::PurgeDropsResult,
+            Some(verdict) if verdict.state == PartState::Done => Mutant::PurgeDropsResult,
             Some(_) => Mutant::PurgeDropsWrites,
         };
         record

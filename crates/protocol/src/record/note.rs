@@ -209,6 +209,23 @@ impl Verdict {
         }
     }
 
+    /// Its bytes in a record.
+    pub fn to_bytes(&self) -> Bytes {
+        let mut bytes = Vec::new();
+        self.encode(&mut |part| bytes.extend_from_slice(part));
+        bytes.into()
+    }
+
+    /// Decodes [`to_bytes`](Self::to_bytes).
+    pub fn from_bytes(mut bytes: Bytes) -> Option<Arc<Self>> {
+        Note::decode(&mut bytes)?.verdict().filter(|_| bytes.is_empty()).cloned()
+    }
+
+    /// Whether it keeps any key.
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.cells.is_empty() || !self.checked.is_empty()
+    }
+
     /// Whether a backup program may still need its keys.
     pub fn has_readers(&self) -> bool {
         self.readers.as_ref().is_some_and(|readers| !readers.is_empty())

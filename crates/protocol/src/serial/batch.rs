@@ -116,7 +116,10 @@ impl Batch {
     /// The latest attempt that it resolves.
     pub(super) fn resolved_attempt(&self) -> Option<Term> {
         self.steps()
-            .filter_map(|step| if let Step::Resolve(term) = step { Some(*term) } else { None })
+            .filter_map(|step| match step {
+                Step::Resolve(term) | Step::Discard(term) => Some(*term),
+                _ => None,
+            })
             .max()
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants
 //! - A locked cell changes only through the finish of its lock. It does not even expire.
-//! - A decision is stored once. Afterwards only its keys can be removed.
+//! - A decision is stored once. Afterwards it only changes its state, and loses its keys. Only a prepared part can be removed.
 //! - The hidden key of a request ID has one claim or one decision.
 //! - Every step but a lock can be repeated.
 
@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Precondition, Version};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, CellBody, Claim, Holder, Lock, Note, Record, RoundId, Term, Verdict};
+use crate::record::{
+    Cell, CellBody, Claim, Holder, Lock, Note, PartState, Record, RoundId, Term, Verdict,
+};
 use crate::time::WallTime;
 use crate::types::RequestId;
 use crate::version::Timestamp;
@@ -35,6 +37,10 @@ pub enum Step {
     Hold(Holder, u32),
     /// On the hidden key of this request ID: stores a claim, unless it has a claim or a decision, or may have lost one to a purge.
     Claim(Holder, RequestId),
+    /// On a decision key: commits the prepared part of this attempt.
+    Commit(Term),
+    /// On a decision key: removes the prepared part of this attempt, under a later term, so that it cannot arrive afterwards.
+    Discard(Term),
     /// On a decision key: stores the decision, unless it has a claim or a decision. Only a driver's own proposal runs it.
     #[serde(skip)]
     Decide(Arc<Verdict>),
@@ -60,6 +66,8 @@ pub enum StepReply {
     Finished,
     /// The hidden key has this content after the step.
     Found(Found),
+    /// The keyspace has been erased, so the step was not sent. A lock or a claim never has this result.
+    Erased,
 }
 
 /// The cell under a lock.
@@ -108,7 +116,7 @@ impl Step {
         match self {
             Self::Lock(lock, ..) => Some(Holder::new(*lock, None)),
             Self::Hold(holder, _) | Self::Claim(holder, _) => Some(*holder),
-            Self::Finish(..) | Self::Resolve(_) | Self::Forget(_) | Self::Decide(_) => None,
+            _ => None,
         }
     }
 
@@ -176,10 +184,21 @@ impl Step {
             }
             Self::Claim(..) | Self::Resolve(_) => {}
             Self::Forget(attempt) => {
-                let verdict = note.as_ref().and_then(Note::verdict);
-                if let Some(verdict) = verdict.filter(|verdict| verdict.attempt == *attempt) {
+                if let Some(verdict) = part_of(note.as_ref(), *attempt, PartState::Committed) {
                     *note = Some(Note::Verdict(Arc::new(verdict.done())));
                 }
+            }
+            Self::Commit(attempt) => {
+                if let Some(part) = part_of(note.as_ref(), *attempt, PartState::Prepared) {
+                    let committed = Verdict { state: PartState::Committed, ..part.clone() };
+                    *note = Some(Note::Verdict(Arc::new(committed)));
+                }
+            }
+            Self::Discard(attempt) => {
+                note.take_if(|note| {
+                    part_of(Some(note), *attempt, PartState::Prepared).is_some()
+                        || seeded_bug(Mutant::DiscardRemovesCommitted)
+                });
             }
             Self::Decide(verdict) => {
                 note.take_if(|note| note.claim().is_some() && seeded_bug(Mutant::LoneIgnoresClaim));
@@ -193,8 +212,8 @@ impl Step {
     pub(super) fn needs_no_space(&self) -> bool {
         match self {
             Self::Lock(..) | Self::Hold(..) | Self::Claim(..) => false,
-            Self::Decide(verdict) => verdict.cells.is_empty(),
-            Self::Finish(..) | Self::Resolve(_) | Self::Forget(_) => true,
+            Self::Decide(verdict) => !verdict.has_keys(),
+            _ => true,
         }
     }
 }
@@ -228,11 +247,19 @@ impl Cell {
 pub fn may_use_reserve(offer: &Record, stored: &Record) -> Option<bool> {
     match (offer.verdict(), offer.claim()) {
         (Some(verdict), _) => {
-            Some(verdict.cells.is_empty() || offer.top_term() != Some(verdict.attempt))
+            let is_first = offer.top_term().is_some_and(|term| term.time == verdict.attempt.time)
+                && stored.verdict().is_none();
+            Some(!(is_first && verdict.has_keys()))
         }
         (None, Some(claim)) => Some(stored.claim() == Some(claim)),
         (None, None) => stored.lock().map(|_| true),
     }
+}
+
+/// The decision in `note`, if it is that of `attempt` and has this `state`.
+fn part_of(note: Option<&Note>, attempt: Term, state: PartState) -> Option<&Verdict> {
+    let verdict = note?.verdict()?;
+    (verdict.attempt == attempt && verdict.state == state).then_some(verdict)
 }
 
 fn is_claimable(note: Option<&Note>) -> bool {

@@ -6,11 +6,12 @@ use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::job::{Job, Task};
-use super::{BYTES_MAX, Computed, Program, Results, Transaction, decision_key};
+use super::{Address, BYTES_MAX, Computed, Placed, Program, Results};
 use crate::collections::sort;
+use crate::ids::KeyspaceId;
 use crate::record::{Cell, Claim};
 use crate::serial::{Locked, Needs};
 use crate::time::WallTime;
@@ -26,10 +27,10 @@ pub enum Answer {
     /// This attempt has no effect, and another one would not help.
     Refused(Failure),
     /// This attempt has no effect, because another one has locked this key.
-    Blocked(Bytes),
-    /// This attempt has no effect, because another group has claimed the request ID. [`Driver::following`](super::Driver::following)
+    Blocked(Address),
+    /// This attempt has no effect, because another group has claimed the request ID in this keyspace. [`Driver::following`](super::Driver::following)
     /// finds out what became of it.
-    Claimed(Claim),
+    Claimed(KeyspaceId, Claim),
     /// This attempt has no effect, and another one can begin.
     Lost(Option<Failure>),
     /// The attempt may have committed.
@@ -47,13 +48,15 @@ pub(super) struct Group {
     /// The keys that have lost their last member since the driver has last looked.
     pub(super) unused: Vec<usize>,
     pub(super) answers: VecDeque<(usize, Answer)>,
+    /// Whether a member with several keys has written any.
+    pub(super) concerns_backups: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Member {
-    pub(super) transaction: Arc<Transaction>,
-    keys: Vec<usize>,
-    claim: Option<usize>,
+    pub(super) transaction: Arc<Placed>,
+    pub(super) keys: Vec<usize>,
+    claims: SmallVec<[usize; 1]>,
     state: State,
     /// Its result, if its values are too large to read.
     refusal: Option<Computed>,
@@ -64,14 +67,14 @@ pub(super) struct Member {
 #[derive(Debug)]
 enum State {
     Active,
-    /// It gets this answer once its claim is released.
+    /// It gets this answer once its claims are released.
     Leaving(Answer),
     Answered,
 }
 
 #[derive(Debug)]
 pub(super) struct Key {
-    pub(super) name: Bytes,
+    pub(super) name: Address,
     pub(super) role: Role,
     /// The number of members that have not left.
     pub(super) users: usize,
@@ -80,6 +83,17 @@ pub(super) struct Key {
     pub(super) locked: Option<Locked>,
     /// The cell that the decision writes.
     pub(super) write: Option<Cell>,
+    pub(super) listing: Listing,
+}
+
+/// How the decision names a key that it does not write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listing {
+    Unlisted,
+    /// As the variants of [`CheckedCell`](crate::record::CheckedCell).
+    Omitted,
+    Included,
+    Earlier,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,15 +113,15 @@ pub(super) enum Hold {
 }
 
 impl Key {
-    pub(super) fn new(name: Bytes, role: Role, hold: Hold) -> Self {
-        Self { name, role, users: 0, hold, locked: None, write: None }
+    pub(super) fn new(name: Address, role: Role, hold: Hold) -> Self {
+        Self { name, role, users: 0, hold, locked: None, write: None, listing: Listing::Unlisted }
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.locked.as_ref().map_or(0, |locked| locked.bytes)
     }
 
-    fn lacks_value(&self) -> bool {
+    pub(super) fn lacks_value(&self) -> bool {
         self.locked.as_ref().is_some_and(|locked| locked.cell.value_bytes() < locked.bytes)
     }
 }
@@ -118,7 +132,7 @@ impl Member {
     }
 
     fn all_keys(&self) -> impl Iterator<Item = usize> {
-        self.keys.iter().copied().chain(self.claim)
+        self.keys.iter().chain(&self.claims).copied()
     }
 
     /// Its keys, each with whether it needs the value.
@@ -131,8 +145,8 @@ impl Member {
 impl Group {
     /// The group of `transactions`. `roles` gives the keys that it takes for one of them.
     pub(super) fn new(
-        transactions: Vec<Arc<Transaction>>,
-        roles: fn(&Transaction) -> Vec<(Bytes, Role)>,
+        transactions: Vec<Arc<Placed>>,
+        roles: fn(&Placed) -> Vec<(Address, Role)>,
     ) -> Self {
         let of_members: Vec<_> = transactions.iter().map(|member| roles(member)).collect();
         let mut all = of_members.concat();
@@ -142,34 +156,38 @@ impl Group {
         let keys = all.into_iter().map(|(name, role)| Key::new(name, role, Hold::Free)).collect();
         let mut group = Self { keys, ..Self::default() };
         for (transaction, roles) in transactions.into_iter().zip(of_members) {
-            let (mut keys, mut claim) = (Vec::with_capacity(roles.len()), None);
+            let (mut keys, mut claims) = (Vec::with_capacity(roles.len()), SmallVec::new());
             for (name, role) in roles {
                 let index = group.position(&name).expect("all keys were collected");
                 group.key(index).users += 1;
                 match role {
                     Role::Data(_) => keys.push(index),
-                    Role::Claim(_) => claim = Some(index),
+                    Role::Claim(_) => claims.push(index),
                 }
             }
             let (state, refusal, results) = (State::Active, None, None);
-            group.members.push(Member { transaction, keys, claim, state, refusal, results });
+            group.members.push(Member { transaction, keys, claims, state, refusal, results });
         }
         group
     }
 
     /// The keys of a transaction's program.
-    pub(super) fn data_of(transaction: &Transaction) -> Vec<(Bytes, Role)> {
+    pub(super) fn data_of(transaction: &Placed) -> Vec<(Address, Role)> {
         transaction.keys.iter().map(|(key, needs)| (key.clone(), Role::Data(*needs))).collect()
     }
 
-    /// The hidden key of its request ID, if it needs a claim.
-    pub(super) fn claim_of(transaction: &Transaction) -> Vec<(Bytes, Role)> {
-        let claim = || (decision_key(transaction.id), Role::Claim(transaction.id));
-        transaction.is_deduplicated().then(claim).into_iter().collect()
+    /// The hidden keys of its request ID, if it needs claims.
+    pub(super) fn claim_of(transaction: &Placed) -> Vec<(Address, Role)> {
+        transaction.claims().map(|claim| (claim, Role::Claim(transaction.id))).collect()
     }
 
-    pub(super) fn position(&self, name: &[u8]) -> Option<usize> {
-        self.keys.binary_search_by(|key| key.name.as_ref().cmp(name)).ok()
+    pub(super) fn position(&self, name: &Address) -> Option<usize> {
+        self.keys.binary_search_by(|key| key.name.cmp(name)).ok()
+    }
+
+    /// The keyspaces that all members have, in their order.
+    pub(super) fn keyspaces(&self) -> &[KeyspaceId] {
+        self.members.first().map_or(&[], |member| &member.transaction.keyspaces)
     }
 
     pub(super) fn key(&mut self, index: usize) -> &mut Key {
@@ -218,6 +236,20 @@ impl Group {
         }
     }
 
+    /// Takes out all members, and answers them without waiting for the release of their claims.
+    pub(super) fn dismiss(&mut self, answer: &Answer) {
+        self.leave_if(answer, &|_, _| true);
+        for index in 0..self.members.len() {
+            if self
+                .members
+                .get(index)
+                .is_some_and(|member| matches!(member.state, State::Leaving(_)))
+            {
+                self.answer(index, answer.clone());
+            }
+        }
+    }
+
     /// Takes out the members that use `key`.
     pub(super) fn fail(&mut self, key: usize, answer: &Answer) {
         self.leave_if(answer, &|_, member| member.all_keys().any(|used| used == key));
@@ -240,7 +272,7 @@ impl Group {
     pub(super) fn free(&mut self, key: usize) {
         self.key(key).hold = Hold::Free;
         if matches!(self.key(key).role, Role::Claim(_))
-            && let Some(index) = self.members.iter().position(|member| member.claim == Some(key))
+            && let Some(index) = self.members.iter().position(|member| member.claims.contains(&key))
         {
             self.answer_if_released(index);
         }
@@ -279,8 +311,8 @@ impl Group {
         (keys, sizes.into_iter().sum())
     }
 
-    /// The job of the remaining members. From here on, the group keeps only the versions of the locked cells.
-    pub(super) fn job(&mut self) -> Job {
+    /// The job of the remaining members. From here on, the group has only as much of the locked cells as is `kept`.
+    pub(super) fn job(&mut self, kept: Needs) -> Job {
         let active = self.members.iter_mut().enumerate().filter(|(_, member)| member.is_active());
         let task = |(index, member): (usize, &mut Member)| Task {
             member: index,
@@ -292,7 +324,11 @@ impl Group {
         let cell = |key: &mut Key| {
             let cell = key.locked.as_mut().map(|Locked { cell, at, .. }| {
                 now = now.max(*at);
-                mem::replace(cell, cell.without_value())
+                if kept == Needs::Value {
+                    cell.clone()
+                } else {
+                    mem::replace(cell, cell.without_value())
+                }
             });
             (key.name.clone(), cell)
         };
@@ -302,8 +338,8 @@ impl Group {
 
     fn answer_if_released(&mut self, index: usize) {
         let Some(member) = self.members.get_mut(index) else { return };
-        let claim = member.claim.and_then(|claim| self.keys.get(claim));
-        if claim.is_none_or(|claim| claim.hold == Hold::Free)
+        let mut claims = member.claims.iter().filter_map(|claim| self.keys.get(*claim));
+        if claims.all(|claim| claim.hold == Hold::Free)
             && let State::Leaving(answer) = &member.state
         {
             self.answers.push_back((index, answer.clone()));

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::{BYTES_MAX, Computed, Limits, Results, Transaction};
+use super::{Address, BYTES_MAX, Computed, Limits, Placed, Results};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, CellBody};
 use crate::redis::ScriptEngine;
@@ -16,14 +14,14 @@ use crate::time::WallTime;
 pub struct Job {
     pub(super) tasks: Vec<Task>,
     /// All keys of the group in ascending order, and the cells of those that it has locked.
-    pub(super) cells: Vec<(Bytes, Option<Cell>)>,
+    pub(super) cells: Vec<(Address, Option<Cell>)>,
     pub(super) now: WallTime,
 }
 
 #[derive(Debug)]
 pub(super) struct Task {
     pub(super) member: usize,
-    pub(super) transaction: Arc<Transaction>,
+    pub(super) transaction: Arc<Placed>,
     /// The positions of its keys in [`Job::cells`].
     pub(super) keys: Vec<usize>,
     /// Its result, if its values are too large to read.
@@ -38,6 +36,14 @@ pub struct JobResults {
     pub(super) results: Vec<(usize, Results)>,
     /// The new cell of each key, if it has one.
     pub(super) writes: Vec<Option<Cell>>,
+    /// The members that have written a key.
+    pub(super) writers: Vec<usize>,
+}
+
+/// The new cell of each key, if it has one, and the size of their values.
+struct Writes {
+    cells: Vec<Option<Cell>>,
+    bytes: usize,
 }
 
 impl Job {
@@ -62,49 +68,59 @@ impl Job {
         engine: &dyn ScriptEngine,
     ) -> JobResults {
         let Self { tasks, cells, now } = self;
-        let (mut results, mut written) = (Vec::new(), 0);
-        let mut writes: Vec<Option<Cell>> = vec![None; cells.len()];
-        let position = |key: &Bytes| cells.binary_search_by(|(name, _)| name.cmp(key)).ok();
+        let (mut results, mut writers) = (Vec::new(), Vec::new());
+        let mut writes = Writes { cells: vec![None; cells.len()], bytes: 0 };
         for Task { member, transaction, keys, refusal } in tasks {
             let Some(limits) = begin(member) else { continue };
-            for key in &keys {
-                if let Some(Some(cell)) = writes.get_mut(*key) {
-                    written -= expire(cell, now);
-                }
-            }
-            let current = |key: &usize| match writes.get(*key)? {
+            keys.iter().for_each(|key| writes.expire(*key, now));
+            let current = |key: &usize| match writes.cells.get(*key)? {
                 Some(cell) if !seeded_bug(Mutant::MemberMissesEarlierWrite) => Some(cell.clone()),
                 _ => cells.get(*key)?.1.clone(),
             };
-            let computed = refusal.unwrap_or_else(|| {
+            let Computed { results: own, cells: changed } = refusal.unwrap_or_else(|| {
                 let current = keys.iter().filter_map(current).collect();
                 transaction.program.compute(current, now, limits, engine)
             });
-            let changed =
-                || computed.cells.iter().filter_map(|(key, cell)| Some((position(key)?, cell)));
-            let replaced = changed().filter_map(|(key, _)| writes.get(key)?.as_ref());
-            let total = written - replaced.map(Cell::value_bytes).sum::<usize>()
-                + changed().map(|(_, cell)| cell.value_bytes()).sum::<usize>();
-            if total > BYTES_MAX && written > 0 {
-                continue;
+            let position = |(index, cell): (usize, Cell)| {
+                (*keys.get(index).expect("a program writes its own keys"), cell)
+            };
+            let changed: Vec<_> = changed.into_iter().map(position).collect();
+            let is_writer = !changed.is_empty();
+            if writes.add(changed) {
+                results.push((member, own));
+                writers.extend(is_writer.then_some(member));
             }
-            written = total;
-            for (key, cell) in changed() {
-                *writes.get_mut(key).expect("a program writes its own keys") = Some(cell.clone());
-            }
-            results.push((member, computed.results));
         }
-        JobResults { results, writes }
+        JobResults { results, writes: writes.cells, writers }
     }
 }
 
-/// Deletes a `cell` that an earlier member has written with an expiry in the past, and returns the bytes that this frees.
-///
-/// The expiry that a later member sees must be stored, or a node with a slower clock would show the value again.
-fn expire(cell: &mut Cell, now: WallTime) -> usize {
-    if cell.body.is_deletion() || cell.is_visible(now) {
-        return 0;
+impl Writes {
+    /// Takes the `changed` cells of a member. Returns false, and takes none, if they do not fit beside those of the others.
+    fn add(&mut self, changed: Vec<(usize, Cell)>) -> bool {
+        let replaced = changed.iter().filter_map(|(key, _)| self.cells.get(*key)?.as_ref());
+        let total = self.bytes - replaced.map(Cell::value_bytes).sum::<usize>()
+            + changed.iter().map(|(_, cell)| cell.value_bytes()).sum::<usize>();
+        if total > BYTES_MAX && self.bytes > 0 {
+            return false;
+        }
+        self.bytes = total;
+        for (key, cell) in changed {
+            *self.cells.get_mut(key).expect("the index names a key") = Some(cell);
+        }
+        true
     }
-    let deleted = Cell { timestamp: cell.timestamp, expires_at: None, body: CellBody::Tombstone };
-    std::mem::replace(cell, deleted).value_bytes()
+
+    /// Deletes the cell of `key` if an earlier member has written it with an expiry in the past.
+    ///
+    /// The expiry that a later member sees must be stored, or a node with a slower clock would show the value again.
+    fn expire(&mut self, key: usize, now: WallTime) {
+        if let Some(Some(cell)) = self.cells.get_mut(key)
+            && !cell.body.is_deletion()
+            && !cell.is_visible(now)
+        {
+            self.bytes -= cell.value_bytes();
+            *cell = Cell { timestamp: cell.timestamp, expires_at: None, body: CellBody::Tombstone };
+        }
+    }
 }

@@ -1,10 +1,13 @@
-//! Transactions: two-phase commit over the keys of one serial keyspace (`docs/internals/transactions.md`).
+//! Transactions: two-phase commit over the keys of serial keyspaces (`docs/internals/transactions.md`).
 //!
 //! 1. A *driver* forms a *group* of the transactions that wait at it (`schedule.rs`). It locks their keys, and claims their request IDs.
 //! 2. It runs their programs in order, on the locked cells (`job.rs`, `program.rs`).
 //! 3. It stores the results and the new cells in the group's hidden *decision key*, under the Paxos term that names the *attempt*.
 //!    This is the commit point.
 //! 4. It finishes all keys, and then removes them from the decision.
+//!
+//! A group with several keyspaces stores a *part* of its decision in each (`decision.rs`). The later parts are prepared before the
+//! first commits, and are then committed in order (`chain.rs`).
 //!
 //! A *lone* transaction uses the hidden key of its request ID as its decision key, and prepares the term there instead of a claim.
 //! Any node can *resolve* an attempt whose lock is in its way, with a round under a later term. It then continues with step 4.
@@ -16,9 +19,12 @@
 mod ordered;
 mod schedule;
 mod driver;
+mod chain;
+mod decision;
 mod group;
 mod job;
 mod waiting;
+mod placed;
 mod request;
 mod program;
 #[cfg(test)]
@@ -26,10 +32,12 @@ mod tests;
 
 use bytes::Bytes;
 
+pub use decision::{Copies, Readers};
 pub use driver::{Driver, Effect, Form, Ticket};
 pub use group::Answer;
 pub use job::{Job, JobResults};
 pub use ordered::{Found, OrderedReads, Pass, Stamp};
+pub use placed::{Address, Placed, commit_order};
 pub use program::{Cause, Computed, KeyWrite, Limits, Program, Results};
 pub use request::{
     AcrossReply, GetLock, LockReport, RunAcross, RunTransaction, Transaction, TransactionReply,

@@ -5,6 +5,8 @@
 //! - Default TTLs, size limits and quotas apply here. Once the cells are computed, nothing can refuse them.
 //! - The encodings of [`Program`] and [`Results`] are fixed, because decisions store a digest of one, and the other.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +14,7 @@ use super::{BYTES_MAX, KEYS_MAX, KEYSPACES_MAX, transaction_of};
 use crate::collections::VecSet;
 use crate::keyspace::Keyspace;
 use crate::limits::KEY_BYTES_MAX;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::quota;
 use crate::record::Cell;
 use crate::redis::{Commands, Restrictions, Run, ScriptEngine};
@@ -75,9 +78,10 @@ pub enum Cause {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Limits {
-    keyspace: Keyspace,
-    /// The refusal of new data, if the keyspace has reached its quota.
-    quota: Option<Failure>,
+    /// Each keyspace, with its refusal of new data if it has reached its quota.
+    keyspaces: Vec<(Arc<Keyspace>, Option<Failure>)>,
+    /// For each operation, the index of its keyspace. Empty if there is one.
+    places: Vec<u8>,
 }
 
 /// The effects of a program.
@@ -86,7 +90,8 @@ pub struct Limits {
 pub struct Computed {
     /// Its results.
     pub results: Results,
-    pub(super) cells: Vec<(Bytes, Cell)>,
+    /// The new cells, each with the index of its key.
+    pub(super) cells: Vec<(usize, Cell)>,
 }
 
 impl KeyWrite {
@@ -96,11 +101,14 @@ impl KeyWrite {
     }
 
     /// Applies it to the locked `cell`.
-    fn apply(&self, cell: &mut Cell, now: WallTime, limits: &Limits) -> Result<Outcome, Cause> {
-        let Limits { keyspace, quota } = limits;
-        if let Some(full) =
-            quota.as_ref().filter(|_| quota::refuses(&self.change, self.value.len()))
-        {
+    fn apply(
+        &self,
+        cell: &mut Cell,
+        now: WallTime,
+        limits: Restrictions<'_>,
+    ) -> Result<Outcome, Cause> {
+        let Restrictions { keyspace, quota } = limits;
+        if let Some(full) = quota.filter(|_| quota::refuses(&self.change, self.value.len())) {
             return Err(Cause::Refused(full.clone()));
         }
         let (got, limit) = (self.key.len() + self.value.len(), keyspace.record_bytes_max);
@@ -122,7 +130,22 @@ impl KeyWrite {
 impl Limits {
     /// Those of `keyspace`. `quota` is its refusal of new data, if it is full.
     pub fn new(keyspace: Keyspace, quota: Option<Failure>) -> Self {
-        Self { keyspace, quota }
+        Self::across(vec![(Arc::new(keyspace), quota)], Vec::new())
+    }
+
+    /// The same for the `keyspaces` to which the [places](super::Transaction::places) of the operations refer.
+    pub fn across(keyspaces: Vec<(Arc<Keyspace>, Option<Failure>)>, places: Vec<u8>) -> Self {
+        Self { keyspaces, places }
+    }
+
+    fn of(&self, operation: usize) -> Restrictions<'_> {
+        let place =
+            self.places.get(operation).filter(|_| !seeded_bug(Mutant::LimitsOfFirstKeyspace));
+        let (keyspace, quota) = self
+            .keyspaces
+            .get(place.map_or(0, |place| usize::from(*place)))
+            .expect("the places were checked");
+        Restrictions { keyspace, quota: quota.as_ref() }
     }
 }
 
@@ -181,6 +204,11 @@ impl Program {
             Self::Commands(commands) => commands.has_script(),
             Self::Run(run) => run.has_script(),
         }
+    }
+
+    /// Whether backups can take its writes for plain ones: it has one key, or only commands of a pipeline that have one each.
+    pub(super) fn has_only_single_keys(&self) -> bool {
+        if let Self::Run(run) = self { run.has_only_single_keys() } else { self.len() == 1 }
     }
 
     /// Its abort, if the values that it needs are too large. `sizes` has the size of each, and zero for the others.
@@ -268,21 +296,25 @@ impl Program {
         engine: &dyn ScriptEngine,
     ) -> Computed {
         assert_eq!(cells.len(), self.len(), "each key has a cell");
-        let restrictions =
-            Restrictions { keyspace: &limits.keyspace, quota: limits.quota.as_ref() };
+        let restrictions = limits.of(0);
         match self {
             Self::Reads(_) => Computed { results: Results::Read(cells), cells: Vec::new() },
             Self::Writes(writes) => compute_writes(writes, cells, now, limits),
-            Self::Commands(commands) => replied(commands.run(&cells, now, restrictions, engine)),
+            Self::Commands(commands) => {
+                replied(commands.keys(), commands.run(&cells, now, restrictions, engine))
+            }
             Self::Run(run) => run.run(&cells, now, restrictions, engine).map_or_else(
                 |invalid| Computed::aborted(0, Cause::Refused(invalid.into())),
-                replied,
+                |effects| replied(run.keys(), effects),
             ),
         }
     }
 }
 
-fn replied((reply, cells): (Reply, Vec<(Bytes, Cell)>)) -> Computed {
+fn replied(keys: &[Bytes], (reply, cells): (Reply, Vec<(Bytes, Cell)>)) -> Computed {
+    let indexed = |(key, cell)| Some((keys.iter().position(|own| *own == key)?, cell));
+    let cells: Option<Vec<_>> = cells.into_iter().map(indexed).collect();
+    let cells = cells.expect("commands write their own keys");
     match cells.iter().filter_map(|(_, cell)| cell.body.value()).map(Bytes::len).sum() {
         ..=BYTES_MAX => Computed { results: Results::Replied(reply), cells },
         bytes => Computed::aborted(0, Cause::Refused(too_large("writes", bytes).into())),
@@ -303,11 +335,11 @@ fn compute_writes(
     }
     let (mut outcomes, mut cells) = (Vec::new(), Vec::new());
     for (index, (write, mut cell)) in writes.iter().zip(locked).enumerate() {
-        match write.apply(&mut cell, now, limits) {
+        match write.apply(&mut cell, now, limits.of(index)) {
             Ok(outcome) => outcomes.push(outcome),
             Err(cause) => return Computed::aborted(index, cause),
         }
-        cells.extend((write.change.action != Action::Read).then(|| (write.key.clone(), cell)));
+        cells.extend((write.change.action != Action::Read).then_some((index, cell)));
     }
     Computed { results: Results::Committed(outcomes), cells }
 }

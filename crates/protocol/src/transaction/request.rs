@@ -2,20 +2,19 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Program, Results};
+use super::Program;
 use crate::codec::{CodecError, decode_payload, encode_payload};
+use crate::collections::VecSet;
 use crate::ids::{KeyspaceId, Name};
-use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Lock, StoredResult, Verdict};
-use crate::serial::{Action, Needs};
+use crate::record::Lock;
+use crate::serial::Action;
 use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::RequestId;
-use crate::wire::{Effect, Failure, Invalid, Method, Rule};
+use crate::wire::{Effect, Invalid, Method, Rule};
 
-/// Runs the [`Program`] in the payload. The payload of the reply has its [`Results`].
+/// Runs the [`Program`] in the payload. The payload of the reply has its [`Results`](super::Results).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -39,7 +38,7 @@ pub struct TransactionReply {
     pub keyspace: KeyspaceId,
 }
 
-/// Runs the reads or writes in the payload in several keyspaces. The payload of the reply has their [`Results`].
+/// Runs the reads or writes in the payload in several keyspaces. The payload of the reply has their [`Results`](super::Results).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -92,11 +91,8 @@ pub struct Transaction {
     pub program: Program,
     /// The encoded program.
     pub payload: Bytes,
-    /// The keys of the program, each with what its lock must return.
-    pub keys: Vec<(Bytes, Needs)>,
     /// For each key, the index of its keyspace in the call.
     pub places: Vec<u8>,
-    pub(super) digest: u128,
 }
 
 impl Method for RunTransaction {
@@ -179,7 +175,7 @@ impl Transaction {
     pub fn across(id: RequestId, program: Program, places: Vec<u8>) -> Result<Self, Invalid> {
         program.check_across(&places)?;
         let payload = encode_payload(&program).map_err(malformed)?;
-        Ok(Self::of(id, program, payload, places))
+        Ok(Self { id, program, payload, places })
     }
 
     /// The transaction of a `call` with this `payload`.
@@ -187,19 +183,47 @@ impl Transaction {
     /// # Errors
     /// The program is invalid, or is not what the call has announced.
     pub fn decode(call: &RunTransaction, payload: Bytes) -> Result<Self, Invalid> {
-        let program: Program = decode_payload(&payload).map_err(malformed)?;
-        program.check()?;
+        let transaction = Self::decode_placed(call.id, Vec::new(), payload)?;
+        let program = &transaction.program;
         if program.right() > call.right || program.len() > call.keys.into() {
-            let detail = "the transaction needs another right or more keys than announced";
-            return Err(Invalid::Message { detail: detail.to_owned() });
+            return Err(unannounced());
         }
-        let places = vec![0; program.len()];
-        Ok(Self::of(call.id, program, payload, places))
+        Ok(transaction)
     }
 
-    fn of(id: RequestId, program: Program, payload: Bytes, places: Vec<u8>) -> Self {
-        let keys = program.keys().into_iter().map(|(key, .., needs)| (key, needs)).collect();
-        Self { id, program, keys, places, digest: xxh3_128(&payload), payload }
+    /// The same for several keyspaces.
+    ///
+    /// # Errors
+    /// Also if a keyspace is repeated or has no operation, or the program has Redis commands.
+    pub fn decode_across(call: &RunAcross, payload: Bytes) -> Result<Self, Invalid> {
+        let transaction = Self::decode_placed(call.id, call.places.clone(), payload)?;
+        let names: VecSet<_> = call.keyspaces.iter().map(|(name, _)| name).collect();
+        let used: VecSet<_> = call.places.iter().map(|place| usize::from(*place)).collect();
+        let has_rights = (0..=u8::MAX)
+            .zip(&call.keyspaces)
+            .all(|(place, (_, right))| transaction.right_in(place) <= *right);
+        let is_valid = has_rights
+            && names.len() == call.keyspaces.len()
+            && used.iter().copied().eq(0..names.len())
+            && matches!(transaction.program, Program::Reads(_) | Program::Writes(_));
+        is_valid.then_some(transaction).ok_or_else(unannounced)
+    }
+
+    /// The transaction `id` with the program in `payload`. `places` may be empty if it has one keyspace.
+    ///
+    /// # Errors
+    /// The program is invalid.
+    pub fn decode_placed(
+        id: RequestId,
+        mut places: Vec<u8>,
+        payload: Bytes,
+    ) -> Result<Self, Invalid> {
+        let program: Program = decode_payload(&payload).map_err(malformed)?;
+        if places.is_empty() {
+            places.resize(program.len(), 0);
+        }
+        program.check_across(&places)?;
+        Ok(Self { id, program, payload, places })
     }
 
     /// The call that runs it in `keyspace`.
@@ -229,26 +253,11 @@ impl Transaction {
     pub fn is_deduplicated(&self) -> bool {
         matches!(self.program, Program::Writes(_))
     }
+}
 
-    /// What a decision stores of its `results`.
-    pub(super) fn to_stored(&self, results: &Results) -> StoredResult {
-        let encoded = encode_payload(results).expect("a result without values is small");
-        StoredResult { id: self.id.0, digest: self.digest, encoded }
-    }
-
-    /// Its results, if `verdict` has any for its ID. They are an error if that was used for another request.
-    pub(super) fn results_in(&self, verdict: &Verdict) -> Option<Result<Results, Failure>> {
-        let is_own = |stored: &&StoredResult| {
-            verdict.is_v4 || stored.id == self.id.0 || seeded_bug(Mutant::ResultOfAnotherMember)
-        };
-        let stored = verdict.results.iter().find(is_own)?;
-        if stored.digest != self.digest {
-            let detail = "the request ID was already used for another transaction; create a new ID for each one";
-            return Some(Err(Invalid::Message { detail: detail.to_owned() }.into()));
-        }
-        let decoded = decode_payload(&stored.encoded);
-        Some(decoded.map_err(|error| Failure::Internal { detail: error.to_string() }))
-    }
+fn unannounced() -> Invalid {
+    let detail = "the transaction needs other rights, keyspaces or more keys than announced";
+    Invalid::Message { detail: detail.to_owned() }
 }
 
 fn malformed(error: CodecError) -> Invalid {

@@ -1,16 +1,18 @@
 //! The transactions that wait at a driver, and the groups that it forms of them.
 //!
 //! Invariants
-//! - A key belongs to at most one running group, and its transactions join groups in arrival order.
+//! - A key belongs to at most one running group, and its transactions join groups in arrival order. A group passes over
+//!   those with other keyspaces, the first of which then leads the next group.
 //! - Two sendings of one request ID are never in one group.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use smallvec::SmallVec;
 
-use super::{BYTES_MAX, Transaction, decision_key};
+use super::{Address, BYTES_MAX, Placed};
+use crate::ids::KeyspaceId;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The most keys of a group, including its claims, and the most transactions.
@@ -30,27 +32,27 @@ pub enum Manner {
     Alone,
 }
 
-/// The waiting transactions of one keyspace, each with a `T` of the caller.
+/// The waiting transactions of a node, each with a `T` of the caller.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Schedule<T> {
     /// By their numbers of arrival.
     waiting: BTreeMap<u64, Waiting<T>>,
-    /// Those that are first in all their lines, none of which belongs to a group.
-    ready: BTreeSet<u64>,
-    lines: BTreeMap<Bytes, Line>,
+    /// Those that are first in all their lines, none of which belongs to a group. By their first keyspaces.
+    ready: BTreeSet<(KeyspaceId, u64)>,
+    lines: BTreeMap<Address, Line>,
     arrivals: u64,
 }
 
 /// The keys of a running group. Pass them to [`Schedule::release`] once it has stopped locking.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Reserved(Vec<Bytes>);
+pub struct Reserved(Vec<Address>);
 
 #[derive(Debug)]
 struct Waiting<T> {
-    transaction: Arc<Transaction>,
-    claim: Option<Bytes>,
+    transaction: Arc<Placed>,
+    claims: SmallVec<[Address; 1]>,
     manner: Manner,
     item: T,
 }
@@ -63,6 +65,25 @@ struct Line {
     waiting: VecDeque<u64>,
 }
 
+/// The first member of a group.
+struct Leader {
+    number: u64,
+    manner: Manner,
+    transaction: Arc<Placed>,
+}
+
+impl Leader {
+    fn is_like<T>(&self, other: &Waiting<T>) -> bool {
+        self.transaction.keyspaces == other.transaction.keyspaces
+    }
+
+    /// The first transaction in `line` that has the leader's keyspaces.
+    fn next_in<T>(&self, line: &Line, all: &BTreeMap<u64, Waiting<T>>) -> Option<u64> {
+        let is_like = |number: &&u64| all.get(number).is_some_and(|other| self.is_like(other));
+        line.waiting.iter().find(is_like).copied()
+    }
+}
+
 impl<T> Default for Schedule<T> {
     fn default() -> Self {
         let (waiting, ready, lines) = Default::default();
@@ -70,45 +91,58 @@ impl<T> Default for Schedule<T> {
     }
 }
 
+impl Line {
+    fn is_free_for(&self, number: u64) -> bool {
+        self.group.is_none() && self.waiting.front() == Some(&number)
+    }
+}
+
 impl<T> Waiting<T> {
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.transaction.keys.iter().map(|(key, _)| key).chain(&self.claim)
+    fn keys(&self) -> impl Iterator<Item = &Address> {
+        self.transaction.keys.iter().map(|(key, _)| key).chain(&self.claims)
     }
 }
 
 impl<T> Schedule<T> {
     /// Adds a transaction.
-    pub fn push(&mut self, transaction: Arc<Transaction>, manner: Manner, item: T) {
+    pub fn push(&mut self, transaction: Arc<Placed>, manner: Manner, item: T) {
         let number = self.arrivals;
         self.arrivals += 1;
-        let claim = transaction.is_deduplicated().then(|| decision_key(transaction.id));
+        let (claims, keyspace) = (transaction.claims().collect(), transaction.first_keyspace());
         let manner = match manner {
             Manner::Quick if transaction.program.has_script() => Manner::Slow,
             manner => manner,
         };
-        let (waiting, mut is_ready) = (Waiting { transaction, claim, manner, item }, true);
+        let (waiting, mut is_ready) = (Waiting { transaction, claims, manner, item }, true);
         for key in waiting.keys() {
             let line = self.lines.entry(key.clone()).or_default();
             is_ready &= line.group.is_none() && line.waiting.is_empty();
             line.waiting.push_back(number);
         }
         self.waiting.insert(number, waiting);
-        self.ready.extend(is_ready.then_some(number));
+        self.ready.extend(is_ready.then_some((keyspace, number)));
     }
 
-    /// Forms the next group, if a transaction is ready. Returns its members in the order in which they run.
-    pub fn next_group(&mut self) -> Option<(Vec<T>, Reserved)> {
-        let first = *self.ready.first()?;
-        let leading = self.waiting.get(&first)?.manner;
+    /// The first keyspaces of the transactions that are ready.
+    pub fn ready_keyspaces(&self) -> impl Iterator<Item = KeyspaceId> {
+        let first = self.ready.first().map(|(keyspace, _)| *keyspace);
+        std::iter::successors(first, |last| Some(self.ready.range((*last, u64::MAX)..).next()?.0))
+    }
+
+    /// Forms the next group whose first keyspace is `keyspace`, if a transaction is ready. Returns its members in the order in which
+    /// they run.
+    pub fn next_group(&mut self, keyspace: KeyspaceId) -> Option<(Vec<T>, Reserved)> {
+        let (_, first) = *self.ready.range((keyspace, 0)..(keyspace, u64::MAX)).next()?;
+        let Waiting { transaction, manner, .. } = self.waiting.get(&first)?;
+        let leader = Leader { number: first, manner: *manner, transaction: transaction.clone() };
         let (mut members, mut reserved, mut bytes) = (Vec::new(), Vec::new(), 0);
         let (mut followers, mut unrelated) = (BTreeSet::from([first]), first);
         while let Some(number) = followers.pop_first().or_else(|| {
-            let mut later = self.ready.range(unrelated + 1..).filter(|_| leading == Manner::Quick);
-            unrelated = *later.find(|number| self.manner_of(**number) == Some(Manner::Quick))?;
+            unrelated = self.next_unrelated(unrelated, &leader)?;
             Some(unrelated)
         }) {
             let Some(next) = self.waiting.get(&number) else { continue };
-            if number != first && !self.may_follow(number, next, (first, leading)) {
+            if number != first && !self.may_follow(number, next, &leader) {
                 continue;
             }
             bytes += next.transaction.payload.len();
@@ -117,12 +151,13 @@ impl<T> Schedule<T> {
                 break;
             }
             let next = self.waiting.remove(&number)?;
-            self.ready.remove(&number);
+            self.ready.remove(&(keyspace, number));
             for key in next.keys() {
                 let line = self.lines.get_mut(key)?;
-                line.waiting.pop_front();
+                line.waiting.remove(line.waiting.iter().position(|own| *own == number)?);
                 reserved.extend(line.group.replace(first).is_none().then(|| key.clone()));
-                followers.extend(line.waiting.front().filter(|_| leading != Manner::Alone));
+                let follower = leader.next_in(line, &self.waiting);
+                followers.extend(follower.filter(|_| leader.manner != Manner::Alone));
             }
             members.push(next.item);
         }
@@ -141,21 +176,17 @@ impl<T> Schedule<T> {
             }
         }
         for number in next {
-            let is_ready = |waiting| self.is_next(number, waiting, None);
-            if self.waiting.get(&number).is_some_and(is_ready) {
-                self.ready.insert(number);
+            if let Some(waiting) = self.waiting.get(&number)
+                && self.lines_of(waiting).all(|line| line.is_free_for(number))
+            {
+                self.ready.insert((waiting.transaction.first_keyspace(), number));
             }
         }
     }
 
     /// Whether a transaction has `key` or waits for it.
-    pub fn is_busy(&self, key: &Bytes) -> bool {
+    pub fn is_busy(&self, key: &Address) -> bool {
         self.lines.contains_key(key)
-    }
-
-    /// Whether [`next_group`](Self::next_group) has one.
-    pub fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
     }
 
     /// Whether no transaction runs or waits.
@@ -163,25 +194,37 @@ impl<T> Schedule<T> {
         self.lines.is_empty()
     }
 
-    fn manner_of(&self, number: u64) -> Option<Manner> {
-        Some(self.waiting.get(&number)?.manner)
+    /// The next ready transaction after the number `after` that can join the group of `leader` without sharing a key.
+    fn next_unrelated(&self, after: u64, leader: &Leader) -> Option<u64> {
+        let keyspace = leader.transaction.first_keyspace();
+        let fits = |other: &Waiting<T>| other.manner == Manner::Quick && leader.is_like(other);
+        let later = self.ready.range((keyspace, after + 1)..(keyspace, u64::MAX));
+        later
+            .take_while(|_| leader.manner == Manner::Quick)
+            .map(|(_, number)| *number)
+            .find(|number| self.waiting.get(number).is_some_and(fits))
     }
 
-    fn may_follow(&self, number: u64, next: &Waiting<T>, (group, leading): (u64, Manner)) -> bool {
+    fn may_follow(&self, number: u64, next: &Waiting<T>, leader: &Leader) -> bool {
         let fits = match next.manner {
             Manner::Quick | Manner::Slow => true,
-            Manner::Waiting => leading == Manner::Waiting,
+            Manner::Waiting => leader.manner == Manner::Waiting,
             Manner::Alone => false,
         };
-        let claimed = next.claim.as_ref().and_then(|claim| self.lines.get(claim)?.group);
-        fits && (claimed.is_none() || seeded_bug(Mutant::RepeatJoinsItsGroup))
-            && self.is_next(number, next, Some(group))
+        let is_claimed = next
+            .claims
+            .iter()
+            .any(|claim| self.lines.get(claim).is_some_and(|line| line.group.is_some()));
+        let is_next = |line: &Line| {
+            line.is_free_for(number)
+                || line.group == Some(leader.number)
+                    && leader.next_in(line, &self.waiting) == Some(number)
+        };
+        fits && (!is_claimed || seeded_bug(Mutant::RepeatJoinsItsGroup))
+            && self.lines_of(next).all(is_next)
     }
 
-    /// Whether `waiting` is first in all its lines, and they are free or belong to `group`.
-    fn is_next(&self, number: u64, waiting: &Waiting<T>, group: Option<u64>) -> bool {
-        waiting.keys().filter_map(|key| self.lines.get(key)).all(|line| {
-            line.waiting.front() == Some(&number) && (line.group.is_none() || line.group == group)
-        })
+    fn lines_of<'a>(&'a self, waiting: &'a Waiting<T>) -> impl Iterator<Item = &'a Line> {
+        waiting.keys().filter_map(|key| self.lines.get(key))
     }
 }

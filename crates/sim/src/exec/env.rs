@@ -5,6 +5,7 @@ use std::time::Duration;
 use atoll_node::runtime::env::{BoxFuture, EnvBackend, Thresholds};
 use atoll_protocol::record::Lock;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::transaction::Address;
 use atoll_protocol::wire::Features;
 
 use super::process::Owner;
@@ -95,11 +96,12 @@ impl EnvBackend for SimEnv {
         self.exec.shared.state.lock().thresholds
     }
 
-    fn note_lock(&self, lock: Lock, key: &[u8]) {
+    fn note_lock(&self, lock: Lock, key: &Address) {
         let soon = self.wall().after(Duration::from_secs(30));
         let mut state = self.exec.shared.state.lock();
         state.has_future_lock |= lock.attempt.time.0 > soon.as_micros();
-        let is_new = state.locks.insert((lock, key.to_vec()));
+        let is_new =
+            state.locks.insert((lock, [&key.keyspace.0.to_le_bytes(), &key.key[..]].concat()));
         drop(state);
         assert!(is_new, "two attempts have the lock {lock:?}");
     }

@@ -54,7 +54,9 @@ use locks::Blocked;
 use queue::EditQueues;
 pub use redis::{RedisCall, RedisScan};
 pub use scripts::{ScriptId, Scripts};
-pub(crate) use serial::{AskDriver, DriveTransaction, Driven, Forwarded, TransactionRequest};
+pub(crate) use serial::{
+    Across, AskDriver, DriveTransaction, Driven, Forwarded, StorePart, TransactionRequest,
+};
 use waits::Waited;
 
 /// Routes changes, and runs their queues and transactions. Their gets, puts and offers are operations of the coordinator.

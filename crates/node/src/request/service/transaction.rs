@@ -6,13 +6,15 @@ use atoll_protocol::ids::{KeyspaceId, Name, NodeIndex};
 use atoll_protocol::serial::Action;
 use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::topology::{ClusterVersion, Right};
-use atoll_protocol::transaction::{Limits, Program, Results, Transaction, decision_key};
+use atoll_protocol::transaction::{
+    Limits, Placed, Program, Results, RunAcross, Transaction, commit_order, decision_key,
+};
 use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 use bytes::Bytes;
 
 use super::params::RequestParams;
 use crate::request::accounts::Slot;
-use crate::request::changes::{DriveTransaction, Driven, Forwarded, TransactionRequest};
+use crate::request::changes::{Across, DriveTransaction, Driven, Forwarded, TransactionRequest};
 use crate::request::check::check_typed;
 use crate::request::coordinator::Target;
 use crate::request::reports::Reports;
@@ -26,44 +28,23 @@ pub(super) async fn run(
     params: RequestParams,
     measurement: Option<Slot>,
 ) -> Result<(KeyspaceId, Results), Failure> {
-    let request = request_of(reports, name, transaction, params)?;
-    let keyspace = request.keyspace.id;
-    *request.measurement.lock() = measurement.map(|slot| {
-        Box::new(move |failure: Option<&Failure>, now| slot.measure(failure, now)) as _
-    });
-    Ok((keyspace, reports.parts.key_changes.transact(request).await?.results))
+    let request = request_of(reports, &[name], transaction, params)?;
+    Ok((request.transaction.first_keyspace(), transact(reports, request, measurement).await?))
 }
 
-fn request_of(
+/// Runs the transaction of `call`. Also returns the IDs of its keyspaces.
+pub(super) async fn run_across(
     reports: &Reports,
-    name: &Name,
-    transaction: Arc<Transaction>,
+    call: &RunAcross,
+    payload: Bytes,
     params: RequestParams,
-) -> Result<TransactionRequest, Failure> {
-    let parts = &reports.parts;
-    let target = Target::locate(&parts.deps.cluster, name, decision_key(transaction.id))?;
-    params.check_keyspace(&target.keyspace)?;
-    check(&target, &transaction.program)?;
-    if transaction.program.right() != Right::Read
-        && transaction.id.is_too_new(parts.deps.env.wall())
-    {
-        let detail = "its time is more than ten minutes ahead; correct the client's clock";
-        return Err(Failure::coded(ErrorCode::RequestExpired, detail));
-    }
-    let limits = Limits::new((*target.keyspace).clone(), reports.sizes.check_quota(&target).err());
-    let (keyspace, arrival) = (target.keyspace.clone(), params.arrival);
-    let deadline = params.deadline.min(arrival.at.after(parts.purge.get_max()));
-    let (forwarded, measurement, waited) = Default::default();
-    Ok(TransactionRequest {
-        keyspace,
-        transaction,
-        limits,
-        forwarded,
-        deadline,
-        arrival,
-        measurement,
-        waited,
-    })
+    measurement: Option<Slot>,
+) -> Result<(Vec<KeyspaceId>, Results), Failure> {
+    let transaction = Arc::new(Transaction::decode_across(call, payload)?);
+    let names: Vec<_> = call.keyspaces.iter().map(|(name, _)| name).collect();
+    let request = request_of(reports, &names, transaction, params)?;
+    let keyspaces = request.keyspaces.iter().map(|keyspace| keyspace.id).collect();
+    Ok((keyspaces, transact(reports, request, measurement).await?))
 }
 
 /// Drives a transaction that a peer has forwarded.
@@ -74,15 +55,23 @@ pub(super) async fn drive(
     payload: Bytes,
     deadline: MonoTime,
 ) -> Result<Driven, Failure> {
-    let deps = &reports.parts.deps;
-    let transaction = Arc::new(Transaction::decode(&drive.call, payload)?);
-    let view = deps.cluster.view();
-    // The sender may have learned first of the keyspace or of the cluster version, so another replica may accept it.
-    if view.keyspace(&drive.call.keyspace).is_none_or(|found| found.id != drive.keyspace)
-        || view.topology.cluster_version() < ClusterVersion::V7
-    {
+    let (deps, view) = (&reports.parts.deps, reports.parts.deps.cluster.view());
+    let (transaction, keyspaces, version) = match drive.across {
+        None => {
+            (Transaction::decode(&drive.call, payload)?, vec![drive.keyspace], ClusterVersion::V7)
+        }
+        Some(Across { keyspaces, places }) => (
+            Transaction::decode_placed(drive.call.id, places, payload)?,
+            keyspaces,
+            ClusterVersion::V8,
+        ),
+    };
+    // The sender may have learned first of a keyspace or of the cluster version, so another replica may accept it.
+    let names: Option<Vec<_>> =
+        keyspaces.iter().map(|id| Some(&view.in_use.by_id(*id)?.name)).collect();
+    let Some(names) = names.filter(|_| view.topology.cluster_version() >= version) else {
         return Err(reports.parts.not_serving("its topology differs from the sender's"));
-    }
+    };
     let arrival = Arrival { at: deps.env.mono(), trace: None };
     let params = RequestParams {
         local: deps.cluster.own_dc(),
@@ -91,12 +80,74 @@ pub(super) async fn drive(
         expected: None,
         expiry_bound: ExpiryBound::Exact,
     };
-    let request = request_of(reports, &drive.call.keyspace, transaction, params)?;
+    let request = request_of(reports, &names, Arc::new(transaction), params)?;
+    if !request.keyspaces.iter().map(|keyspace| keyspace.id).eq(keyspaces) {
+        return Err(reports.parts.not_serving("its topology differs from the sender's"));
+    }
     let forwarded = Some(Forwarded { from, contended: drive.contended });
     reports.parts.key_changes.transact(TransactionRequest { forwarded, ..request }).await
 }
 
-fn check(target: &Target, program: &Program) -> Result<(), Failure> {
+async fn transact(
+    reports: &Reports,
+    request: TransactionRequest,
+    measurement: Option<Slot>,
+) -> Result<Results, Failure> {
+    *request.measurement.lock() = measurement.map(|slot| {
+        Box::new(move |failure: Option<&Failure>, now| slot.measure(failure, now)) as _
+    });
+    Ok(reports.parts.key_changes.transact(request).await?.results)
+}
+
+/// Checks `transaction` in the keyspaces to which its places refer.
+fn request_of(
+    reports: &Reports,
+    names: &[&Name],
+    transaction: Arc<Transaction>,
+    params: RequestParams,
+) -> Result<TransactionRequest, Failure> {
+    let (parts, mut quotas) = (&reports.parts, Vec::new());
+    let topology = &parts.deps.cluster.view().topology;
+    if names.len() > 1 {
+        let finalized =
+            topology.require_version(ClusterVersion::V8, "a transaction across keyspaces");
+        finalized.map_err(|refusal| Failure::unsupported(refusal.to_string()))?;
+    }
+    for (place, name) in (0..).zip(names) {
+        let target = Target::locate(&parts.deps.cluster, name, decision_key(transaction.id))?;
+        if place == 0 {
+            params.check_keyspace(&target.keyspace)?;
+        }
+        check(&target, &transaction, place)?;
+        quotas.push((target.keyspace.clone(), reports.sizes.check_quota(&target).err()));
+    }
+    if transaction.program.right() != Right::Read
+        && transaction.id.is_too_new(parts.deps.env.wall())
+    {
+        let detail = "its time is more than ten minutes ahead; correct the client's clock";
+        return Err(Failure::coded(ErrorCode::RequestExpired, detail));
+    }
+    let keyspaces: Vec<_> = quotas.iter().map(|(keyspace, _)| keyspace.clone()).collect();
+    let named: Vec<_> = keyspaces.iter().map(|keyspace| keyspace.id).collect();
+    let (forwarded, measurement, waited) = Default::default();
+    Ok(TransactionRequest {
+        limits: Limits::across(quotas, transaction.places.clone()),
+        transaction: Arc::new(Placed::new(
+            transaction,
+            &named,
+            &commit_order(topology, &keyspaces),
+        )),
+        keyspaces,
+        forwarded,
+        deadline: params.deadline.min(params.arrival.at.after(parts.purge.get_max())),
+        arrival: params.arrival,
+        measurement,
+        waited,
+    })
+}
+
+/// Checks the operations of `transaction` in the keyspace of `target`, which has this `place`.
+fn check(target: &Target, transaction: &Transaction, place: u8) -> Result<(), Failure> {
     let keyspace = &target.keyspace;
     if !keyspace.id.is_serial() {
         let detail = format!(
@@ -108,8 +159,8 @@ fn check(target: &Target, program: &Program) -> Result<(), Failure> {
     }
     let finalized = target.view.topology.require_version(ClusterVersion::V7, "a transaction");
     finalized.map_err(|refusal| Failure::unsupported(refusal.to_string()))?;
-    let Program::Writes(writes) = program else { return Ok(()) };
-    for write in writes {
+    let Program::Writes(writes) = &transaction.program else { return Ok(()) };
+    for (write, _) in writes.iter().zip(&transaction.places).filter(|(_, own)| **own == place) {
         // Its size is checked with the other limits, so that the failure names its operation.
         if let Action::PutTyped(value_type, ..) = write.change.action
             && let Err(invalid) = check_typed(target, value_type, &write.value)

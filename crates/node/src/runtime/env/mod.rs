@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use atoll_protocol::record::Lock;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::transaction::Address;
 use atoll_protocol::wire::Features;
 
 pub(crate) use io::IoKind;
@@ -87,7 +88,7 @@ pub trait EnvBackend: Send + Sync + 'static {
         Thresholds::DEFAULT
     }
     /// A transaction sends `lock` to `key`. The simulator asserts that this happens only once.
-    fn note_lock(&self, _lock: Lock, _key: &[u8]) {}
+    fn note_lock(&self, _lock: Lock, _key: &Address) {}
 }
 
 /// The environment of one node. Cheap to clone.
@@ -135,7 +136,7 @@ impl Env {
     }
 
     /// A transaction sends `lock` to `key`.
-    pub(crate) fn note_lock(&self, lock: Lock, key: &[u8]) {
+    pub(crate) fn note_lock(&self, lock: Lock, key: &Address) {
         self.backend.note_lock(lock, key);
     }
 

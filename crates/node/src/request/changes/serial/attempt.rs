@@ -14,17 +14,18 @@ use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_protocol::serial::{Found, Proposal, Step, StepReply};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::{
-    Answer, BYTES_MAX, Driver, Effect, Job, JobResults, Manner, Ticket, transaction_of,
+    Address, Answer, BYTES_MAX, Driver, Effect, Job, JobResults, Manner, Ticket, transaction_of,
 };
 use atoll_protocol::wire::{Failure, Invalid, QuorumKind};
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::outcome::SharedDriver;
-use super::sending::Member;
+use super::sending::{Member, TransactionRequest};
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::{Get, PutParams, Target, answer_of, not_applied, overloaded};
 use crate::runtime::env::BoxFuture;
@@ -53,13 +54,15 @@ const COMPUTE_SLICE: Duration = Duration::from_millis(50);
 /// The time of a group's locks beside their network delay, above which some are stuck: many syncs of a busy disk.
 const SLOW_LOCKS: Duration = Duration::from_millis(250);
 
+/// How long a key that joins a resolver waits for that resolver's steps in other keyspaces.
+const JOIN_PAUSE: Duration = Duration::from_millis(250);
+
 /// The memory for the large values that groups have fetched: eight groups at their limit.
 pub(super) struct FetchMemory(Arc<Semaphore>);
 
 /// What the effects of one driver need.
 pub(super) struct Attempt<'a> {
     pub(super) node: &'a KeyChanges,
-    pub(super) keyspace: &'a Keyspace,
     /// `None` for a resolver.
     pub(super) own: Option<&'a OwnAttempt>,
     pub(super) timeout: StepTimeout,
@@ -108,6 +111,8 @@ enum Event {
     Decided,
     Overtaken(Failure),
     SlowLocks,
+    Silence(Failure),
+    Stored(Result<(), Failure>),
     Fetched(Vec<Result<Cell, Failure>>),
     Computed(JobResults),
     Replied(Ticket, Result<StepReply, Failure>),
@@ -116,6 +121,13 @@ enum Event {
 impl Default for FetchMemory {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(8 * BYTES_MAX)))
+    }
+}
+
+impl OwnAttempt {
+    /// The request of its first member. All members have the same keyspaces.
+    pub(super) fn first(&self) -> &TransactionRequest {
+        &self.members.first().expect("a group has a member").sending.request
     }
 }
 
@@ -130,8 +142,9 @@ impl StepTimeout {
     }
 
     fn allow_for(&self, verdict: &Verdict) {
-        let bytes: usize = verdict.cells.iter().map(|(_, cell)| cell.value_bytes()).sum();
-        self.raise(STEP_TIMEOUT + Duration::from_millis(bytes as u64 * 1_000 / RATE_MIN));
+        self.raise(
+            STEP_TIMEOUT + Duration::from_millis(verdict.value_bytes() as u64 * 1_000 / RATE_MIN),
+        );
     }
 }
 
@@ -140,6 +153,7 @@ impl Attempt<'_> {
     pub(super) async fn run(&self, shared: &SharedDriver, observer: &mut dyn Observer) {
         let mut running = FuturesUnordered::<BoxFuture<'_, Event>>::new();
         let (mut effects, mut event, mut slow) = (Vec::new(), None, None);
+        let mut silence = self.own.and_then(|own| self.node.watch_later_keyspaces(own));
         loop {
             let is_decided = {
                 let mut driver = shared.driver.lock();
@@ -164,9 +178,13 @@ impl Attempt<'_> {
                     let Some(next) = next else { return };
                     next
                 }
-                () = timer, if !is_decided => {
+                () = timer, if !is_decided || self.own.is_none() => {
                     slow = None;
                     Event::SlowLocks
+                }
+                Some(failure) = OptionFuture::from(silence.as_mut()), if !is_decided => {
+                    silence = None;
+                    Event::Silence(failure)
                 }
             });
             match &event {
@@ -180,12 +198,14 @@ impl Attempt<'_> {
     }
 
     /// Ends when the members that have their locks should go on without the others: after twice the time of a cold lock behind a finish.
+    /// For a resolver, it ends when that should look for further keys.
     fn slow_locks(&self) -> BoxFuture<'static, ()> {
-        match self.own.filter(|own| own.members.len() > 1) {
-            Some(own) => {
+        match self.own {
+            Some(own) if own.members.len() > 1 => {
                 self.node.env.sleep(SLOW_LOCKS + self.node.round_trip(&own.decision_key) * 6)
             }
-            None => Box::pin(std::future::pending()),
+            Some(_) => Box::pin(std::future::pending()),
+            None => self.node.env.sleep(JOIN_PAUSE),
         }
     }
 
@@ -222,6 +242,13 @@ impl Attempt<'_> {
                 self.own().proposal.lock().decide(verdict);
                 running.push(Box::pin(self.propose(self.step_deadline(), Event::Decided, None)));
             }
+            Effect::Store(keyspace, part) => {
+                self.timeout.allow_for(&part);
+                let storing =
+                    self.node.store_part(self.own(), keyspace, part, self.step_deadline());
+                running.push(Box::pin(storing.map(Event::Stored)));
+            }
+            Effect::ForgetLater(keyspace, lock) => self.node.forget_later(keyspace, lock),
             Effect::Fetch(keys, bytes) => {
                 running.push(Box::pin(self.fetch_all(keys, bytes).map(Event::Fetched)))
             }
@@ -245,7 +272,11 @@ impl Attempt<'_> {
             Event::Overtaken(failure) => driver.on_overtaken(failure),
             Event::SlowLocks => driver.on_slow_locks(),
             Event::Fetched(cells) => driver.on_fetched(cells),
-            Event::Computed(results) => driver.on_computed(results),
+            Event::Silence(failure) => driver.on_silence(failure),
+            Event::Stored(result) => driver.on_stored(result),
+            Event::Computed(results) => {
+                driver.on_computed(results, &self.node.transactions.copies.lock())
+            }
             Event::Replied(ticket, result) => driver.on_reply(ticket, result),
         }
     }
@@ -274,14 +305,23 @@ impl Attempt<'_> {
         proposed.map_or_else(Event::Overtaken, |_| success)
     }
 
-    async fn send(&self, key: Bytes, step: Step, earlier_sends: u32) -> Result<StepReply, Failure> {
+    async fn send(
+        &self,
+        address: Address,
+        step: Step,
+        earlier_sends: u32,
+    ) -> Result<StepReply, Failure> {
         let (env, step) = (&self.node.env, Arc::new(step));
         if let Some(repeats) = earlier_sends.checked_sub(1) {
             env.sleep(env.jitter(RESEND.delay(repeats))).await;
         }
-        let target = self.node.locate_in(self.keyspace, key)?;
-        let deadline =
-            if step.holder().is_some() { self.own().deadline } else { self.step_deadline() };
+        let (target, deadline) = if step.holder().is_some() {
+            (self.locate_own(address)?, self.own().deadline)
+        } else if self.node.cluster.view().topology.is_erased(address.keyspace) {
+            return Ok(StepReply::Erased);
+        } else {
+            (self.node.locate_by_id(address.keyspace, address.key)?, self.step_deadline())
+        };
         // No other node has the term of a new hidden key, so the driver proposes these steps itself if it is a replica.
         let hops = u8::from(
             self.own.is_some() && earlier_sends == 0 && transaction_of(&target.key).is_some(),
@@ -300,7 +340,9 @@ impl Attempt<'_> {
         });
         match (&reply, &*step) {
             (Ok(StepReply::Found(Found::Verdict(verdict))), _) => self.timeout.allow_for(verdict),
-            (Err(_), Step::Resolve(_)) if env.mono().since(arrival.at) >= timeout / 2 => {
+            (Err(_), Step::Resolve(_) | Step::Commit(_))
+                if env.mono().since(arrival.at) >= timeout / 2 =>
+            {
                 self.timeout.raise(RESOLVE_TIMEOUT_MAX.min(timeout * 2))
             }
             _ => {}
@@ -310,10 +352,12 @@ impl Attempt<'_> {
 
     async fn fetch_all(
         &self,
-        keys: Vec<(Bytes, RoundId)>,
+        keys: Vec<(Address, RoundId)>,
         bytes: usize,
     ) -> Vec<Result<Cell, Failure>> {
         let OwnAttempt { deadline, memory, .. } = self.own();
+        // Groups that kept their memory while they waited for more could all wait for each other.
+        memory.lock().take();
         let wanted = u32::try_from(bytes).unwrap_or(u32::MAX);
         let reserving = self.node.transactions.memory.0.clone().acquire_many_owned(wanted);
         let Some(Ok(reserved)) = self.node.env.until(*deadline, reserving).await else {
@@ -324,9 +368,9 @@ impl Attempt<'_> {
     }
 
     /// Reads the cell that `round` has locked. The nearest replica usually has it.
-    async fn fetch(&self, key: Bytes, round: RoundId) -> Result<Cell, Failure> {
+    async fn fetch(&self, address: Address, round: RoundId) -> Result<Cell, Failure> {
         let (deadline, local) = (&self.own().deadline, self.node.cluster.own_dc());
-        let target = self.node.locate_in(self.keyspace, key)?;
+        let target = self.locate_own(address)?;
         for level in [Level::One, Level::Quorum] {
             let get = Get::plain(target.clone(), level, local, *deadline, self.arrival());
             if let Ok(found) = self.node.coordinator.read_unsettled(get).await
@@ -356,6 +400,11 @@ impl Attempt<'_> {
             job.run(&mut begin, engine)
         };
         self.node.run_programs(has_script.then_some(*deadline), bytes, run).await
+    }
+
+    /// Locates a key of the members, unless its keyspace has been dropped.
+    fn locate_own(&self, Address { keyspace, key, .. }: Address) -> Result<Target, Failure> {
+        self.node.locate_in(self.own().first().keyspace_by_id(keyspace), key)
     }
 
     fn arrival(&self) -> Arrival {

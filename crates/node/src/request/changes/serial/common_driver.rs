@@ -14,6 +14,7 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::record::Holder;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
+use atoll_protocol::transaction::Address;
 use parking_lot::Mutex;
 
 use super::groups::spans_datacenters;
@@ -82,13 +83,13 @@ impl KeyChanges {
     /// The locks of other drivers that this node's replica shows on the keys of `request`. Only between datacenters is a lock that
     /// fails worth that look.
     pub(super) fn foreign_locks(&self, request: &TransactionRequest) -> Vec<(u16, Holder)> {
-        let holder = |key| {
-            let stored = StoredKey::new(request.keyspace.id, key);
+        let holder = |Address { keyspace, key, .. }: &Address| {
+            let stored = StoredKey::new(*keyspace, key);
             let holder = self.replica.read(&stored, ReadSource::Memory).ok()??.holder()?;
             holder.driver.is_some_and(|driver| driver != self.cluster.own()).then_some(holder)
         };
         let keys =
-            request.transaction.keys.iter().take_while(|_| spans_datacenters(&request.keyspace));
+            request.transaction.keys.iter().take_while(|_| spans_datacenters(request.keyspace()));
         (0..).zip(keys).filter_map(|(index, (key, _))| Some((index, holder(key)?))).collect()
     }
 
@@ -104,7 +105,7 @@ impl KeyChanges {
         let mut is_shared = false;
         for ((index, token), (key, _)) in tokens(request).zip(&request.transaction.keys) {
             if named.contains(&index) || contention.0.lock().contains_key(&token) {
-                let is_busy = self.transactions.groups.is_busy(request.keyspace.id, key);
+                let is_busy = self.transactions.groups.is_busy(key);
                 contention.update(token, (caller, now), |mark| {
                     if std::mem::replace(&mut mark.caller, caller) != caller && is_busy {
                         mark.until = now.after(MARKED_FOR);
@@ -142,5 +143,5 @@ impl KeyChanges {
 
 fn tokens(request: &TransactionRequest) -> impl Iterator<Item = (u16, Token)> {
     let keys = request.transaction.keys.iter();
-    (0..).zip(keys.map(|(key, _)| Token::of_key(request.keyspace.id, key)))
+    (0..).zip(keys.map(|(key, _)| key.token()))
 }

@@ -16,11 +16,12 @@ use atoll_protocol::record::{Holder, Lock, Term};
 use atoll_protocol::serial::Proposal;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::transaction::{Answer, Driver, Form, Manner, Reserved, Schedule, decision_key};
+use atoll_protocol::transaction::{
+    Address, Answer, Driver, Form, Manner, Placed, Readers, Reserved, Schedule, decision_key,
+};
 use atoll_protocol::types::RequestId;
 use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::{ErrorCode, Failure};
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -43,15 +44,15 @@ const ID_TRIES_MAX: usize = 1 << 14;
 /// The tries in which that partition must also have a live majority, and no doubts.
 const HEALTHY_ID_TRIES: usize = 256;
 
-/// The transactions that wait at this driver, by keyspace.
+/// The transactions that wait at this driver.
 #[derive(Default)]
-pub(super) struct Groups(Mutex<BTreeMap<KeyspaceId, Lane>>);
+pub(super) struct Groups(Mutex<Lanes>);
 
 #[derive(Default)]
-struct Lane {
+struct Lanes {
     schedule: Schedule<Queued>,
-    /// When the groups that count against [`LOCKING_MAX`] began.
-    locking: Vec<MonoTime>,
+    /// When the groups that count against [`LOCKING_MAX`] began, by their first keyspaces.
+    locking: BTreeMap<KeyspaceId, Vec<MonoTime>>,
     has_timer: bool,
 }
 
@@ -81,26 +82,54 @@ enum Stage {
     Measured,
 }
 
-impl Lane {
+impl Lanes {
     fn end_timer(&mut self) {
         self.has_timer = false;
+    }
+
+    /// The groups that can begin `now`, and when to look again for those that cannot.
+    fn next_groups(&mut self, now: MonoTime) -> (Vec<(Vec<Queued>, Reserved)>, Option<MonoTime>) {
+        let (mut groups, ready): (_, Vec<_>) =
+            (Vec::new(), self.schedule.ready_keyspaces().collect());
+        self.locking.retain(|_, locking| {
+            locking.retain(|began| now.since(*began) < LOCKING_TIME);
+            !locking.is_empty()
+        });
+        for keyspace in ready {
+            while self.locking.get(&keyspace).map_or(0, Vec::len) < LOCKING_MAX
+                && let Some((members, reserved)) = self.schedule.next_group(keyspace)
+            {
+                let mut keyspaces =
+                    members.iter().take(1).flat_map(|(first, _)| &first.sending.request.keyspaces);
+                if !keyspaces.any(|keyspace| spans_datacenters(keyspace)) {
+                    self.locking.entry(keyspace).or_default().push(now);
+                }
+                groups.push((members, reserved));
+            }
+        }
+        let is_held = self.schedule.ready_keyspaces().next().is_some()
+            && !std::mem::replace(&mut self.has_timer, true);
+        let first = self.locking.values().flatten().take_while(|_| is_held).min();
+        (groups, first.map(|began| began.after(LOCKING_TIME)))
     }
 }
 
 impl Groups {
     /// Whether a transaction of this driver has `key`, or waits for it.
-    pub(super) fn is_busy(&self, keyspace: KeyspaceId, key: &Bytes) -> bool {
-        self.0.lock().get(&keyspace).is_some_and(|lane| lane.schedule.is_busy(key))
+    pub(super) fn is_busy(&self, key: &Address) -> bool {
+        self.0.lock().schedule.is_busy(key)
     }
 }
 
 impl Running {
     fn release(&mut self) {
         let Some(reserved) = self.reserved.take() else { return };
-        self.node.start_groups(&self.keyspace, |lane| {
-            lane.schedule.release(reserved);
-            if let Some(index) = lane.locking.iter().position(|began| *began == self.began) {
-                lane.locking.swap_remove(index);
+        self.node.start_groups(|lanes| {
+            lanes.schedule.release(reserved);
+            if let Some(locking) = lanes.locking.get_mut(&self.keyspace.id)
+                && let Some(index) = locking.iter().position(|began| *began == self.began)
+            {
+                locking.swap_remove(index);
             }
         });
     }
@@ -112,7 +141,7 @@ impl Observer for Progress<'_> {
         if let Some((member, sender)) =
             self.own.members.get(member).zip(self.answers.get_mut(member).and_then(Option::take))
         {
-            member.sending.above.store(above.0, Ordering::Relaxed);
+            member.sending.above.fetch_max(above.0, Ordering::Relaxed);
             // Sending fails only if the member has withdrawn, or its deadline has passed.
             drop(sender.send(answer));
         }
@@ -152,8 +181,8 @@ impl KeyChanges {
         let manner = if self.has_groups() { manner } else { Manner::Alone };
         let (member, (sender, mut answered)) =
             (Arc::new(Member::new(sending.clone(), manner)), oneshot::channel());
-        self.start_groups(&request.keyspace, |lane| {
-            lane.schedule.push(request.transaction.clone(), manner, (member.clone(), sender));
+        self.start_groups(|lanes| {
+            lanes.schedule.push(request.transaction.clone(), manner, (member.clone(), sender));
         });
         let answer = match self.env.until(request.withdrawal(), &mut answered).await {
             None if member.bind() => return Answer::Refused(Failure::locked(Level::Quorum)),
@@ -168,42 +197,35 @@ impl KeyChanges {
         self.cluster.view().topology.cluster_version() >= ClusterVersion::V8
     }
 
-    /// Applies `change` to the lane of `keyspace`, and starts the groups that can run.
-    fn start_groups(&self, keyspace: &Arc<Keyspace>, change: impl FnOnce(&mut Lane)) {
-        let (now, is_paced) = (self.env.mono(), !spans_datacenters(keyspace));
-        let mut lanes = self.transactions.groups.0.lock();
-        let (lane, mut groups) = (lanes.entry(keyspace.id).or_default(), Vec::new());
-        change(lane);
-        lane.locking.retain(|began| now.since(*began) < LOCKING_TIME);
-        while lane.locking.len() < LOCKING_MAX
-            && let Some(group) = lane.schedule.next_group()
-        {
-            groups.push(group);
-            lane.locking.extend(is_paced.then_some(now));
-        }
-        let is_held = lane.schedule.has_ready() && !std::mem::replace(&mut lane.has_timer, true);
-        let due =
-            lane.locking.iter().min().filter(|_| is_held).map(|began| began.after(LOCKING_TIME));
-        if lane.schedule.is_idle() && !lane.has_timer {
-            lanes.remove(&keyspace.id);
-        }
+    /// Applies `change` to the waiting transactions, and starts the groups that can run.
+    fn start_groups(&self, change: impl FnOnce(&mut Lanes)) {
+        let (now, mut lanes) = (self.env.mono(), self.transactions.groups.0.lock());
+        change(&mut lanes);
+        let (groups, due) = lanes.next_groups(now);
         drop(lanes);
         for (members, reserved) in groups {
+            let (first, _) = members.first().expect("a group has a member");
             let running = Running {
                 node: self.clone(),
-                keyspace: keyspace.clone(),
+                keyspace: first.sending.request.keyspace().clone(),
                 began: now,
                 reserved: Some(reserved),
             };
             self.tasks.spawn("transaction-group", Box::pin(running.run(members)));
         }
         if let Some(due) = due {
-            let (node, keyspace) = (self.clone(), keyspace.clone());
+            let node = self.clone();
             self.tasks.spawn("transaction-pacing", async move {
                 node.env.sleep_until(due).await;
-                node.start_groups(&keyspace, Lane::end_timer);
+                node.start_groups(Lanes::end_timer);
             });
         }
+    }
+
+    /// The backup programs of the keyspaces of `transaction`.
+    fn readers_of(&self, transaction: &Placed) -> Readers {
+        let of = |id: &KeyspaceId| (*id, self.readers.of(*id, self.env.mono()));
+        transaction.keyspaces.iter().map(of).filter(|(_, readers)| !readers.is_empty()).collect()
     }
 
     /// The attempt of `members`, which are not empty, with its driver.
@@ -217,8 +239,10 @@ impl KeyChanges {
         let (own, transaction) = (self.cluster.own(), &first.sending.request.transaction);
         let has_groups = members.len() > 1 || self.has_groups();
         // The order of waiting groups must not depend on the time in a client's request ID.
-        let is_lone =
-            members.len() == 1 && transaction.is_deduplicated() && first.manner != Manner::Waiting;
+        let is_lone = members.len() == 1
+            && transaction.keyspaces.len() == 1
+            && transaction.is_deduplicated()
+            && first.manner != Manner::Waiting;
         let hidden =
             is_lone.then(|| self.locate_in(keyspace, decision_key(transaction.id))).transpose()?;
         let (form, (id, target)) = match hidden
@@ -243,7 +267,8 @@ impl KeyChanges {
                 Driver::looking_up(transaction.clone(), term)
             } else {
                 let transactions = requests().map(|request| request.transaction.clone()).collect();
-                Driver::new(holder, form, transactions, self.env.thresholds().inline_value_bytes)
+                let inline_bytes = self.env.thresholds().inline_value_bytes;
+                Driver::new(holder, form, transactions, inline_bytes, self.readers_of(transaction))
             };
         let proposal = if form == Form::Lone {
             Proposal::for_attempt(term)
@@ -320,15 +345,13 @@ impl Running {
         let answers = senders.into_iter().map(Some).collect();
         let mut progress =
             Progress { running: self, own: &own, driver: &driver, answers, stage: Stage::Begun };
-        let attempt = Attempt {
-            node: &node,
-            keyspace: &keyspace,
-            own: Some(&own),
-            timeout: StepTimeout::new(),
-        };
+        let attempt = Attempt { node: &node, own: Some(&own), timeout: StepTimeout::new() };
         attempt.run(&driver, &mut progress).await;
         if progress.stage != Stage::Begun {
-            node.transactions.attempts.end(own.lock, &driver, node.env.mono());
+            driver.driver.lock().note_copies(&mut node.transactions.copies.lock());
+            let may_keep =
+                |keyspace| !node.cluster.view().topology.excludes(keyspace, node.cluster.own_dc());
+            node.transactions.attempts.end(own.lock, &driver, node.env.mono(), &may_keep);
         }
     }
 }

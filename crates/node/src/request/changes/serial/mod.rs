@@ -7,17 +7,22 @@ mod groups;
 mod read;
 mod resolver;
 mod attempt;
+mod later_parts;
 mod outcome;
 mod sending;
 mod propose;
 mod moved;
 
+use atoll_protocol::transaction::Copies;
+use parking_lot::Mutex;
+
+pub(crate) use later_parts::StorePart;
 pub(crate) use outcome::AskDriver;
 #[cfg(test)]
 pub(super) use outcome::Question;
 pub(super) use resolver::Resolutions;
 pub(crate) use sending::{Forwarded, TransactionRequest};
-pub(crate) use transaction::{DriveTransaction, Driven};
+pub(crate) use transaction::{Across, DriveTransaction, Driven};
 
 /// The state of the transactions that this node drives or routes.
 #[derive(Default)]
@@ -26,4 +31,5 @@ pub(super) struct Transactions {
     attempts: outcome::Attempts,
     contention: common_driver::Contention,
     memory: attempt::FetchMemory,
+    copies: Mutex<Copies>,
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::codec::{decode_payload, encode_payload};
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::{Holder, Lock};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
-use atoll_protocol::transaction::{Driver, KeyStatus, ReadAt, patience};
+use atoll_protocol::transaction::{Address, Driver, KeyStatus, ReadAt, patience};
 use atoll_protocol::wire::PeerReply;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -49,7 +49,7 @@ pub(crate) struct AskDriver {}
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Question {
     /// What a get of this key returns.
-    Value(Bytes, ReadAt),
+    Value(Address, ReadAt),
     /// Whether the attempt has ended. Changes of the keys with these tokens wait for that.
     End(Vec<Token>),
 }
@@ -125,8 +125,14 @@ impl Attempts {
     }
 
     /// Keeps what gets may still ask about an attempt that has ended, and forgets the oldest ones.
-    pub(super) fn end(&self, lock: Lock, driver: &SharedDriver, now: MonoTime) {
-        let bytes = driver.driver.lock().shrink();
+    pub(super) fn end(
+        &self,
+        lock: Lock,
+        driver: &SharedDriver,
+        now: MonoTime,
+        may_keep: &dyn Fn(KeyspaceId) -> bool,
+    ) {
+        let bytes = driver.driver.lock().shrink(may_keep);
         let known = &mut *self.0.lock();
         known.ended.push_back((lock, now, bytes));
         known.bytes += bytes;

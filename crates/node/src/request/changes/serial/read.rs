@@ -9,7 +9,7 @@ use std::sync::Arc;
 use atoll_protocol::record::{Holder, Record};
 use atoll_protocol::serial::{Action, Change, is_settled};
 use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::transaction::KeyStatus;
+use atoll_protocol::transaction::{Address, KeyStatus};
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
@@ -127,7 +127,8 @@ impl KeyChanges {
             return Some(DriverReply::Status(KeyStatus::Unknown));
         }
         let (Get { target, deadline, read_at, .. }, since) = (get, self.env.mono());
-        let question = || Question::Value(target.key.clone(), *read_at);
+        let question =
+            || Question::Value(Address::new(target.keyspace.id, target.key.clone()), *read_at);
         let latest = since.after(deadline.since(since) * 7 / 8);
         let reply = self.env.until(latest, self.ask_driver(holder, since, &question)).await;
         waited.set(waited.get() + self.env.mono().since(since));

@@ -1,15 +1,13 @@
 //! Resolves the attempts of other drivers whose locks or unfinished decisions are in the way, once they are no longer working.
 //!
 //! Invariant: a node runs one task for each such attempt, however many keys it has locked. The task ends only when the keys are
-//! unlocked, or their keyspace dropped.
+//! unlocked, or their keyspace erased.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::record::{Holder, Lock};
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
@@ -47,6 +45,8 @@ struct Resolution {
     began: Option<MonoTime>,
     /// The keys that are not unlocked yet. An unfinished decision has none.
     keys: BTreeSet<Bytes>,
+    /// The other keyspace that has the outcome, if its replicas do not answer.
+    awaited: Option<KeyspaceId>,
 }
 
 /// Gives one try of a resolution the keys that it does not have yet.
@@ -101,7 +101,10 @@ impl KeyChanges {
             if running.len() >= RUNNING_MAX {
                 return;
             }
-            running.insert(subject, Resolution { began: None, keys: key.into_iter().collect() });
+            running.insert(
+                subject,
+                Resolution { began: None, keys: key.into_iter().collect(), awaited: None },
+            );
         }
         let node = self.clone();
         self.tasks.spawn_until_stopped("resolve-transaction", async move {
@@ -128,19 +131,23 @@ impl KeyChanges {
     fn report_stuck_locks(&self) {
         let (stuck, conditions) = (self.stuck_locks(), &self.conditions);
         let view = self.cluster.view();
-        let Some(keyspace) = stuck.first().and_then(|id| view.in_use.by_id(*id)) else {
+        let Some(keyspace) = stuck.iter().find_map(|id| view.in_use.by_id(*id)) else {
             return conditions.clear(ConditionKind::LocksStuck, "");
         };
+        let awaited =
+            self.resolutions.0.lock().iter().find_map(|((id, _), resolution)| {
+                resolution.awaited.filter(|_| *id == keyspace.id)
+            });
+        let replicas = awaited.and_then(|id| view.keyspaces.by_id(id)).map_or_else(
+            || "them or of their transactions' decisions".to_owned(),
+            |awaited| format!("keyspace `{}`, which decides their transactions,", awaited.name),
+        );
         let detail = format!(
-            "{} key(s) stay locked, some in keyspace `{}`, because too few replicas of them or of their transactions' decisions answer in time. Start the nodes that are down, and check the links",
+            "{} key(s) stay locked, some in keyspace `{}`, because too few replicas of {replicas} answer in time. Start the nodes that are down, and check the links",
             stuck.len(),
             keyspace.name
         );
         conditions.raise(ConditionKind::LocksStuck, "", detail);
-    }
-
-    fn keyspace_by_id(&self, id: KeyspaceId) -> Option<Arc<Keyspace>> {
-        self.cluster.view().in_use.by_id(id).cloned()
     }
 
     /// Waits while the driver is working. Returns true if it has removed its lock from all keys that were met here.
@@ -163,11 +170,9 @@ impl KeyChanges {
 
     /// Whether this replica no longer has the lock on any key. A lock can arrive after its finish, and a replica can miss the finish.
     async fn is_unlocked_here(&self, subject: Subject) -> bool {
-        let (keyspace, mut unlocked) = (self.keyspace_by_id(subject.0), BTreeSet::new());
+        let mut unlocked = BTreeSet::new();
         for key in self.resolutions.keys(subject) {
-            let target =
-                keyspace.as_ref().and_then(|keyspace| self.locate_in(keyspace, key.clone()).ok());
-            let stored = match &target {
+            let stored = match &self.locate_by_id(subject.0, key.clone()).ok() {
                 Some(target) => self.coordinator.own_record(target).await.ok().flatten(),
                 None => None,
             };
@@ -186,15 +191,18 @@ impl KeyChanges {
         }
         let (mut pause, mut timeout) = (Duration::ZERO, StepTimeout::new());
         loop {
-            let Some(keyspace) = self.keyspace_by_id(id) else {
+            // Before cluster version 8, no step runs in a dropped keyspace.
+            if !self.has_groups() && self.cluster.view().in_use.by_id(id).is_none() {
                 return drop(resolutions.0.lock().remove(&subject));
-            };
+            }
             let mut joining = Joining { resolutions, subject, taken: BTreeSet::new() };
-            let resolver = SharedDriver::new(Driver::resolving(lock, joining.joined()));
-            let attempt = Attempt { node: self, keyspace: &keyspace, own: None, timeout };
+            let resolver = SharedDriver::new(Driver::resolving(id, lock, joining.joined()));
+            let attempt = Attempt { node: self, own: None, timeout };
             attempt.run(&resolver, &mut joining).await;
             timeout = attempt.timeout;
-            if !resolver.driver.lock().is_complete() {
+            if !resolver.driver.lock().has_unlocked() {
+                let awaited = resolver.driver.lock().awaited_keyspace();
+                resolutions.0.lock().entry(subject).and_modify(|own| own.awaited = awaited);
                 self.report_stuck_locks();
                 pause = RETRY.after(pause);
                 env.sleep(env.jitter(pause)).await;

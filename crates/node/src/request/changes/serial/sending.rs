@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::transaction::{Limits, Manner, Transaction};
+use atoll_protocol::transaction::{Limits, Manner, Placed};
 use atoll_protocol::wire::Failure;
 use parking_lot::Mutex;
 
@@ -14,10 +14,11 @@ use crate::request::changes::waits::Waited;
 use crate::request::coordinator::{OperationSlot, Source};
 use crate::telemetry::Arrival;
 
-/// A checked transaction of a serial keyspace.
+/// A checked transaction.
 pub(crate) struct TransactionRequest {
-    pub(crate) keyspace: Arc<Keyspace>,
-    pub(crate) transaction: Arc<Transaction>,
+    /// Its keyspaces, to which its places refer.
+    pub(crate) keyspaces: Vec<Arc<Keyspace>>,
+    pub(crate) transaction: Arc<Placed>,
     pub(crate) limits: Limits,
     /// `None` if it comes from a client.
     pub(crate) forwarded: Option<Forwarded>,
@@ -55,6 +56,15 @@ pub(super) struct Member {
 }
 
 impl TransactionRequest {
+    /// Its first keyspace, a replica of which drives it.
+    pub(super) fn keyspace(&self) -> &Arc<Keyspace> {
+        self.keyspace_by_id(self.transaction.first_keyspace())
+    }
+
+    pub(super) fn keyspace_by_id(&self, id: KeyspaceId) -> &Arc<Keyspace> {
+        self.keyspaces.iter().find(|keyspace| keyspace.id == id).expect("it is one of its own")
+    }
+
     pub(super) fn source(&self) -> Source {
         self.forwarded.as_ref().map_or(Source::Client, |_| Source::Peer)
     }

@@ -8,10 +8,9 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody};
 use atoll_protocol::redis::ScriptEngine;
 use atoll_protocol::serial::Needs;
-use atoll_protocol::transaction::{BYTES_MAX, Program, Results, is_snapshot};
+use atoll_protocol::transaction::{Address, BYTES_MAX, Program, Results, is_snapshot};
 use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::Failure;
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -30,7 +29,8 @@ impl KeyChanges {
         &self,
         request: &TransactionRequest,
     ) -> Result<Option<Results>, Failure> {
-        let TransactionRequest { keyspace, transaction, limits, deadline, .. } = request;
+        let (TransactionRequest { transaction, limits, deadline, .. }, keyspace) =
+            (request, request.keyspace());
         let (reader, kind) =
             (self.coordinator.read_memory().transactions(), ReadKind::page(keyspace.id));
         let kind = if spans_datacenters(keyspace) { kind.remote() } else { kind };
@@ -66,7 +66,7 @@ impl KeyChanges {
     /// Gets all keys, and keeps no more of each than `kept`. It stops at the limit on values.
     async fn read_all(&self, request: &TransactionRequest, kept: Needs) -> Result<Cells, Failure> {
         let keys = request.transaction.keys.iter().enumerate();
-        let read = |(index, (key, needs)): (usize, &(Bytes, Needs))| {
+        let read = |(index, (key, needs)): (usize, &(Address, Needs))| {
             let reading = self.read_cell(request, key.clone(), kept.min(*needs));
             async move { reading.await.map(|cell| (index, cell)) }
         };
@@ -84,11 +84,12 @@ impl KeyChanges {
     async fn read_cell(
         &self,
         request: &TransactionRequest,
-        key: Bytes,
+        address: Address,
         needs: Needs,
     ) -> Result<Option<Cell>, Failure> {
-        let TransactionRequest { keyspace, deadline, arrival, .. } = request;
-        let target = self.locate_in(keyspace, key)?;
+        let TransactionRequest { deadline, arrival, .. } = request;
+        let keyspace = request.keyspace_by_id(address.keyspace);
+        let target = self.locate_in(keyspace, address.key)?;
         let get = Get::plain(target, Level::Quorum, self.cluster.own_dc(), *deadline, *arrival)
             .for_client();
         let (reader, kind) =

@@ -18,7 +18,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Claim, Holder};
 use atoll_protocol::topology::Right;
 use atoll_protocol::transaction::{
-    Answer, Driver, Manner, Results, RunTransaction, common_key, decision_key,
+    Address, Answer, Driver, Manner, Results, RunTransaction, common_key, decision_key,
 };
 use atoll_protocol::types::Reply;
 use atoll_protocol::wire::{ErrorCode, Failure, PeerReply, from_json, to_json};
@@ -42,9 +42,20 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_mil
 pub(crate) struct DriveTransaction {
     pub(crate) call: RunTransaction,
     pub(crate) keyspace: KeyspaceId,
+    /// Set if it has further keyspaces than that of the call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) across: Option<Across>,
     /// The indices of the keys for which the peer is asked as the common driver. Without any, it replicates the transaction's hidden key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) contended: Vec<u16>,
+}
+
+/// The keyspaces of a transaction that has several.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Across {
+    pub(crate) keyspaces: Vec<KeyspaceId>,
+    /// For each operation, the index of its keyspace.
+    pub(crate) places: Vec<u8>,
 }
 
 /// The end of a transaction at its driver.
@@ -126,10 +137,9 @@ impl KeyChanges {
         if failure.is_none() && !self.coordinator.is_reported(arrival, took) {
             return;
         }
-        let first = request.transaction.keys.first();
-        let key =
-            first.map_or_else(|| decision_key(request.transaction.id), |(key, _)| key.clone());
-        if let Ok(target) = &self.locate_in(&request.keyspace, key) {
+        if let Some((Address { keyspace, key, .. }, _)) = request.transaction.keys.first()
+            && let Ok(target) = &self.locate_in(request.keyspace_by_id(*keyspace), key.clone())
+        {
             let (level, waited) = (Level::Quorum, Some(waited));
             let subject = Subject { operation: "transaction", target, level, arrival, waited };
             self.coordinator.report_request(subject, failure);
@@ -142,7 +152,8 @@ impl KeyChanges {
         sharing: &mut Sharing,
     ) -> Result<Results, Failure> {
         let request = &sending.request;
-        let TransactionRequest { keyspace, transaction, forwarded, .. } = request;
+        let (TransactionRequest { transaction, forwarded, .. }, keyspace) =
+            (request, request.keyspace());
         if transaction.program.right() == Right::Read && forwarded.is_none() {
             request.measurement.lock().take();
             if let Some(results) = Box::pin(self.read_twice(request)).await? {
@@ -211,7 +222,7 @@ impl KeyChanges {
         if contended.is_empty() || is_at_common_driver(request) || !self.has_groups() {
             return None;
         }
-        let common = self.locate_in(&request.keyspace, common_key()).ok()?;
+        let common = self.locate_in(request.keyspace(), common_key()).ok()?;
         let drivers = Some(self.better_drivers(&common)).filter(|drivers| !drivers.is_empty())?;
         request.measurement.lock().take();
         let driven =
@@ -232,10 +243,16 @@ impl KeyChanges {
         contended: Vec<u16>,
         refusal: Option<Failure>,
     ) -> Result<Driven, Failure> {
-        let TransactionRequest { keyspace, transaction, deadline, .. } = request;
+        let (TransactionRequest { keyspaces, transaction, deadline, .. }, keyspace) =
+            (request, request.keyspace());
+        let across = || Across {
+            keyspaces: keyspaces.iter().map(|keyspace| keyspace.id).collect(),
+            places: transaction.places.clone(),
+        };
         let drive = DriveTransaction {
             call: transaction.call(keyspace.name.clone()),
             keyspace: keyspace.id,
+            across: (keyspaces.len() > 1).then(across),
             contended,
         };
         let resend = match transaction.program.right() {
@@ -256,7 +273,7 @@ impl KeyChanges {
     }
 
     /// Checks that this node can propose for `target`, and so for decision keys.
-    fn check_driver(&self, target: &Target, source: Source) -> Result<(), Failure> {
+    pub(super) fn check_driver(&self, target: &Target, source: Source) -> Result<(), Failure> {
         if !target.replicas.is_complete(self.cluster.own()) {
             return Err(self.coordinator.no_coordinator(target, Level::Quorum));
         }
@@ -280,9 +297,10 @@ impl KeyChanges {
     ) -> Result<Results, Failure> {
         let (request, mut manner, mut pause) = (&sending.request, Manner::Quick, Duration::ZERO);
         loop {
+            self.check_later_keyspaces(request)?;
             let mut answer = self.run_in_group(sending, manner).await;
-            if let Answer::Claimed(claim) = answer {
-                answer = Box::pin(self.follow_claim(request, claim)).await;
+            if let Answer::Claimed(keyspace, claim) = answer {
+                answer = Box::pin(self.follow_claim(request, keyspace, claim)).await;
             }
             let failure = match answer {
                 Answer::Decided(results) => {
@@ -322,20 +340,20 @@ impl KeyChanges {
     }
 
     /// Waits for the group that has claimed the ID of `request`, and answers with its result. Without one, it releases the claim.
-    async fn follow_claim(&self, request: &TransactionRequest, claim: Claim) -> Answer {
+    async fn follow_claim(
+        &self,
+        request: &TransactionRequest,
+        keyspace: KeyspaceId,
+        claim: Claim,
+    ) -> Answer {
         if !self.await_end(request, claim.holder).await {
             return Answer::Unknown;
         }
-        let resolver = SharedDriver::new(Driver::following(claim, request.transaction.clone()));
-        let (node, keyspace, (sender, answered)) =
-            (self.clone(), request.keyspace.clone(), oneshot::channel());
+        let resolver =
+            SharedDriver::new(Driver::following(keyspace, claim, request.transaction.clone()));
+        let (node, (sender, answered)) = (self.clone(), oneshot::channel());
         self.tasks.spawn_until_stopped("follow-claim", async move {
-            let attempt = Attempt {
-                node: &node,
-                keyspace: &keyspace,
-                own: None,
-                timeout: StepTimeout::new(),
-            };
+            let attempt = Attempt { node: &node, own: None, timeout: StepTimeout::new() };
             attempt.run(&resolver, &mut Follower(Some(sender))).await;
         });
         self.env

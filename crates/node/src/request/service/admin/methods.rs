@@ -21,7 +21,7 @@ use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::{ChangeError, MayVote};
 use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
-use crate::request::changes::{AskDriver, DriveTransaction};
+use crate::request::changes::{AskDriver, DriveTransaction, StorePart};
 use crate::request::console_logins::UseToken;
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
@@ -73,6 +73,9 @@ pub(super) const METHODS: &[Route] = &[
     }),
     from_peer!(|drive: DriveTransaction, call| {
         transaction::drive(call.reports, call.from, drive, call.payload, call.deadline).await
+    }),
+    from_peer!(|store: StorePart, call| {
+        call.reports.parts.key_changes.store_for_peer(store, call.payload, call.deadline).await
     }),
     from_peer!(|_: AskDriver, call| {
         call.reports.parts.key_changes.answer_peer(call.from, &call.payload).await
