@@ -57,15 +57,7 @@ impl KeyChanges {
                 let unknown = || node.coordinator.unknown_outcome(&request.target, request.level);
                 return answer(Err(route.sendings.report(failure).unwrap_or_else(unknown)));
             };
-            let pending = Pending {
-                request,
-                answer,
-                preparation,
-                fetched: None,
-                step,
-                waited: None,
-                _slot: slot,
-            };
+            let pending = Pending::new(request, preparation, step, answer, slot);
             let change = ForwardedChange { changes: node.clone(), pending };
             node.coordinator.forward_after(Miss::Failed(failure), change, route);
         });

@@ -155,6 +155,16 @@ impl KeyChange {
 }
 
 impl Pending {
+    fn new(
+        request: KeyChange,
+        preparation: Option<Preparation>,
+        step: Option<Arc<Step>>,
+        answer: Answer<Decided>,
+        slot: OperationSlot,
+    ) -> Self {
+        Self { request, answer, preparation, fetched: None, step, waited: None, _slot: slot }
+    }
+
     /// Whether it can be sent again after an unknown outcome, and may then be reported as not applied.
     fn is_read(&self) -> bool {
         self.request.change.action == Action::Read && self.step.is_none()

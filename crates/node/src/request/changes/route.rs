@@ -93,15 +93,7 @@ impl KeyChanges {
         }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
         let pending = match self.enter(step.as_deref()) {
-            Ok(slot) => Pending {
-                request,
-                answer,
-                preparation,
-                fetched: None,
-                step,
-                waited: None,
-                _slot: slot,
-            },
+            Ok(slot) => Pending::new(request, preparation, step, answer, slot),
             Err(failure) => return answer(Err(failure)),
         };
         if pending.request.hops >= HOPS_MAX || self.is_chosen(&pending.request) {

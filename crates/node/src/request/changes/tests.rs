@@ -20,14 +20,14 @@ use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::serial::Question;
-use super::{EditCall, KeyChange, KeyChanges, Pending, Preparation, RedisCall};
+use super::{Decided, EditCall, KeyChange, KeyChanges, Pending, Preparation, RedisCall};
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of;
 use crate::healing::purge::{KeySweeper, Purge, PurgePacing};
 use crate::healing::repair::{Repair, RepairPacing};
 use crate::request::coordinator::tests::{coordinator, handoff_of, requests};
-use crate::request::coordinator::{Get, Put, answer_of};
+use crate::request::coordinator::{Answer, Get, Put, answer_of};
 use crate::store::replica::Expiry;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -249,15 +249,10 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
         let (change, value) = (Change::always(Action::Delete), Bytes::new());
         let request = KeyChange { target, level, change, value, hops: 0, deadline, arrival };
         let (sender, failure) = tokio::sync::oneshot::channel::<Failure>();
-        let pending = Pending {
-            request,
-            answer: Box::new(move |result| drop(sender.send(result.err().unwrap()))),
-            preparation: None,
-            fetched: None,
-            waited: None,
-            step: None,
-            _slot: bench.node.coordinator.enter().unwrap(),
-        };
+        let answer: Answer<Decided> =
+            Box::new(move |result| drop(sender.send(result.err().unwrap())));
+        let pending =
+            Pending::new(request, None, None, answer, bench.node.coordinator.enter().unwrap());
         bench.node.forward(pending, vec![PEER], None);
         failure
     };
@@ -300,15 +295,8 @@ async fn a_step_that_ends_a_transaction_leaves_a_silent_proposer_without_denying
         KeyChange { target, level, change, value: Bytes::new(), hops: 0, deadline, arrival };
     let step = serial::Step::Forget(Term { time: Timestamp(1), incarnation: Incarnation(1) });
     let answered = answer_of(|answer| {
-        let pending = Pending {
-            request,
-            answer,
-            preparation: Some(Preparation::Step),
-            fetched: None,
-            waited: None,
-            step: Some(Arc::new(step.clone())),
-            _slot: bench.node.coordinator.enter().unwrap(),
-        };
+        let (step, slot) = (Some(Arc::new(step.clone())), bench.node.coordinator.enter().unwrap());
+        let pending = Pending::new(request, Some(Preparation::Step), step, answer, slot);
         bench.node.forward(pending, vec![NodeIndex(1), NodeIndex(2)], None);
     });
     let first = proposal_on(&silent).expect("it needs no probe");
