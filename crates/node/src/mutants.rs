@@ -992,6 +992,16 @@ atoll_seeded_bug::mutants! {
     PatienceEndsWithWaiter = "patience-ends-with-waiter", "Atoll 2027-01", "P12", Tests("scenarios", "transactions::"),
         "a key stays locked for minutes";
 
+    /// The steps that end a transaction are refused in a dropped keyspace (`cluster/state/view`).
+    /// Circumstance: one keyspace of a transaction is dropped before it ends.
+    StepsStopAtDrop = "steps-stop-at-drop", "Atoll 0.1.5", "P12", Tests("atoll_node", "request::changes::dropped::"),
+        "keys of the other keyspaces stay locked";
+
+    /// Locks and writes share the round of a finish in a dropped keyspace (`request/changes/dropped`).
+    /// Circumstance: they wait for a lock while the keyspace is dropped.
+    DroppedKeyspaceTakesLocks = "dropped-keyspace-takes-locks", "Atoll 0.1.5", "P12", Tests("atoll_node", "request::changes::dropped::"),
+        "a write is acknowledged that no client can read";
+
     /// A waiter resolves an attempt without asking its driver (`request/changes/serial/resolver`).
     /// Circumstance: a request meets the lock of a slow transaction.
     WorkingDriverResolved = "working-driver-resolved", "Atoll 0.1.4", "P12", Tests("scenarios", "transactions::"),

@@ -15,7 +15,7 @@ use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::topology::{Placement, TableId, Topology};
+use atoll_protocol::topology::{ClusterVersion, Placement, TableId, Topology};
 use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{Gossip, PeerNotice};
 use bytes::Bytes;
@@ -145,12 +145,13 @@ impl View {
         let same = placed.filter(|before| before.tables.get(default) == view.tables.get(default));
         view.loads = same.map_or_else(|| view.count_loads(), |before| before.loads.clone());
         if view.awaits_tables() {
-            let topology = &view.topology;
-            view.in_use = view.in_use.only(|keyspace| {
-                keyspace.pairs(topology).all(|table| view.tables_served.contains(&table))
-            });
+            view.in_use = view.in_use.only(|keyspace| view.has_tables_of(keyspace));
         }
         view
+    }
+
+    fn has_tables_of(&self, keyspace: &Keyspace) -> bool {
+        keyspace.pairs(&self.topology).all(|table| self.tables_served.contains(&table))
     }
 
     /// Whether some keyspace is hidden from clients because the topology that opens its placement tables has not arrived. This
@@ -203,6 +204,20 @@ impl View {
     /// Looks up a client-visible keyspace by name.
     pub fn keyspace(&self, name: &Name) -> Option<&Arc<Keyspace>> {
         self.in_use.by_name(name)
+    }
+
+    /// The keyspace `id` with its current settings, if transactions can end in it: it is in use or, from cluster version 8 on, dropped.
+    pub(crate) fn retained_keyspace(&self, id: KeyspaceId) -> Option<Arc<Keyspace>> {
+        let topology = &self.topology;
+        if topology.is_in_use(id) {
+            return self.in_use.by_id(id).cloned();
+        }
+        let is_retained = !topology.is_erased(id)
+            && topology.cluster_version() >= ClusterVersion::V8
+            && !seeded_bug(Mutant::StepsStopAtDrop);
+        let keyspace =
+            self.keyspaces.by_id(id).filter(|found| is_retained && self.has_tables_of(found))?;
+        Some(Arc::new(keyspace.as_changed(topology)))
     }
 
     /// How `keyspace` treats concurrent writes.
@@ -374,7 +389,7 @@ fn presence(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> Presence {
 mod tests {
     use atoll_protocol::ids::DirectoryId;
     use atoll_protocol::topology::{
-        Addresses, ClusterVersion, DirectoryVersion, Edit, SectionEdit, TableEdit, TopologyFile,
+        Addresses, DirectoryVersion, Edit, SectionEdit, TableEdit, TopologyFile,
     };
 
     use super::*;

@@ -9,6 +9,7 @@
 //! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
 //! - A change goes to a second proposer only if the first has certainly not run it, or if it is safe to repeat.
 
+mod dropped;
 mod edit;
 mod redis;
 mod serial;

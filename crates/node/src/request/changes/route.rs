@@ -193,6 +193,7 @@ impl KeyChanges {
             Box::pin(self.merge_and_write(batch)).await;
             return None;
         }
+        self.refuse_if_dropped(&mut batch);
         let KeyChange { target, level, .. } = &batch.first()?.request;
         if self.has_common_proposer(target, *level) {
             batch

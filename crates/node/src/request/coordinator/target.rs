@@ -45,6 +45,15 @@ impl Target {
         let Some(keyspace) = view.keyspace(name).cloned() else {
             return Err(Invalid::UnknownKeyspace { name: name.clone() });
         };
+        Self::of_key(view, keyspace, key)
+    }
+
+    /// Locates `key` in a keyspace of `view`.
+    pub(crate) fn of_key(
+        view: Arc<View>,
+        keyspace: Arc<Keyspace>,
+        key: Bytes,
+    ) -> Result<Self, Invalid> {
         if let Err(unknown) = keyspace.id.grouping() {
             return Err(Invalid::Keyspace { detail: unknown.to_string() });
         }

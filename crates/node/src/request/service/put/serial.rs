@@ -1,6 +1,6 @@
 //! Validates changes of serial keys, and turns ordinary puts into changes, with their context as the condition.
 
-use atoll_protocol::ids::{DcIndex, KeyspaceId};
+use atoll_protocol::ids::{DcIndex, KeyspaceId, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::quota;
 use atoll_protocol::record::ValueType;
@@ -9,7 +9,9 @@ use atoll_protocol::time::{ExpiryBound, WallTime};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Invalid, PutBody, PutRequest, QuorumKind, SerialRequest};
+use atoll_protocol::wire::{
+    Acknowledged, Failure, Invalid, PutBody, PutRequest, QuorumKind, SerialRequest,
+};
 use bytes::Bytes;
 
 use super::PutRouter;
@@ -39,11 +41,11 @@ impl PutRouter {
         answer: Answer<Decided>,
     ) {
         let SerialRequest { keyspace: name, key, level, change, .. } = request;
-        let target = check_key(&key).and_then(|()| Target::locate(&self.parts.deps.cluster, &name, key)).and_then(|target| {
-            if forwarded.is_some_and(|by| by.keyspace != target.keyspace.id) {
-                return Err(Invalid::UnknownKeyspace { name });
-            }
-            params.check_keyspace(&target.keyspace)?;
+        let target = match self.locate_change(&name, key, forwarded, preparation.as_ref()) {
+            Ok(target) => target,
+            Err(failure) => return answer(Err(failure)),
+        };
+        let target = params.check_keyspace(&target.keyspace).and_then(|()| {
             if let Action::Redis(_) = change.action {
                 // Accept a Redis action only from a peer, which has taken the database's rules from the topology.
                 let detail = || "Redis operations need a Redis request".to_owned();
@@ -98,6 +100,25 @@ impl PutRouter {
             }
             Err(invalid) => answer(Err(invalid.into())),
         }
+    }
+
+    /// Locates the key of a change. A step names its keyspace by ID, because that may have been dropped, and its name reused.
+    fn locate_change(
+        &self,
+        name: &Name,
+        key: Bytes,
+        forwarded: Option<Forwarded>,
+        preparation: Option<&Preparation>,
+    ) -> Result<Target, Failure> {
+        check_key(&key)?;
+        if let (Some(by), Some(Preparation::Step)) = (forwarded, preparation) {
+            return self.parts.key_changes.locate_by_id(by.keyspace, key);
+        }
+        let target = Target::locate(&self.parts.deps.cluster, name, key)?;
+        if forwarded.is_some_and(|by| by.keyspace != target.keyspace.id) {
+            return Err(Invalid::UnknownKeyspace { name: name.clone() }.into());
+        }
+        Ok(target)
     }
 
     /// Begins a checked put or delete of a serial key. From cluster version 8 on, the key must be as its context saw it. A
