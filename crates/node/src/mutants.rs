@@ -405,6 +405,11 @@ atoll_seeded_bug::mutants! {
     ExpectedKeyspaceIgnored = "expected-keyspace-ignored", "Atoll 2026-12", "P6", Cluster,
         "an acknowledged delete removes nothing from a recreated keyspace";
 
+    /// A request with several keyspaces needs a grant only for the first (`request/grants`).
+    /// Circumstance: a transaction across keyspaces with different grants.
+    OnlyFirstGrantChecked = "only-first-grant-checked", "Atoll 0.1.5", "P10", Tests("atoll_node", "request::grants::"),
+        "a client writes to a keyspace without a grant";
+
     /// An audit record is written without a sync (`telemetry/audit/files`).
     /// Circumstance: a power loss after an administrative change.
     AuditNotSynced = "audit-not-synced", "audit Atoll design", "P10", Cluster,

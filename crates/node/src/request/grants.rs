@@ -9,6 +9,14 @@ use atoll_protocol::topology::{Right, Topology};
 use atoll_protocol::wire::{Condition, Failure, Invalid};
 
 use crate::cluster::state::View;
+use crate::mutants::{Mutant, seeded_bug};
+
+/// The operations that a request with several keyspaces has in one of them.
+pub(super) struct KeyspaceUse {
+    pub(super) keyspace: Name,
+    pub(super) right: Right,
+    pub(super) count: u32,
+}
 
 /// The right of `identity` to a keyspace; `None` if the keyspace is hidden from it.
 pub(super) fn right_to(
@@ -55,6 +63,18 @@ pub(super) fn check_grant(
     }
     let keyspace = view.keyspace(name).ok_or_else(|| unknown(name))?;
     check_right(&view.topology, (keyspace.id, name), identity, needed)
+}
+
+/// The first of `uses` that [`check_grant`] refuses, with the failure.
+pub(super) fn first_refused<'a>(
+    view: &View,
+    identity: &Identity,
+    uses: &'a [KeyspaceUse],
+) -> Option<(&'a KeyspaceUse, Failure)> {
+    let checked = if seeded_bug(Mutant::OnlyFirstGrantChecked) { 1 } else { uses.len() };
+    uses.iter().take(checked).find_map(|used| {
+        Some((used, check_grant(view, identity, &used.keyspace, used.right).err()?))
+    })
 }
 
 /// Checks that `identity` has the right `needed` to a keyspace.
@@ -114,9 +134,40 @@ pub(super) fn hidden_from(identity: &Identity) -> impl Fn(&Topology, KeyspaceId)
 
 #[cfg(test)]
 mod tests {
+    use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
+    use atoll_protocol::topology::{Addresses, Edit, KeyspaceEdit, TopologyFile};
     use atoll_protocol::wire::Severity;
 
     use super::*;
+
+    #[test]
+    fn each_keyspace_of_a_request_needs_its_own_grant() {
+        let name = |text: &str| Name::new(text).unwrap();
+        let file =
+            TopologyFile::parse(include_str!("../../../../topology/single-dc.toml")).unwrap();
+        let first = file.check(Addresses::Optional).unwrap();
+        let (mut keyspaces, mut edits) = (KeyspaceMap::new(&first), Vec::new());
+        for (id, keyspace, client) in [(7, "stock", "shop"), (8, "payroll", "hr")] {
+            let (id, edit) = (KeyspaceId(id), KeyspaceEdit::Grant(name(client), Right::Read));
+            keyspaces
+                .insert_new(Keyspace { id, name: name(keyspace), ..Keyspace::default_for(&first) })
+                .unwrap();
+            edits.push(Edit::Keyspace { keyspace: id, edit });
+        }
+        let view = View::new(first.after(&edits).unwrap().into(), keyspaces);
+        let shop = Identity { cluster: name("demo"), role: Role::Client { name: name("shop") } };
+        let refusal = |second: &str, right: Right| {
+            let uses = [("default", Right::Write), (second, right)]
+                .map(|(keyspace, right)| KeyspaceUse { keyspace: name(keyspace), right, count: 1 });
+            first_refused(&view, &shop, &uses).map(|(_, failure)| failure)
+        };
+        assert_eq!(refusal("stock", Right::Read), None);
+        let denied = refusal("stock", Right::Write).unwrap();
+        assert!(denied.to_string().contains("writing keyspace `stock`"), "{denied}");
+        for unseen in ["payroll", "missing"] {
+            assert_eq!(refusal(unseen, Right::Read), Some(unknown(&name(unseen))));
+        }
+    }
 
     #[test]
     fn redacted_conditions_name_no_keyspace() {

@@ -30,6 +30,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::state::View;
 use crate::request::coordinator::overloaded;
+use crate::request::grants::KeyspaceUse;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 use gates::{Gates, Held, Pass};
@@ -54,6 +55,8 @@ pub(super) struct Accounts {
 pub(super) struct Demand<'a> {
     /// The keyspace and kind of a data request.
     pub(super) data: Option<(&'a Name, Right)>,
+    /// If it has several keyspaces: its operations in each. `data` then only gives its class.
+    pub(super) uses: &'a [KeyspaceUse],
     /// The request's key; empty if the request has no key or several.
     pub(super) key: &'a [u8],
     /// The same, but empty if `atoll top` must not sample it here.
@@ -123,17 +126,21 @@ impl Accounts {
         if counts.reads + counts.writes == 0 {
             account.idle_from.store(period_at(at) + 2, Relaxed);
         }
-        let add = |counts: &mut RequestCounts| match right {
-            Right::Read => counts.reads += u64::from(demand.count),
-            Right::Write | Right::Administer => counts.writes += u64::from(demand.count),
-        };
-        add(counts);
-        match keyspaces.get_mut(keyspace) {
-            Some(counts) => add(counts),
-            None if view.keyspace(keyspace).is_none() => return Ok(slot),
-            None => add(keyspaces.entry(keyspace.clone()).or_default()),
+        let whole = demand.uses.is_empty().then_some((keyspace, right, demand.count));
+        let uses = demand.uses.iter().map(|used| (&used.keyspace, used.right, used.count));
+        for (keyspace, right, count) in whole.into_iter().chain(uses) {
+            let add = |counts: &mut RequestCounts| match right {
+                Right::Read => counts.reads += u64::from(count),
+                Right::Write | Right::Administer => counts.writes += u64::from(count),
+            };
+            add(counts);
+            match keyspaces.get_mut(keyspace) {
+                Some(counts) => add(counts),
+                None if view.keyspace(keyspace).is_none() => continue,
+                None => add(keyspaces.entry(keyspace.clone()).or_default()),
+            }
+            keys.offer(keyspace, demand.sampled_key, count);
         }
-        keys.offer(keyspace, demand.sampled_key, demand.count);
         Ok(slot)
     }
 

@@ -1,3 +1,5 @@
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::sharing::SLOW_LOCAL;
 use atoll_protocol::wire::methods::Traffic;
 use tempfile::TempDir;
@@ -28,6 +30,7 @@ impl Rig {
         let keyspace: Name = Name::new(keyspace).unwrap();
         let demand = Demand {
             data: Some((&keyspace, Right::Read)),
+            uses: &[],
             key: key.as_bytes(),
             sampled_key: key.as_bytes(),
             count: 1,
@@ -98,4 +101,31 @@ async fn only_slow_replies_to_a_flood_are_an_overload() {
         rig.accounts.release(slots.remove(0), &client("heavy"), None, || rig.now.after(took));
         assert_eq!(rig.get("heavy", "default", "k").is_err(), is_capped, "{in_flight}, {took:?}");
     }
+}
+
+#[tokio::test]
+async fn operations_count_in_their_own_keyspaces_and_the_request_once() {
+    let rig = Rig::new();
+    let mut keyspaces = rig.view.gossiped.clone();
+    let (name, default) = (Name::new("stock").unwrap(), Keyspace::default_for(&rig.view.topology));
+    let uses = [(&default.name, Right::Write, 2), (&name, Right::Read, 3)]
+        .map(|(name, right, count)| KeyspaceUse { keyspace: name.clone(), right, count });
+    keyspaces.insert_new(Keyspace { id: KeyspaceId(7), name: name.clone(), ..default }).unwrap();
+    let view = View::new(rig.view.topology.clone(), keyspaces);
+    let demand = Demand {
+        data: Some((&name, Right::Write)),
+        uses: &uses,
+        key: &[],
+        sampled_key: &[],
+        count: 5,
+        step: Step::Other,
+        is_immediate: false,
+        slow_after: SLOW_LOCAL,
+        load: None,
+    };
+    let slot = rig.accounts.charge(&view, &client("shop"), demand, rig.now).unwrap().unwrap();
+    assert_eq!(slot.account.in_flight.load(Relaxed), 5);
+    let Traffic { clients, keyspaces, .. } = rig.accounts.totals();
+    let counts = [clients["shop"], keyspaces["default"], keyspaces["stock"]];
+    assert_eq!(counts.map(|counts| (counts.reads, counts.writes)), [(3, 2), (0, 2), (3, 0)]);
 }

@@ -3,7 +3,7 @@
 //! 1. The caller's role allows the request.
 //! 2. The node is not stopping, and is below its rate limit.
 //! 3. A node that has just started delays the request until it has heard from its peers.
-//! 4. The node is a member of the cluster, and the caller has the grant.
+//! 4. The node is a member of the cluster, and the caller has the grant for each keyspace.
 //! 5. The caller is within its own rate limit and the per-client cap of an overloaded node.
 //! 6. The request would not wait in queues beyond its deadline.
 
@@ -24,12 +24,14 @@ use super::load::KeyRequest;
 use crate::cluster::state::View;
 use crate::request::accounts::{Demand, Load, Slot};
 use crate::request::coordinator::overloaded;
-use crate::request::grants::{check_grant, unknown};
+use crate::request::grants::{KeyspaceUse, check_grant, first_refused, unknown};
 use crate::telemetry::request_latency::RequestKind;
 
 /// The properties of a request that admission checks.
 pub(super) struct Requirements {
     pub(super) permission: Permission,
+    /// If it has several keyspaces: its operations in each. `permission` is that of the first.
+    pub(super) uses: Vec<KeyspaceUse>,
     class: Class,
     /// Its label in the latency metrics. The rate limit refuses only requests that have one.
     pub(super) kind: Option<RequestKind>,
@@ -66,6 +68,7 @@ impl From<Access<'_>> for Requirements {
         };
         Self {
             permission,
+            uses: Vec::new(),
             class,
             kind: None,
             count: 1,
@@ -79,16 +82,8 @@ impl From<Access<'_>> for Requirements {
 impl Requirements {
     /// For a request that reads or writes the records of `keyspace`.
     pub(super) fn data(keyspace: &Name, right: Right, kind: Option<RequestKind>) -> Self {
-        let permission = Permission::Grant(keyspace.clone(), right.min(Right::Write));
-        Self {
-            permission,
-            class: Class::Data,
-            kind,
-            count: 1,
-            step: Step::Other,
-            is_immediate: false,
-            keys: None,
-        }
+        let rule = Rule::Grant(keyspace, right.min(Right::Write));
+        Self { kind, ..Access { rule, class: Class::Data }.into() }
     }
 }
 
@@ -200,7 +195,11 @@ impl ClientService {
                     return Err(unknown(keyspace));
                 }
                 check_grant(view, caller, keyspace, *right)?;
-                (request.class == Class::Data).then_some((keyspace, *right))
+                if let Some((_, failure)) = first_refused(view, caller, &request.uses) {
+                    return Err(failure);
+                }
+                let widest = self.widest_use(view, &request.uses).unwrap_or((keyspace, *right));
+                (request.class == Class::Data).then_some(widest)
             }
             // Discovery requests are exempt from client limits, so that a client over its limit can still find the nodes.
             _ if request.class == Class::Discovery => return Ok(None),
@@ -213,16 +212,11 @@ impl ClientService {
         let load: Option<Load> = data
             .zip(request.keys)
             .and_then(|(data, keys)| self.load_of(view, data, keys, count as usize));
-        // `atoll top` samples the keys of a resident keyspace only at home.
-        let is_abroad = |(name, _)| {
-            view.keyspace(name).is_some_and(|keyspace| {
-                view.topology.excludes(keyspace.id, self.parts.deps.cluster.own_dc())
-            })
-        };
         let sampled_key =
-            if view.topology.has_residency() && data.is_some_and(is_abroad) { &[] } else { key };
+            if data.is_some_and(|(name, _)| self.is_abroad(view, name)) { &[] } else { key };
         let demand = Demand {
             data,
+            uses: &request.uses,
             key,
             sampled_key,
             count,
@@ -241,6 +235,13 @@ impl ClientService {
                 self.count_shed(load.class, failure, at);
             }
         })
+    }
+
+    /// Whether a residency rule excludes this datacenter. `atoll top` samples the keys of such a keyspace only at home.
+    fn is_abroad(&self, view: &View, keyspace: &Name) -> bool {
+        let own = self.parts.deps.cluster.own_dc();
+        view.topology.has_residency()
+            && view.keyspace(keyspace).is_some_and(|found| view.topology.excludes(found.id, own))
     }
 }
 

@@ -20,7 +20,7 @@ use atoll_protocol::time::{ExpiryBound, MonoTime};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
-use atoll_protocol::transaction::RunTransaction;
+use atoll_protocol::transaction::{RunAcross, RunTransaction};
 use atoll_protocol::types::Kind;
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
@@ -31,6 +31,7 @@ use bytes::Bytes;
 
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
+use super::transaction_call::TransactionCall;
 use crate::cluster::state::View;
 use crate::request::changes::Preparation;
 use crate::request::reports::Report;
@@ -82,7 +83,7 @@ pub(super) enum Operation {
     Serial(SerialRequest, Option<Preparation>),
     Scan(ScanRequest, ValueForm, Order),
     Records(RecordsRequest, ValueForm),
-    Transaction(Box<RunTransaction>),
+    Transaction(Box<TransactionCall>),
     Feed(Box<ReadFeed>),
     CancelFeed(CancelFeed),
     /// Redis operations, or an edit with its session.
@@ -123,7 +124,7 @@ pub(super) fn decode(
     let mut operation = convert(request.message, expected, order, session)?;
     operation.widen_level(view, own_dc);
     if let Operation::Transaction(call) = &operation {
-        requirements = Requirements::data(&call.keyspace, call.right, None);
+        requirements = call.requirements()?;
     }
     requirements.kind = operation.kind(view);
     requirements.count = operation.count();
@@ -250,7 +251,7 @@ impl Operation {
         match self {
             Self::Contexts(batch) => batch.items.len(),
             Self::Puts(batch) => batch.items.len(),
-            Self::Transaction(call) => call.keys.into(),
+            Self::Transaction(call) => call.count(),
             _ => 1,
         }
     }
@@ -260,7 +261,7 @@ impl Operation {
             Self::Get { get, .. } => Some(RequestKind::Get(get.level)),
             Self::Put(put) => Some(RequestKind::Put(put.level)),
             Self::Serial(serial, _) => Some(RequestKind::Put(level_of_change(view, serial))),
-            Self::Transaction(call) => Some(kind_of(call.right, Level::Quorum)),
+            Self::Transaction(call) => Some(kind_of(call.right(), Level::Quorum)),
             Self::Redis(redis, _) => {
                 Some(kind_of(redis.right, redis.level.unwrap_or(Level::Quorum)))
             }
@@ -361,7 +362,9 @@ fn convert_call(call: &wire::Call) -> Result<Operation, Failure> {
     Ok(if call.method == ReadFeed::NAME {
         Operation::Feed(Box::new(call_params(call)?))
     } else if call.method == RunTransaction::NAME {
-        Operation::Transaction(Box::new(call_params(call)?))
+        Operation::Transaction(Box::new(TransactionCall::Single(call_params(call)?)))
+    } else if call.method == RunAcross::NAME {
+        Operation::Transaction(Box::new(TransactionCall::Across(call_params(call)?)))
     } else if call.method == CancelFeed::NAME {
         Operation::CancelFeed(call_params(call)?)
     } else {

@@ -14,6 +14,7 @@ use super::ClientService;
 use crate::cluster::state::View;
 use crate::request::accounts::{AccessKind, Load, RequestClass};
 use crate::request::coordinator::needs_other_dcs;
+use crate::request::grants::KeyspaceUse;
 use crate::runtime::read_memory::ReadKind;
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
@@ -68,6 +69,22 @@ impl ClientService {
         let is_remote = needs_other_dcs(view, keyspace, level, own);
         let class = RequestClass { level, access, is_remote };
         Some(Load { class, cost, deadline, priority, then })
+    }
+
+    /// The keyspace and the right that give a transaction across keyspaces its class: it is remote if any of them needs another
+    /// datacenter, and a write if it writes in any. `None` without `uses`.
+    pub(super) fn widest_use<'a>(
+        &self,
+        view: &View,
+        uses: &'a [KeyspaceUse],
+    ) -> Option<(&'a Name, Right)> {
+        let right = uses.iter().map(|used| used.right).max()?;
+        let own = self.parts.deps.cluster.own_dc();
+        let is_remote = |used: &&KeyspaceUse| {
+            view.keyspace(&used.keyspace)
+                .is_some_and(|found| needs_other_dcs(view, found, Level::Quorum, own))
+        };
+        Some((&uses.iter().find(is_remote).or(uses.first())?.keyspace, right))
     }
 
     /// `kind`, as a remote read if `level` needs another datacenter.

@@ -6,6 +6,7 @@ mod channels;
 mod flush;
 mod statistics;
 mod transaction;
+mod transaction_call;
 mod redis_request;
 mod redis;
 mod edit;

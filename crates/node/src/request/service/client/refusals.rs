@@ -12,6 +12,7 @@ use atoll_protocol::wire::{Failure, Invalid};
 use super::ClientService;
 use super::admission::{Permission, Requirements};
 use super::decode::Operation;
+use crate::request::grants::first_refused;
 use crate::request::service::audited::caller_of;
 use crate::request::service::reply::ReplyTo;
 use crate::telemetry::audit::{Action, Caller};
@@ -38,7 +39,16 @@ impl ClientService {
             };
             (caller_of(&**reply_to.link()), action)
         };
-        self.note_refusal(&reply_to.client().role, request, &failure, describe);
+        // The audit log names the keyspace whose grant is missing.
+        let refused =
+            first_refused(&self.parts.deps.cluster.view(), reply_to.client(), &request.uses)
+                .map(|(used, _)| Requirements::data(&used.keyspace, used.right, request.kind));
+        self.note_refusal(
+            &reply_to.client().role,
+            refused.as_ref().unwrap_or(request),
+            &failure,
+            describe,
+        );
         let Some(delay) = self.delay_of(&failure, deadline) else { return reply_to.fail(failure) };
         let delayed = self.parts.deps.env.sleep(delay);
         self.parts.deps.tasks.spawn("delayed-refusal", async move {

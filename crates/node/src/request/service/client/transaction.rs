@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use atoll_protocol::admission::Priority;
-use atoll_protocol::codec::encode_payload;
+use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{ClusterVersion, Right};
 use atoll_protocol::transaction::{
-    Cause, Program, Results, RunTransaction, Transaction, TransactionReply,
+    AcrossReply, Cause, Program, Results, RunTransaction, Transaction, TransactionReply,
 };
 use atoll_protocol::types::{self, RequestId};
 use atoll_protocol::wire::{Failure, Invalid, Reply, to_json};
@@ -20,10 +21,11 @@ use super::ClientService;
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
 use super::redis::{OpenDatabase, RedisService};
+use super::transaction_call::{TransactionCall, uses_of};
 use crate::request::accounts::Slot;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
-use crate::request::service::transaction::run;
+use crate::request::service::transaction::{run, run_across};
 use crate::telemetry::request_latency::RequestKind;
 
 /// The shortest run between regions: a transaction takes as long as two or three writes.
@@ -35,7 +37,7 @@ const LOCAL_RUN_MIN: usize = 32;
 impl ClientService {
     pub(super) fn transaction(
         self: &Arc<Self>,
-        call: RunTransaction,
+        call: TransactionCall,
         payload: Bytes,
         params: RequestParams,
         mut reply_to: ReplyTo,
@@ -45,53 +47,81 @@ impl ClientService {
             let result =
                 Box::pin(service.answer_transaction(&call, payload, params, &mut reply_to)).await;
             reply_to.record_latency(
-                RequestKind::Transaction(call.right),
+                RequestKind::Transaction(call.right()),
                 params.arrival.at,
                 result.as_ref().err(),
             );
             match result {
-                Ok((reply, results)) => reply_to.send(&Reply::Call(to_json(&reply)), results),
+                Ok((reply, results)) => reply_to.send(&Reply::Call(reply), results),
                 Err(failure) => reply_to.fail(failure),
             }
         });
     }
 
+    /// Returns the JSON result and the payload of the reply.
     async fn answer_transaction(
         &self,
-        call: &RunTransaction,
+        call: &TransactionCall,
         payload: Bytes,
         params: RequestParams,
         reply_to: &mut ReplyTo,
-    ) -> Result<(TransactionReply, Bytes), Failure> {
-        let transaction = Arc::new(Transaction::decode(call, payload)?);
-        if let Program::Commands(_) | Program::Run(_) = transaction.program {
-            return Err(Invalid::Message {
-                detail: "Redis commands need a Redis gateway".to_owned(),
+    ) -> Result<(String, Bytes), Failure> {
+        let reports = &self.admin.reports;
+        match call {
+            TransactionCall::Single(single @ RunTransaction { keyspace, .. }) => {
+                let transaction = &Arc::new(Transaction::decode(single, payload)?);
+                let start = |measurement| async move {
+                    let (id, results) =
+                        run(reports, keyspace, transaction.clone(), params, measurement).await?;
+                    Ok((to_json(&TransactionReply::new(id)), results))
+                };
+                self.run_program(&transaction.program, keyspace, params, reply_to, start).await
             }
-            .into());
+            TransactionCall::Across(across) => {
+                let (payload, uses) = (&payload, uses_of(across));
+                let program = decode_payload(payload).map_err(|error| Invalid::Message {
+                    detail: format!("the transaction cannot be decoded: {error}"),
+                })?;
+                let widest = self.widest_use(&self.parts.deps.cluster.view(), &uses);
+                let (keyspace, _) = widest.expect("an admitted call has keyspaces");
+                let start = |measurement| async move {
+                    let (ids, results) =
+                        run_across(reports, across, payload.clone(), params, measurement).await?;
+                    Ok((to_json(&AcrossReply::new(ids)), results))
+                };
+                self.run_program(&program, keyspace, params, reply_to, start).await
+            }
+        }
+    }
+
+    /// Runs a client's `program` with `start`. An atomic read first reserves the memory of a page of `keyspace`.
+    async fn run_program<F: Future<Output = Result<(String, Results), Failure>>>(
+        &self,
+        program: &Program,
+        keyspace: &Name,
+        params: RequestParams,
+        reply_to: &mut ReplyTo,
+        start: impl Fn(Option<Slot>) -> F,
+    ) -> Result<(String, Bytes), Failure> {
+        if let Program::Commands(_) | Program::Run(_) = program {
+            let detail = "Redis commands need a Redis gateway".to_owned();
+            return Err(Invalid::Message { detail }.into());
         }
         let measurement =
             parking_lot::Mutex::new(reply_to.slot.as_mut().map(Slot::take_measurement));
         let run = || async {
             let measurement = measurement.lock().take();
-            let (keyspace, results) =
-                run(&self.admin.reports, &call.keyspace, transaction.clone(), params, measurement)
-                    .await?;
+            let (reply, results) = start(measurement).await?;
             let results = encode_payload(&results)
                 .map_err(|error| Failure::Internal { detail: error.to_string() })?;
-            Ok((TransactionReply::new(keyspace), results))
+            Ok((reply, results))
         };
-        if transaction.program.right() != Right::Read {
+        if program.right() != Right::Read {
             return run().await;
         }
-        self.read_page(
-            &call.keyspace,
-            Level::Quorum,
-            params.deadline,
-            reply_to,
-            run,
-            |(_, results)| results.len(),
-        )
+        self.read_page(keyspace, Level::Quorum, params.deadline, reply_to, run, |(_, results)| {
+            results.len()
+        })
         .await
     }
 }
