@@ -41,3 +41,13 @@ fn only_a_missing_file_counts_as_one_without_default_access() {
         assert_eq!(closing(), expected);
     }
 }
+
+#[test]
+fn an_unreadable_file_does_not_mark_old_data_as_new() {
+    let folder = tempfile::tempdir().unwrap();
+    // Like the data of an early release, it has the first epoch and no directory record.
+    let (meta, topology) = (Meta::open(&folder.path().join(META)).unwrap(), read(FILE));
+    assert_eq!(closing(Closing::Unknown, &meta, &topology).unwrap(), Closing::Unknown);
+    assert!(!meta.starts_closed().unwrap(), "the file may have `default_access = 'open'`");
+    assert_eq!(closing(Closing::AtFinalization, &meta, &topology).unwrap(), Closing::AtFounding);
+}
