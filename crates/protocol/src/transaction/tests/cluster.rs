@@ -20,7 +20,7 @@ use crate::serial::{
     Vote, Work, is_settled,
 };
 use crate::time::WallTime;
-use crate::transaction::{Driver, KeyStatus, ReadAt, Schedule};
+use crate::transaction::{Address, Driver, KeyStatus, ReadAt, Schedule};
 use crate::version::{Dot, Timestamp};
 use crate::wire::Failure;
 
@@ -35,18 +35,20 @@ pub(super) struct Cluster {
     /// How many of a thousand messages are lost, and how many are late.
     pub(super) faults: Cell<u32>,
     pub(super) floor: Cell<Timestamp>,
-    pub(super) stored: [RefCell<BTreeMap<Bytes, Record>>; 3],
+    pub(super) stored: [RefCell<BTreeMap<Address, Record>>; 3],
     /// The keys that have a proposal, by node and incarnation.
-    busy: RefCell<BTreeSet<(Incarnation, Bytes)>>,
+    busy: RefCell<BTreeSet<(Incarnation, Address)>>,
     /// The writes of transactions that are known to have taken effect.
-    written: RefCell<BTreeSet<(u128, Bytes)>>,
+    written: RefCell<BTreeSet<(u128, Address)>>,
     /// The locks that were sent, with their keys.
-    locks: RefCell<BTreeSet<(Lock, Bytes)>>,
+    locks: RefCell<BTreeSet<(Lock, Address)>>,
     /// What each incarnation has in memory.
     pub(super) schedules: RefCell<BTreeMap<Incarnation, Schedule<Queued>>>,
     pub(super) drivers: RefCell<BTreeMap<Lock, Rc<RefCell<Driver>>>>,
     /// The time at which cluster version 8 is finalized.
     pub(super) finalized_at: u64,
+    /// The keyspace of each of the three keys.
+    pub(super) layout: [u8; 3],
     clocks: [u64; 3],
     counter: Cell<u64>,
 }
@@ -56,17 +58,19 @@ pub(super) fn unknown() -> Failure {
 }
 
 impl Cluster {
-    pub(super) fn new(seed: u64) -> Rc<Self> {
+    pub(super) fn new(seed: u64, layout: [u8; 3]) -> Rc<Self> {
         let mut prng = Prng::stream(seed, "transactions");
         let clocks = [(); 3].map(|()| EPOCH - SKEW_MAX + SKEW_MAX * [1, 1, 0, 2][prng.index(4)]);
         let faults = Cell::new([0, 20, 60, 150][prng.index(4)]);
         let finalized_at = [0, 0, 0, 20_000, u64::MAX][prng.index(5)];
+        let finalized_at = if layout == [0; 3] { finalized_at } else { 0 };
         let (tasks, floor, stored, busy, written, locks, schedules, drivers, counter) =
             Default::default();
         Rc::new(Self {
             schedules,
             drivers,
             finalized_at,
+            layout,
             tasks,
             prng: RefCell::new(prng),
             faults,
@@ -100,11 +104,11 @@ impl Cluster {
         Incarnation(self.tasks.crashes[node].get() * 3 + node as u64 + 1)
     }
 
-    pub(super) fn record(&self, node: usize, key: &Bytes) -> Record {
+    pub(super) fn record(&self, node: usize, key: &Address) -> Record {
         self.stored[node].borrow().get(key).cloned().unwrap_or_else(|| Record::empty(Conflict::Lww))
     }
 
-    fn join(&self, node: usize, key: &Bytes, record: &Record) {
+    fn join(&self, node: usize, key: &Address, record: &Record) {
         self.stored[node]
             .borrow_mut()
             .entry(key.clone())
@@ -163,7 +167,7 @@ impl Cluster {
     pub(super) async fn propose(
         self: &Rc<Self>,
         node: usize,
-        key: &Bytes,
+        key: &Address,
         proposal: &RefCell<Proposal>,
         on_offer: impl Fn(),
     ) -> Option<Vec<Decision>> {
@@ -199,7 +203,7 @@ impl Cluster {
     async fn collect_votes(
         self: &Rc<Self>,
         node: usize,
-        key: &Bytes,
+        key: &Address,
         offer: Record,
         proposal: &RefCell<Proposal>,
     ) {
@@ -240,7 +244,7 @@ impl Cluster {
     pub(super) async fn decide(
         self: Rc<Self>,
         node: usize,
-        key: Bytes,
+        key: Address,
         work: Work,
     ) -> Result<(Decision, Ending), Failure> {
         let turn = (self.incarnation(node), key.clone());
@@ -262,7 +266,7 @@ impl Cluster {
             }
             let held = ending.holder().unwrap();
             if self.below(6) == 0 {
-                self.resolve(node, held.lock, Some(key.clone()));
+                self.resolve(node, key.keyspace, held.lock, Some(key.key.clone()));
             }
             if matches!(&work, Work::Step(step) if step.holder().is_some_and(|own| !own.waits_for(held)))
             {
@@ -276,7 +280,7 @@ impl Cluster {
     /// Has any node decide `step`.
     pub(super) async fn send(
         self: &Rc<Self>,
-        key: Bytes,
+        key: Address,
         step: Step,
     ) -> Result<StepReply, Failure> {
         if let Some(lock) = step.taken_lock() {
@@ -301,7 +305,7 @@ impl Cluster {
     }
 
     /// The cell that the driver of the lock in `record` allows a get to return.
-    async fn ask_driver(self: &Rc<Self>, key: &Bytes, record: &Record) -> Option<record::Cell> {
+    async fn ask_driver(self: &Rc<Self>, key: &Address, record: &Record) -> Option<record::Cell> {
         let holder = record.holder()?;
         let node = usize::from(holder.driver?.0);
         for _ in 0..4 {
@@ -326,7 +330,7 @@ impl Cluster {
     pub(super) async fn get(
         self: Rc<Self>,
         node: usize,
-        key: Bytes,
+        key: Address,
     ) -> Option<Option<record::Cell>> {
         let (own, other) = (self.record(node, &key), (node + 1 + self.any_node() % 2) % 3);
         let (this, asked) = (self.clone(), key.clone());

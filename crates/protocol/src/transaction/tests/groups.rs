@@ -1,208 +1,12 @@
 //! Groups, claims and the answers for gets, on one replica and without faults.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
+use super::store::*;
 use super::*;
-use crate::ids::{Incarnation, NodeIndex};
-use crate::purge::PurgeFrontier;
+use crate::ids::NodeIndex;
 use crate::quorum::Level;
-use crate::record::{Claim, Holder, Record, Term};
-use crate::redis::NoScripts;
-use crate::serial::{
-    Action, Addition, Change, Decision, Next, Outcome, Precondition, Proposal, Proposer, Work,
-};
-use crate::time::WallTime;
-use crate::version::Dot;
+use crate::record::{Holder, Record, Term};
+use crate::serial::{Precondition, Proposal, Work};
 use crate::wire::Failure;
-
-const START: WallTime = WallTime::from_micros(1_000_000);
-const OWN: Incarnation = Incarnation(7);
-
-/// The records of a single replica.
-#[derive(Default)]
-struct Store {
-    records: BTreeMap<Bytes, Record>,
-    /// Microseconds since [`START`].
-    elapsed: u64,
-    floor: Timestamp,
-}
-
-/// An attempt that runs effect by effect.
-struct Run {
-    driver: Driver,
-    holder: Holder,
-    proposal: Proposal,
-    answers: BTreeMap<usize, Answer>,
-}
-
-impl Store {
-    fn tick(&mut self) -> WallTime {
-        self.elapsed += 1;
-        WallTime::from_micros(START.as_micros() + self.elapsed)
-    }
-
-    fn propose(&mut self, key: &Bytes, proposal: &mut Proposal) -> Option<Vec<Decision>> {
-        loop {
-            let (now, floor) = (self.tick(), self.floor);
-            let stored =
-                self.records.entry(key.clone()).or_insert_with(|| Record::empty(Conflict::Lww));
-            let dot = Dot { incarnation: OWN, counter: self.elapsed };
-            if let Some(offer) = proposal.offer(Proposer { stored, now, dot, floor, purged: floor })
-            {
-                stored.join(&offer);
-                proposal.on_majority();
-            }
-            match proposal.advance() {
-                Next::Decided(decisions) => return Some(decisions),
-                Next::GiveUp => return None,
-                _ => {}
-            }
-        }
-    }
-
-    fn begin(&mut self, form: Form, members: &[&Arc<Transaction>]) -> Run {
-        let now = self.tick();
-        let term = Term { time: Timestamp(now.as_micros()), incarnation: OWN };
-        let (id, proposal) = match form {
-            Form::Lone => (members[0].id, Proposal::for_attempt(term)),
-            Form::Group => (
-                RequestId::from_parts(now, (1 << 40 | self.elapsed).into()),
-                Proposal::for_group(term),
-            ),
-        };
-        let holder = Holder::new(Lock::new(id, term), Some(NodeIndex(0)));
-        let driver = Driver::new(holder, form, members.iter().copied().cloned().collect(), 8);
-        Run { driver, holder, proposal, answers: BTreeMap::new() }
-    }
-
-    /// Executes effects, and returns the first one for which `stops` holds instead.
-    fn run_until(&mut self, run: &mut Run, stops: fn(&Effect) -> bool) -> Option<Effect> {
-        while let Some(effect) = run.driver.next_effect() {
-            if stops(&effect) {
-                return Some(effect);
-            }
-            self.execute(run, effect);
-        }
-        None
-    }
-
-    fn execute(&mut self, Run { driver, holder, proposal, answers }: &mut Run, effect: Effect) {
-        let (hidden, limits) = (decision_key(holder.lock.id()), limits());
-        match effect {
-            Effect::Prepare => {
-                self.propose(&hidden, proposal).unwrap();
-                driver.on_prepared(proposal);
-            }
-            Effect::Send(ticket, key, step, _) => {
-                let mut proposal = Proposal::of(vec![Work::Step(step.clone().into())]);
-                let reply = self.propose(&key, &mut proposal).map(|mut decisions| {
-                    let decision = decisions.remove(0);
-                    step.reply(decision.outcome, Some(&proposal.take_ending().record(decision)))
-                        .unwrap()
-                });
-                driver.on_reply(ticket, reply.ok_or(Failure::locked(Level::Quorum)));
-            }
-            Effect::Fetch(keys, bytes) => {
-                assert!(bytes <= BYTES_MAX);
-                driver.on_fetched(
-                    keys.iter()
-                        .map(|(key, round)| {
-                            Ok(self.records[key].locked_by(*round).unwrap().clone())
-                        })
-                        .collect(),
-                );
-            }
-            Effect::Compute(job) => driver.on_computed(job.run(&mut |_| Some(&limits), &NoScripts)),
-            Effect::Decide(verdict) => {
-                proposal.decide(verdict);
-                match self.propose(&hidden, proposal) {
-                    Some(_) => driver.on_decided(proposal.take_ending().found(holder.lock.attempt)),
-                    None => driver.on_overtaken(Failure::nothing_acked(Level::Quorum)),
-                }
-            }
-            Effect::Answer(member, answer) => assert!(answers.insert(member, answer).is_none()),
-        }
-    }
-
-    fn end(&mut self, mut run: Run) -> Vec<Answer> {
-        self.run_until(&mut run, |_| false);
-        assert!(run.driver.is_complete());
-        run.answers.into_values().collect()
-    }
-
-    fn run(&mut self, form: Form, members: &[&Arc<Transaction>]) -> Vec<Answer> {
-        let run = self.begin(form, members);
-        self.end(run)
-    }
-
-    fn resolve(&mut self, driver: Driver, holder: Holder) -> Vec<Answer> {
-        let proposal = Proposal::for_group(holder.lock.attempt);
-        self.end(Run { driver, holder, proposal, answers: BTreeMap::new() })
-    }
-
-    /// Sends `transaction` again, and follows the claim that it must meet.
-    fn retry(&mut self, form: Form, transaction: &Arc<Transaction>) -> Answer {
-        let claim = self.claim_of(transaction);
-        assert!(
-            matches!(self.run(form, &[transaction])[..], [Answer::Claimed(met)] if met == claim)
-        );
-        self.resolve(Driver::following(claim, transaction.clone()), claim.holder).remove(0)
-    }
-
-    fn claim_of(&self, transaction: &Transaction) -> Claim {
-        self.records[&decision_key(transaction.id)].claim().expect("the request ID is claimed")
-    }
-
-    fn purge_at(&mut self, time: WallTime) {
-        (self.elapsed, self.floor) =
-            (time.as_micros() - START.as_micros(), Timestamp(time.as_micros()));
-        self.records.values_mut().for_each(|record| _ = PurgeFrontier::at(time).trim(record, None));
-    }
-
-    fn put(&mut self, key: &str, value: Bytes) {
-        let put = vec![(Change::always(Action::Put(None)), value)];
-        self.propose(&Bytes::copy_from_slice(key.as_bytes()), &mut Proposal::new(put)).unwrap();
-    }
-
-    fn cell(&self, key: &[u8]) -> Cell {
-        self.records[key].cells().next().unwrap().1.clone()
-    }
-
-    fn text(&self, key: &str) -> Bytes {
-        self.cell(key.as_bytes()).body.value().cloned().unwrap_or_default()
-    }
-}
-
-fn transaction(number: u128, program: Program) -> Arc<Transaction> {
-    Arc::new(Transaction::new(RequestId::from_parts(START, number), program).unwrap())
-}
-
-fn add(key: &'static str) -> KeyWrite {
-    KeyWrite::new(key.into(), Change::always(Action::Add(Addition::of(1))), Bytes::new())
-}
-
-fn check(key: &'static str, condition: Precondition) -> KeyWrite {
-    KeyWrite::new(key.into(), Change { condition, action: Action::Read }, Bytes::new())
-}
-
-fn adding(number: u128, keys: &[&'static str]) -> Arc<Transaction> {
-    transaction(number, Program::Writes(keys.iter().copied().map(add).collect()))
-}
-
-fn sum(answer: &Answer) -> Option<i64> {
-    match answer {
-        Answer::Decided(Results::Committed(outcomes)) => match outcomes[0] {
-            Outcome::Sum(_, sum) => Some(sum),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
-fn is_decide(effect: &Effect) -> bool {
-    matches!(effect, Effect::Decide(_))
-}
 
 #[test]
 fn members_run_in_order_and_fail_alone() {
@@ -214,7 +18,7 @@ fn members_run_in_order_and_fail_alone() {
     assert_eq!(answers.iter().map(sum).collect::<Vec<_>>(), [Some(1), None, Some(2), None]);
     assert!(matches!(answers[1], Answer::Decided(Results::Aborted(1, _))));
     assert!(
-        matches!(&answers[3], Answer::Decided(Results::Read(cells)) if cells[0] == store.cell(b"a"))
+        matches!(&answers[3], Answer::Decided(Results::Read(cells)) if cells[0] == store.cell("a"))
     );
     assert_eq!((store.text("a"), store.text("b")), ("2".into(), "".into()));
     assert!(!store.records.values().any(Record::is_in_transaction));
@@ -244,7 +48,7 @@ fn a_lone_decision_does_not_replace_a_claim() {
         panic!("no decision")
     };
     let decide = Work::Step(crate::serial::Step::Decide(verdict).into());
-    store.propose(&decision_key(member.id), &mut Proposal::of(vec![decide])).unwrap();
+    store.propose(&Address::hidden(SHOP, member.id), &mut Proposal::of(vec![decide])).unwrap();
     assert_eq!(store.claim_of(&member), claim);
 }
 
@@ -266,7 +70,7 @@ fn a_retry_fences_the_group_that_has_its_claim() {
     let decide = store.run_until(&mut first, is_decide).unwrap();
     let claim = store.claim_of(&member);
     assert!(matches!(
-        store.resolve(Driver::following(claim, member.clone()), claim.holder)[..],
+        store.resolve(Driver::following(SHOP, claim, member.clone()), claim.holder)[..],
         [Answer::Lost(None)]
     ));
     store.execute(&mut first, decide);
@@ -280,9 +84,9 @@ fn a_blocked_member_leaves_and_releases_its_claim() {
     let mut holding = store.begin(Form::Group, &[&adding(1, &["a"])]);
     store.run_until(&mut holding, is_decide);
     let answers = store.run(Form::Group, &[&blocked, &adding(3, &["b"])]);
-    assert!(matches!(&answers[0], Answer::Blocked(key) if key == "a"));
+    assert!(matches!(&answers[0], Answer::Blocked(key) if key.key == "a"));
     assert_eq!(
-        (sum(&answers[1]), store.records[&decision_key(blocked.id)].claim()),
+        (sum(&answers[1]), store.records[&Address::hidden(SHOP, blocked.id)].claim()),
         (Some(1), None)
     );
 }
@@ -291,15 +95,17 @@ fn a_blocked_member_leaves_and_releases_its_claim() {
 fn members_with_their_locks_go_on_without_a_straggler() {
     let mut store = Store::default();
     let mut run = store.begin(Form::Group, &[&adding(1, &["slow"]), &adding(2, &["b"])]);
-    let late = store
-        .run_until(&mut run, |effect| matches!(effect, Effect::Send(_, key, ..) if key == "slow"));
+    let late = store.run_until(
+        &mut run,
+        |effect| matches!(effect, Effect::Send(_, key, ..) if key.key == "slow"),
+    );
     store.run_until(&mut run, |_| false);
     run.driver.on_slow_locks();
     store.run_until(&mut run, |_| false);
     assert_eq!(store.text("b"), "1");
     store.execute(&mut run, late.unwrap());
     assert!(matches!(store.end(run)[0], Answer::Lost(None)));
-    assert_eq!((store.records[&b"slow"[..]].lock(), store.text("slow")), (None, "".into()));
+    assert_eq!((store.records[&at("slow")].lock(), store.text("slow")), (None, "".into()));
 }
 
 #[test]
@@ -310,8 +116,8 @@ fn a_driver_that_pauses_until_its_decision_is_purged_does_not_run_again() {
         panic!("no decision")
     };
     paused.proposal.decide(verdict);
-    store.propose(&decision_key(paused.holder.lock.id()), &mut paused.proposal).unwrap();
-    store.resolve(Driver::resolving(paused.holder.lock, None), paused.holder);
+    store.propose(&Address::hidden(SHOP, paused.holder.lock.id()), &mut paused.proposal).unwrap();
+    store.resolve(Driver::resolving(SHOP, paused.holder.lock, None), paused.holder);
     store.purge_at(START.after(2 * RequestId::LIFETIME));
     paused.driver.on_overtaken(Failure::nothing_acked(Level::Quorum));
     assert!(
@@ -339,7 +145,7 @@ fn a_checked_key_stays_locked_until_the_commit() {
         transaction(1, Program::Writes(vec![check("checked", Precondition::Absent), add("a")]));
     let mut run = store.begin(Form::Lone, &[&member]);
     store.run_until(&mut run, is_decide).unwrap();
-    assert!(run.driver.next_effect().is_none() && store.records[&b"checked"[..]].lock().is_some());
+    assert!(run.driver.next_effect().is_none() && store.records[&at("checked")].lock().is_some());
 }
 
 #[test]
@@ -350,8 +156,8 @@ fn a_get_waits_only_for_a_decision_that_may_write_its_key() {
     let mut run = store.begin(Form::Group, &[&member]);
     let statuses = |run: &Run| {
         [("a", ReadAt::Once), ("a", ReadAt::Outcome), ("checked", ReadAt::Outcome)].map(
-            |(key, at)| {
-                Some(run.driver.status_of(key.as_bytes(), at))
+            |(key, read_at)| {
+                Some(run.driver.status_of(&at(key), read_at))
                     .filter(|status| !matches!(status, KeyStatus::Kept(_)))
             },
         )
@@ -363,8 +169,8 @@ fn a_get_waits_only_for_a_decision_that_may_write_its_key() {
     store.execute(&mut run, compute);
     assert_eq!(statuses(&run), [working(), working(), kept()]);
     store.run_until(&mut run, |_| false);
-    run.driver.shrink();
-    let written = || Some(KeyStatus::Written(store.cell(b"a")));
+    run.driver.shrink(&|_| true);
+    let written = || Some(KeyStatus::Written(store.cell("a")));
     assert_eq!(statuses(&run), [written(), written(), kept()]);
 }
 
@@ -377,12 +183,12 @@ fn only_the_round_that_took_a_lock_has_its_cell() {
     store.put("a", "5".into());
     store.run_until(&mut run, |effect| matches!(effect, Effect::Compute(_)));
     minority.run_until(&mut unchosen, |effect| matches!(effect, Effect::Compute(_)));
-    let KeyStatus::Kept(round) = run.driver.status_of(b"a", ReadAt::Once) else {
+    let KeyStatus::Kept(round) = run.driver.status_of(&at("a"), ReadAt::Once) else {
         panic!("not locked")
     };
-    let [chosen, other] = [&store, &minority].map(|store| &store.records[&b"a"[..]]);
+    let [chosen, other] = [&store, &minority].map(|store| &store.records[&at("a")]);
     assert_eq!(chosen.lock(), other.lock());
-    assert_eq!((chosen.locked_by(round), other.locked_by(round)), (Some(&store.cell(b"a")), None));
+    assert_eq!((chosen.locked_by(round), other.locked_by(round)), (Some(&store.cell("a")), None));
 }
 
 #[test]
@@ -405,7 +211,7 @@ fn the_limit_on_reads_applies_before_values_are_fetched() {
         "too large alone"
     );
     assert!(
-        matches!(&answers[1], Answer::Decided(Results::Read(cells)) if cells[1] == store.cell(b"b"))
+        matches!(&answers[1], Answer::Decided(Results::Read(cells)) if cells[1] == store.cell("b"))
     );
     assert!(matches!(answers[2], Answer::Lost(None)), "it waits for the next group");
     assert!(matches!(answers[3], Answer::Decided(Results::Committed(_))), "checks need no values");
@@ -429,16 +235,19 @@ fn of_two_waiting_groups_only_the_older_one_waits() {
 fn groups_keep_the_order_of_each_key() {
     let mut schedule = Schedule::default();
     schedule.push(adding(1, &["a"]), Manner::Quick, 1);
-    let (first, reserved) = schedule.next_group().unwrap();
+    let (first, reserved) = schedule.next_group(SHOP).unwrap();
     for (number, keys) in [(2, &["a", "b"][..]), (3, &["b"]), (4, &["c"]), (2, &["a", "b"])] {
         schedule.push(adding(number, keys), Manner::Quick, number);
     }
-    let (unrelated, other) = schedule.next_group().unwrap();
-    assert_eq!((first, unrelated, schedule.has_ready()), (vec![1], vec![4], false));
+    let (unrelated, other) = schedule.next_group(SHOP).unwrap();
+    assert_eq!(
+        (first, unrelated, schedule.ready_keyspaces().next().is_some()),
+        (vec![1], vec![4], false)
+    );
     [reserved, other].into_iter().for_each(|keys| schedule.release(keys));
     for expected in [&[2, 3][..], &[2]] {
-        let (members, reserved) = schedule.next_group().unwrap();
-        assert_eq!((&members[..], schedule.has_ready()), (expected, false));
+        let (members, reserved) = schedule.next_group(SHOP).unwrap();
+        assert_eq!((&members[..], schedule.ready_keyspaces().next().is_some()), (expected, false));
         schedule.release(reserved);
     }
     assert!(schedule.is_idle());
@@ -448,6 +257,6 @@ fn groups_keep_the_order_of_each_key() {
 fn a_group_has_at_most_1024_keys() {
     let mut schedule = Schedule::default();
     (0..2_000).for_each(|number| schedule.push(adding(number, &["hot"]), Manner::Quick, number));
-    let (members, _) = schedule.next_group().unwrap();
+    let (members, _) = schedule.next_group(SHOP).unwrap();
     assert!((1_000..1_024).contains(&members.len()) && members.is_sorted());
 }

@@ -4,6 +4,8 @@ mod cluster;
 mod executor;
 mod groups;
 mod history;
+mod linked;
+mod store;
 mod model;
 mod programs;
 mod ordered;
@@ -19,8 +21,7 @@ use crate::record::{Cell, CellBody};
 use crate::version::Timestamp;
 
 fn keyspace() -> Keyspace {
-    let (id, name, replication_factor) =
-        (KeyspaceId(1), "shop".parse().unwrap(), Default::default());
+    let (id, name, replication_factor) = (SHOP, "shop".parse().unwrap(), Default::default());
     Keyspace {
         id,
         name,
@@ -30,6 +31,12 @@ fn keyspace() -> Keyspace {
         ttl: None,
         record_bytes_max: 64,
     }
+}
+
+const SHOP: KeyspaceId = KeyspaceId(1);
+
+fn at(key: &'static str) -> Address {
+    Address::new(SHOP, key.into())
 }
 
 fn limits() -> Limits {
@@ -48,9 +55,18 @@ fn value(version: u64, text: &'static str) -> Cell {
     }
 }
 
-fn run_seeds(seeds: std::ops::Range<u64>, frontier: Timestamp) {
+fn one_keyspace(_: u64) -> [u8; 3] {
+    [0; 3]
+}
+
+/// The keyspaces of the three keys.
+fn several_keyspaces(seed: u64) -> [u8; 3] {
+    [[0, 0, 1], [0, 1, 1], [0, 1, 2]][usize::try_from(seed % 3).unwrap()]
+}
+
+fn run_seeds(seeds: std::ops::Range<u64>, frontier: Timestamp, layout: fn(u64) -> [u8; 3]) {
     let count = seeds.clone().count();
-    let committed: usize = seeds.map(|seed| model::run(seed, frontier)).sum();
+    let committed: usize = seeds.map(|seed| model::run(seed, frontier, layout(seed))).sum();
     assert!(
         committed > 2 * count,
         "only {committed} transactions have committed in {count} histories"
@@ -59,19 +75,24 @@ fn run_seeds(seeds: std::ops::Range<u64>, frontier: Timestamp) {
 
 #[test]
 fn histories_are_strictly_serializable() {
-    run_seeds(0..20, Timestamp(0));
+    run_seeds(0..20, Timestamp(0), one_keyspace);
+}
+
+#[test]
+fn histories_across_keyspaces_are_strictly_serializable() {
+    run_seeds(0..12, Timestamp(0), several_keyspaces);
 }
 
 /// A read sees that an earlier member of its group has written an expired value, and a node with a slow clock then adds to it.
 #[test]
 fn an_expiry_within_a_group_is_final() {
-    model::run(2_095, Timestamp(0));
+    model::run(2_095, Timestamp(0), [0; 3]);
 }
 
 /// Every sending of a request ID then asks for the same term.
 #[test]
 fn retries_have_their_own_locks_below_a_frontier_in_the_future() {
-    run_seeds(0..20, model::FUTURE);
+    run_seeds(0..20, model::FUTURE, one_keyspace);
 }
 
 #[test]
@@ -81,5 +102,7 @@ fn many_histories_are_strictly_serializable() {
     let count = std::env::var("ATOLL_MODEL_SEEDS").ok();
     let seeds = count.as_deref().unwrap_or("4000");
     let (first, end) = seeds.split_once("..").unwrap_or(("0", seeds));
-    run_seeds(first.parse().unwrap()..end.parse().unwrap(), Timestamp(0));
+    let (first, end): (u64, u64) = (first.parse().unwrap(), end.parse().unwrap());
+    run_seeds(first..end, Timestamp(0), one_keyspace);
+    run_seeds(first..first.midpoint(end), Timestamp(0), several_keyspaces);
 }

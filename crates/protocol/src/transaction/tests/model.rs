@@ -11,8 +11,8 @@ use super::cluster::{Cluster, LATE_MAX, unknown};
 use super::executor::Inbox;
 use super::history::{KEYS, Operation, is_serializable};
 use super::{limits, missing};
-use crate::ids::NodeIndex;
-use crate::record::{Holder, Lock, Record, Term};
+use crate::ids::{KeyspaceId, NodeIndex};
+use crate::record::{Holder, Lock, Record, Term, Verdict};
 use crate::redis::NoScripts;
 use crate::serial::{Action, Addition, Change, Outcome, Precondition, Proposal, Work};
 use crate::topology::Right;
@@ -25,15 +25,15 @@ type History = Rc<RefCell<Vec<Operation>>>;
 type Event = Box<dyn FnOnce(&mut Driver)>;
 
 /// A transaction that waits at a driver, and the inbox for its answer.
-pub(super) type Queued = (Arc<Transaction>, Manner, Rc<Inbox<Answer>>);
+pub(super) type Queued = (Arc<Placed>, Manner, Rc<Inbox<Answer>>);
 
 enum Progress {
     Answer(usize, Answer),
     Decided,
 }
 
-/// The lock of an attempt, and its proposal.
-type Own = (Lock, Rc<RefCell<Proposal>>);
+/// The lock of an attempt, its first keyspace, and its proposal.
+type Own = (Lock, KeyspaceId, Rc<RefCell<Proposal>>);
 
 /// The result of an effect; `None` for the promise of the driver's replica, after which the prepare phase goes on.
 type Message = Option<Event>;
@@ -44,11 +44,22 @@ const LONG: u64 = 900_000;
 /// The purge frontier that a clock has left behind which was a year ahead.
 pub(super) const FUTURE: Timestamp = Timestamp(365 * 86_400_000_000);
 
+fn silent() -> Failure {
+    Failure::Storage { detail: "a later keyspace is silent".to_owned() }
+}
+
 impl Cluster {
-    pub(super) fn resolve(self: &Rc<Self>, node: usize, lock: Lock, key: Option<Bytes>) {
+    pub(super) fn resolve(
+        self: &Rc<Self>,
+        node: usize,
+        keyspace: KeyspaceId,
+        lock: Lock,
+        key: Option<Bytes>,
+    ) {
         let this = self.clone();
         self.tasks.spawn(Some(node), async move {
-            this.drive(node, &RefCell::new(Driver::resolving(lock, key)), None, drop).await
+            this.drive(node, &RefCell::new(Driver::resolving(keyspace, lock, key)), None, drop)
+                .await
         });
     }
 
@@ -80,6 +91,7 @@ impl Cluster {
                     // Some members have withdrawn.
                     Effect::Compute(job) => driver.borrow_mut().on_computed(
                         job.run(&mut |_| (self.below(16) > 0).then_some(&limits), &NoScripts),
+                        &Copies::default(),
                     ),
                     effect => {
                         let (this, inbox, own) = (self.clone(), inbox.clone(), own.clone());
@@ -104,6 +116,9 @@ impl Cluster {
                     event(&mut driver.borrow_mut());
                 }
                 Some(None) => driver.borrow_mut().on_promised(),
+                None if self.layout != [0; 3] && self.below(8) == 0 => {
+                    driver.borrow_mut().on_silence(silent())
+                }
                 None => driver.borrow_mut().on_slow_locks(),
             }
         }
@@ -120,7 +135,11 @@ impl Cluster {
             let result = self.send(key, step).await;
             return Box::new(move |driver| driver.on_reply(ticket, result));
         }
-        let (lock, proposal) = own.unwrap();
+        let (lock, home, proposal) = own.unwrap();
+        if let Effect::Store(keyspace, part) = effect {
+            let result = self.store(Address::hidden(keyspace, lock.id()), part).await;
+            return Box::new(move |driver| driver.on_stored(result));
+        }
         if let Effect::Fetch(keys, _) = effect {
             self.tasks.wait_ticks(self.below(600)).await;
             let fetch = |(key, round): &(_, _)| {
@@ -134,13 +153,42 @@ impl Cluster {
         if let Effect::Decide(verdict) = &effect {
             proposal.borrow_mut().decide(verdict.clone());
         }
-        let is_decided =
-            self.propose(node, &decision_key(lock.id()), &proposal, on_offer).await.is_some();
+        let is_decided = self
+            .propose(node, &Address::hidden(home, lock.id()), &proposal, on_offer)
+            .await
+            .is_some();
         Box::new(move |driver| match effect {
             _ if !is_decided => driver.on_overtaken(unknown()),
             Effect::Prepare => driver.on_prepared(&proposal.borrow()),
             _ => driver.on_decided(proposal.borrow_mut().take_ending().found(lock.attempt)),
         })
+    }
+
+    /// Has any node propose a prepared part.
+    async fn store(self: &Rc<Self>, key: Address, part: Arc<Verdict>) -> Result<(), Failure> {
+        let (this, node) = (self.clone(), self.any_node());
+        let work = async move {
+            let mut proposal =
+                Proposal::for_group(Term { incarnation: this.incarnation(node), ..part.attempt });
+            proposal.decide(Some(part));
+            this.propose(node, &key, &proposal.into(), || {}).await
+        };
+        self.call(node, 15_000, work).await.flatten().map(drop).ok_or_else(unknown)
+    }
+
+    fn address(&self, key: Bytes) -> Address {
+        Address::new(KeyspaceId(1 + u64::from(self.layout[usize::from(key[0] - b'a')])), key)
+    }
+
+    fn place(&self, id: RequestId, program: Program) -> Arc<Placed> {
+        let keys = program.keys().into_iter().map(|(key, ..)| self.address(key).keyspace);
+        let all: Vec<_> = keys.collect();
+        let mut named = all.clone();
+        named.sort();
+        named.dedup();
+        let place = |keyspace| u8::try_from(named.binary_search(keyspace).unwrap()).unwrap();
+        let transaction = Transaction::across(id, program, all.iter().map(place).collect());
+        Arc::new(Placed::new(transaction.unwrap().into(), &named, &named))
     }
 
     /// Applies `change` to the schedule of `node`, and starts its groups a little later.
@@ -149,9 +197,12 @@ impl Cluster {
         change(self.schedules.borrow_mut().entry(incarnation).or_default());
         self.tasks.spawn(Some(node), async move {
             this.tasks.wait_ticks(this.below(1_000)).await;
-            while let Some((members, reserved)) =
-                { this.schedules.borrow_mut().get_mut(&incarnation).unwrap().next_group() }
-            {
+            while let Some((members, reserved)) = {
+                let mut schedules = this.schedules.borrow_mut();
+                let schedule = schedules.get_mut(&incarnation).unwrap();
+                let first = schedule.ready_keyspaces().next();
+                first.and_then(|keyspace| schedule.next_group(keyspace))
+            } {
                 this.tasks.spawn(Some(node), this.clone().run_group(node, members, reserved));
             }
         });
@@ -160,8 +211,10 @@ impl Cluster {
     async fn run_group(self: Rc<Self>, node: usize, members: Vec<Queued>, reserved: Reserved) {
         let ((first, manner, _), now) = (&members[0], self.clock(node));
         let has_groups = self.tasks.now.get() >= self.finalized_at;
-        let is_lone =
-            members.len() == 1 && first.is_deduplicated() && (!has_groups || self.below(2) == 0);
+        let is_lone = members.len() == 1
+            && first.keyspaces.len() == 1
+            && first.is_deduplicated()
+            && (!has_groups || self.below(2) == 0);
         let time = Timestamp((now.as_micros() + self.unique()).max(self.frontier(node).0 + 1));
         let term = Term { time, incarnation: self.incarnation(node) };
         let (form, id, proposal) = if is_lone {
@@ -185,7 +238,13 @@ impl Cluster {
             } else {
                 let transactions =
                     members.iter().map(|(transaction, ..)| transaction.clone()).collect();
-                Driver::new(holder, form, transactions, [0, 64][self.any_node() % 2])
+                Driver::new(
+                    holder,
+                    form,
+                    transactions,
+                    [0, 64][self.any_node() % 2],
+                    Readers::new(),
+                )
             },
         ));
         self.drivers.borrow_mut().entry(holder.lock).or_insert(driver.clone());
@@ -197,21 +256,25 @@ impl Cluster {
                 .into_iter()
                 .for_each(|keys| self.schedule(node, |schedule| schedule.release(keys))),
         };
-        self.drive(node, &driver, Some((holder.lock, Rc::new(proposal.into()))), report).await;
+        let own = (holder.lock, first.first_keyspace(), Rc::new(proposal.into()));
+        self.drive(node, &driver, Some(own), report).await;
     }
 
     /// One sending at `node`, with up to three attempts. Its keys are unlocked in the background.
-    async fn attempt(self: Rc<Self>, node: usize, transaction: Transaction) -> Option<Results> {
-        let (transaction, inbox) = (Arc::new(transaction), self.tasks.inbox());
+    async fn attempt(self: Rc<Self>, node: usize, transaction: Arc<Placed>) -> Option<Results> {
+        let inbox = self.tasks.inbox();
         for manner in [Manner::Quick, Manner::Waiting, Manner::Waiting] {
             let manner =
                 if self.tasks.now.get() < self.finalized_at { Manner::Alone } else { manner };
             let queued = (transaction.clone(), manner, inbox.clone());
             self.schedule(node, |schedule| schedule.push(transaction.clone(), manner, queued));
             let mut answer = self.tasks.receive(&inbox, LONG).await?;
-            if let Answer::Claimed(claim) = answer {
-                let (this, reply, follower) =
-                    (self.clone(), inbox.clone(), Driver::following(claim, transaction.clone()));
+            if let Answer::Claimed(keyspace, claim) = answer {
+                let (this, reply, follower) = (
+                    self.clone(),
+                    inbox.clone(),
+                    Driver::following(keyspace, claim, transaction.clone()),
+                );
                 self.tasks.spawn(Some(node), async move {
                     let report = |progress| {
                         if let Progress::Answer(_, answer) = progress {
@@ -225,6 +288,7 @@ impl Cluster {
             match answer {
                 Answer::Decided(results) => return Some(results),
                 Answer::Blocked(_) | Answer::Lost(_) => {}
+                Answer::Refused(failure) if failure == silent() => {}
                 Answer::Refused(failure) => {
                     return Some(failure)
                         .filter(|failure| *failure != Failure::expired_transaction())
@@ -240,7 +304,7 @@ impl Cluster {
     async fn read_twice(self: Rc<Self>, node: usize, keys: Vec<Bytes>) -> Option<Results> {
         let (began, mut reads) = (self.tasks.now.get(), Vec::new());
         for key in keys.iter().chain(keys.iter().filter(|_| keys.len() > 1)) {
-            reads.push(self.clone().get(node, key.clone()).await?);
+            reads.push(self.clone().get(node, self.address(key.clone())).await?);
         }
         let (first, second) = reads.split_at(keys.len());
         let is_valid = self.tasks.now.get() - began < LATE_MAX && is_snapshot(first, second);
@@ -250,8 +314,9 @@ impl Cluster {
     }
 
     async fn write_one(self: Rc<Self>, node: usize, write: KeyWrite) -> Option<Results> {
+        let key = self.address(write.key);
         let (decision, _) =
-            self.decide(node, write.key, Work::Change(write.change, write.value)).await.ok()?;
+            self.decide(node, key, Work::Change(write.change, write.value)).await.ok()?;
         Some(match decision.outcome {
             outcome @ Outcome::ConditionFailed(_) => Results::Aborted(0, Cause::Outcome(outcome)),
             outcome => Results::Committed(vec![outcome]),
@@ -289,7 +354,7 @@ impl Cluster {
         let (began, id) =
             (self.tasks.now.get(), RequestId::from_parts(self.clock(0), self.unique().into()));
         let (mut transaction, mut ended) =
-            (Transaction::new(id, program.clone()).unwrap(), None::<(u64, Results)>);
+            (self.place(id, program.clone()), None::<(u64, Results)>);
         let is_read = program.right() == Right::Read;
         for sends in 0..6 {
             // Most first sendings meet at one driver.
@@ -312,7 +377,10 @@ impl Cluster {
                 break;
             }
             if is_read {
-                transaction.id = RequestId::from_parts(self.clock(0), self.unique().into());
+                transaction = self.place(
+                    RequestId::from_parts(self.clock(0), self.unique().into()),
+                    program.clone(),
+                );
             }
             let pause = [0, 0, 0, 0, 0, 0, LONG / 4, LONG][self.prng.borrow_mut().index(8)];
             self.tasks.wait_ticks(pause).await;
@@ -336,7 +404,7 @@ impl Cluster {
     }
 
     /// The records that a transaction has left unfinished.
-    fn unfinished(&self) -> Vec<(Bytes, Record)> {
+    fn unfinished(&self) -> Vec<(Address, Record)> {
         self.purge();
         self.stored[0]
             .borrow()
@@ -348,8 +416,8 @@ impl Cluster {
 }
 
 /// Runs one history from the purge `frontier`, and returns the number of transactions of several keys that it has committed.
-pub(super) fn run(seed: u64, frontier: Timestamp) -> usize {
-    let (cluster, history, clients) = (Cluster::new(seed), History::default(), Rc::new(()));
+pub(super) fn run(seed: u64, frontier: Timestamp, layout: [u8; 3]) -> usize {
+    let (cluster, history, clients) = (Cluster::new(seed, layout), History::default(), Rc::new(()));
     cluster.floor.set(frontier);
     for _ in 0..2 + cluster.below(3) {
         let (this, history, client) = (cluster.clone(), history.clone(), clients.clone());
@@ -368,11 +436,12 @@ pub(super) fn run(seed: u64, frontier: Timestamp) -> usize {
     cluster.faults.set(0);
     cluster.tasks.now.set(cluster.tasks.now.get() + LONG);
     for _ in 0..4 {
-        for (key, record) in cluster.unfinished() {
+        for (Address { keyspace, key }, record) in cluster.unfinished() {
             match record.lock() {
-                Some(lock) => cluster.resolve(0, lock, Some(key)),
+                Some(lock) => cluster.resolve(0, keyspace, lock, Some(key)),
                 None => cluster.resolve(
                     0,
+                    keyspace,
                     Lock::new(transaction_of(&key).unwrap(), record.verdict().unwrap().attempt),
                     None,
                 ),

@@ -33,7 +33,7 @@ fn locked(cell: Cell) -> Record {
 
 fn decision(cells: Vec<(Bytes, Cell)>) -> Record {
     let verdict = Verdict {
-        state: PartState::Committed,
+        state: if cells.is_empty() { PartState::Done } else { PartState::Committed },
         keyspaces: Vec::new(),
         readers: Some(Vec::new()),
         attempt: term(2),
@@ -207,6 +207,31 @@ fn stored_groups_still_decode() {
     check_fixtures(include_str!("groups.hex"), &expected);
 }
 
+// format: record v5
+#[test]
+fn stored_parts_still_decode() {
+    let checked = |key: &'static str, cell| Checked::new(key.into(), Timestamp(1), cell);
+    let prepared = Verdict {
+        attempt: term(2),
+        is_v4: false,
+        kept_until: WallTime::from_micros(8),
+        state: PartState::Prepared,
+        keyspaces: vec![KeyspaceId(5), KeyspaceId(3)],
+        readers: Some(vec![crate::ids::ReaderId(9)]),
+        results: Vec::new(),
+        cells: vec![("k".into(), value(4, "w"))],
+        checked: vec![
+            checked("c", CheckedCell::Included(value(1, "v"))),
+            checked("d", CheckedCell::Earlier),
+        ],
+    };
+    let ignored = Verdict { readers: None, ..prepared.done() };
+    assert_eq!(Verdict::from_bytes(prepared.to_bytes()).as_deref(), Some(&prepared));
+    let expected =
+        [prepared, ignored].map(|part| record(missing(), Some(Note::Verdict(part.into()))));
+    check_fixtures(include_str!("parts.hex"), &expected);
+}
+
 fn check_fixtures(text: &str, expected: &[Record]) {
     let fixtures: Vec<_> = text.split("\n\n").collect();
     assert_eq!(fixtures.len(), expected.len());
@@ -225,14 +250,14 @@ fn a_key_that_joins_a_resolver_is_not_unlocked_beside_its_write() {
         let effects = std::iter::from_fn(|| driver.next_effect());
         let finish = |effect| {
             if let Effect::Send(ticket, key, Step::Finish(_, cell), _) = effect {
-                Some((ticket, key, cell.is_some()))
+                Some((ticket, key.key, cell.is_some()))
             } else {
                 None
             }
         };
         effects.filter_map(finish).collect::<Vec<_>>()
     };
-    let mut driver = Driver::resolving(lock(5, 2), None);
+    let mut driver = Driver::resolving(SHOP, lock(5, 2), None);
     driver.on_decided(crate::serial::Found::Verdict(
         decision(vec![("written".into(), missing())]).verdict().unwrap().clone(),
     ));
