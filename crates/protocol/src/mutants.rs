@@ -640,6 +640,21 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     OneOldCopySuppresses = "one-old-copy-suppresses", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed consumer keeps an outdated value";
 
+    /// The feed of a backup program passes a prepared part (`feed/part`).
+    /// Circumstance: a group has committed in its first keyspace, and is not marked in a later one.
+    PreparedPartSkipped = "prepared-part-skipped", "Atoll 2027-01", "P12", Tests("atoll_protocol", "feed::part::"),
+        "a restore has a transaction in only one of its keyspaces";
+
+    /// The feed of a backup program delivers the keys of a part that does not name it (`feed/part`).
+    /// Circumstance: the group was decided before its driver had heard of the program.
+    UnnamedPartKnown = "unnamed-part-known", "Atoll 2027-01", "P12", Tests("atoll_protocol", "feed::part::"),
+        "a restore brings back a deleted key";
+
+    /// The purge census removes the keys from a decision before its readers have had their time (`feed/part`).
+    /// Circumstance: a pass of a backup takes over 5 s.
+    CensusIgnoresReaders = "census-ignores-readers", "Atoll 2027-01", "P12", Tests("atoll_protocol", "feed::part::"),
+        "a backup finds no whole point";
+
     /// A feed's cursor advances past the writes of a node that did not answer for one page (`feed/cursor`).
     /// Circumstance: a node fails during the feed's pass over the keys.
     SilentNodeMovesOn = "silent-node-moves-on", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
@@ -1079,6 +1094,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: both wait at one driver.
     RepeatJoinsItsGroup = "repeat-joins-its-group", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a transaction applies twice";
+
+    /// A group keeps the version of a key whose expiry alone it changes (`protocol/redis/across`).
+    /// Circumstance: `EXPIRE` in a `MULTI`, during a backup.
+    ExpiryKeepsVersion = "expiry-keeps-version", "Atoll 2027-01", "P12", Tests("atoll_protocol", "a_change_of_the_expiry"),
+        "a restore has a part of a transaction";
 
     /// Each member of a group runs on the locked cells (`protocol/transaction/job`).
     /// Circumstance: two members write one key.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::command::KeyArguments::{self, Every, Leading};
 use super::{Command, accepts_count};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, CellBody, ValueType};
 use crate::topology::Right;
 use crate::types::hyperloglog::Sketch;
@@ -86,11 +87,16 @@ impl Keys {
         self.0.iter_mut().filter_map(|(_, key)| key.refusal.take()).last()
     }
 
-    /// The cells that differ from those `before` the commands.
+    /// The cells that differ from those `before` the commands. Each has a later version, even if only its expiry has changed, because
+    /// a backup tells by the version whether it has a transaction's write.
     pub(super) fn into_changes(self, before: &[Cell]) -> Vec<(Bytes, Cell)> {
         let changed = self.0.into_iter().zip(before).filter_map(|((name, mut key), before)| {
             key.apply_default_ttl();
-            Some((name, key.to_cell())).filter(|(_, after)| after != before)
+            let mut after = Some(key.to_cell()).filter(|after| after != before)?;
+            if !seeded_bug(Mutant::ExpiryKeepsVersion) {
+                after.timestamp.0 = after.timestamp.0.max(before.timestamp.0.saturating_add(1));
+            }
+            Some((name, after))
         });
         changed.collect()
     }

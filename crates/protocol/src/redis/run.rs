@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::across::Keys;
+use super::across::{Keys, keys_of};
 use super::commands::Restrictions;
 use super::value_use::{ValueUse, used_values};
 use super::{Operation, Script, ScriptEngine, Step};
@@ -66,6 +66,19 @@ impl Run {
     /// Its distinct keys.
     pub fn keys(&self) -> &[Bytes] {
         &self.keys
+    }
+
+    /// Whether none of its commands, scripts or `MULTI`s has several keys, so that backups can take its writes for plain ones.
+    pub fn has_only_single_keys(&self) -> bool {
+        self.operations.iter().all(|(index, operation)| {
+            let is_own = |key: &Bytes| self.keys.get(*index) == Some(key);
+            operation.steps().iter().all(|step| match step {
+                Step::Command(words) => {
+                    keys_of(words).is_none_or(|(keys, _)| keys.iter().all(is_own))
+                }
+                _ => true,
+            })
+        })
     }
 
     pub(crate) fn push(&mut self, key: &Bytes, operation: Operation) {

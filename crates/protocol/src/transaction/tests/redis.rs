@@ -65,6 +65,36 @@ fn a_value_that_is_not_needed_changes_nothing() {
 }
 
 #[test]
+fn a_change_of_the_expiry_raises_the_version() {
+    let stored = Cell { expires_at: Some(WallTime::from_micros(5_000_000)), ..value(300, "5") };
+    for line in [
+        "expire k 9",
+        "pexpireat k 9000",
+        "expire k 0",
+        "persist k",
+        "getex k ex 9",
+        "getex k persist",
+    ] {
+        for program in programs(&[line]) {
+            let (_, cells) = compute(&program, vec![stored.clone()], &limits());
+            let [(_, cell)] = &cells[..] else { panic!("`{line}` writes the key") };
+            assert!(cell.timestamp > stored.timestamp, "{line}");
+        }
+    }
+    for program in programs(&["getex k", "expire k 9 nx"]) {
+        assert_eq!(compute(&program, vec![stored.clone()], &limits()).1, []);
+    }
+}
+
+#[test]
+fn a_run_tells_whether_a_command_has_several_keys() {
+    for (line, expected) in [("incr b", true), ("del b b", true), ("del b c", false)] {
+        let [_, Program::Run(run)] = programs(&["set a 1", line]) else { panic!("it is a run") };
+        assert_eq!(run.has_only_single_keys(), expected, "{line}");
+    }
+}
+
+#[test]
 fn deletions_and_plain_sets_need_no_value() {
     for (lines, expected) in [
         (&["del k", "rpush k 1"][..], false),
