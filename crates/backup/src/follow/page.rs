@@ -54,7 +54,7 @@ pub(super) async fn read(
         entries,
         cursor: page.cursor,
         ends_pass: page.mark.is_some(),
-        is_quiet: page.is_quiet,
+        is_quiet: false,
         uncovered,
         version_max,
     })

@@ -78,7 +78,6 @@ impl WithFeed {
             copy.extend(data.get(&key).map(|value| (key, value.clone())));
         }
         page.mark = (copy == data).then(|| Mark::new(page.now, self.covered.lock().clone()));
-        page.is_quiet = id.is_serial() && *self.is_quiet.lock();
         copies.push(Some(copy));
         Ok(page)
     }

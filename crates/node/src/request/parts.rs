@@ -99,6 +99,7 @@ impl ServiceParts {
         Feeds {
             deps: &self.deps,
             coordinator: &self.coordinator,
+            changes: &self.key_changes,
             directory: &self.directory,
             boot: self.facts.boot,
             purge_after: self.purge.announced_delay(),

@@ -85,9 +85,6 @@ pub struct FeedPage {
     pub now: WallTime,
     /// The most keys of this keyspace that one node examined for the page.
     pub examined: u64,
-    /// Set for a feed of a whole serial keyspace if no transaction was decided among the keys of this page since the previous pass.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_quiet: bool,
     /// For a [reader](ReadFeed::reader): the version of each of the states, also of a deleted key.
     #[serde(skip)]
     pub versions: Vec<Timestamp>,
@@ -218,7 +215,6 @@ impl FeedPage {
             mark: None,
             now,
             examined: 0,
-            is_quiet: false,
             versions: Vec::new(),
             parts: Vec::new(),
         }
@@ -229,7 +225,13 @@ impl FeedPage {
     /// # Errors
     /// [`CodecError::TooLarge`] if the states exceed a payload.
     pub fn encode(&self) -> Result<(String, Bytes), CodecError> {
-        Ok((to_json(self), codec::encode_payload(&self.states)?))
+        let Self { states, versions, parts, .. } = self;
+        let payload = if versions.is_empty() && parts.is_empty() {
+            codec::encode_payload(states)?
+        } else {
+            codec::encode_payload(&(states, versions, parts))?
+        };
+        Ok((to_json(self), payload))
     }
 
     /// Decodes a reply.
@@ -237,7 +239,12 @@ impl FeedPage {
     /// # Errors
     /// [`CodecError`] if it is malformed.
     pub fn decode(json: &str, payload: &[u8]) -> Result<Self, CodecError> {
-        Ok(Self { states: codec::decode_payload(payload)?, ..from_json(json)? })
+        let (states, versions, parts) = match codec::decode_payload(payload) {
+            // Only the page of a reader continues after its states.
+            Err(CodecError::Trailing { .. }) => codec::decode_payload(payload)?,
+            states => (states?, Vec::new(), Vec::new()),
+        };
+        Ok(Self { states, versions, parts, ..from_json(json)? })
     }
 }
 

@@ -19,6 +19,7 @@ mod expiry;
 pub mod peer;
 mod history;
 mod position;
+mod part;
 mod client;
 #[cfg(test)]
 mod tests;
@@ -30,4 +31,5 @@ pub use client::{
 pub use cursor::{Cursor, CursorError, Scope};
 pub use expiry::{Clock, Stamp};
 pub use history::{Continuity, StartHistory, SyncMode};
+pub use part::{Hidden, READER_LIFETIME};
 pub use position::Position;

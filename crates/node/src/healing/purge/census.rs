@@ -104,7 +104,7 @@ impl Purge {
         Ok(counts)
     }
 
-    /// Resolves the transaction of a lock or an unfinished decision, unless it has only just begun.
+    /// Resolves the transaction of a lock or an unfinished decision, unless it has only just begun, or backups still need its keys.
     fn resolve_if_abandoned(
         &self,
         keyspace: KeyspaceId,
@@ -121,7 +121,8 @@ impl Purge {
             return;
         };
         let age = Duration::from_micros(holder.lock.attempt.time.0.abs_diff(now.as_micros()));
-        if age >= ABANDONED_AFTER && !seeded_bug(Mutant::LocksNotSwept) {
+        let kept = record.verdict().map_or(Duration::ZERO, |verdict| verdict.time_for_readers());
+        if age >= ABANDONED_AFTER + kept && !seeded_bug(Mutant::LocksNotSwept) {
             sweeper.resolve(keyspace, holder, record.lock().map(|_| Bytes::copy_from_slice(key)));
         }
     }

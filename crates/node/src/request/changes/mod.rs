@@ -21,6 +21,7 @@ mod rename;
 mod non_serial;
 mod queue;
 mod scripts;
+mod readers;
 #[cfg(test)]
 mod tests;
 
@@ -53,6 +54,7 @@ use crate::telemetry::{Arrival, DurationHistogram};
 pub(crate) use edit::EditCall;
 use locks::Blocked;
 use queue::EditQueues;
+pub(crate) use readers::NoteReader;
 pub use redis::{RedisCall, RedisScan};
 pub use scripts::{ScriptId, Scripts};
 pub(crate) use serial::{
@@ -80,6 +82,7 @@ pub struct Shared {
     queues: EditQueues,
     transactions: serial::Transactions,
     resolutions: serial::Resolutions,
+    readers: readers::Readers,
     scripts: Scripts,
     lock_waits: DurationHistogram,
 }
@@ -224,6 +227,7 @@ impl KeyChanges {
             change_time_max: purge_after,
             transactions: serial::Transactions::default(),
             resolutions: serial::Resolutions::default(),
+            readers: readers::Readers::default(),
             lock_waits: DurationHistogram::default(),
         });
         coordinator.set_changing_gets(Arc::<Shared>::downgrade(&shared));

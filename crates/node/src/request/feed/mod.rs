@@ -10,6 +10,7 @@
 
 mod wait;
 mod resolve;
+mod parts;
 mod reconcile;
 mod listing;
 mod serve;
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use atoll_protocol::feed::peer::Selection;
 use atoll_protocol::feed::{Clock, Cursor, CursorError, Mark, Stamp, merge};
-use atoll_protocol::ids::DcIndex;
+use atoll_protocol::ids::{DcIndex, ReaderId};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
@@ -30,6 +31,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
+use super::changes::KeyChanges;
 use super::coordinator::Coordinator;
 use super::place;
 use crate::deps::Deps;
@@ -46,6 +48,7 @@ pub(super) use serve::AskReplica;
 pub(crate) struct Feeds<'a> {
     pub(crate) deps: &'a Deps,
     pub(crate) coordinator: &'a Coordinator,
+    pub(crate) changes: &'a KeyChanges,
     pub(crate) directory: &'a Directory,
     /// The random boot ID of this process.
     pub(crate) boot: u64,
@@ -61,6 +64,8 @@ pub(crate) struct Feed {
     pub(crate) local: DcIndex,
     /// The maximum number of keys in a page. With 0, the page returns none and moves the cursor past all existing keys.
     pub(crate) states_max: u32,
+    /// The backup program that also gets the parts of transactions.
+    pub(crate) reader: Option<ReaderId>,
     pub(crate) deadline: MonoTime,
     pub(crate) checks: Arc<QuorumChecks>,
 }
@@ -74,12 +79,11 @@ pub(crate) struct Changed {
 
 /// One page of a feed.
 pub(crate) struct Page {
+    /// For a reader, it includes the hidden keys that have parts.
     pub(crate) changed: Vec<Changed>,
     pub(crate) cursor: Cursor,
     pub(crate) mark: Option<Mark>,
     pub(crate) examined: u64,
-    /// Whether a replica has listed the decision key of a transaction.
-    pub(crate) has_transactions: bool,
 }
 
 impl Feeds<'_> {
@@ -147,13 +151,7 @@ impl Feeds<'_> {
         });
         cursor.note_latest(before, &lists, plan.view.topology.cluster_version());
         let examined = lists.values().map(|list| list.examined).max().unwrap_or(0);
-        Ok(Page {
-            changed: resolved.changed,
-            cursor,
-            mark,
-            examined,
-            has_transactions: resolved.has_transactions,
-        })
+        Ok(Page { changed: resolved.changed, cursor, mark, examined })
     }
 
     fn own_clock(&self) -> Clock {

@@ -4,14 +4,14 @@
 //!    ordinary get could miss.
 //! 2. A serial record with a Paxos promise may be undecided. The get is then repeated after a pause, because a linearizable get
 //!    would preempt the proposer that is writing the key.
-//! 3. If that fails, an ordinary get at the feed's level decides.
+//! 3. If that fails, an ordinary get at the feed's level decides. Hidden keys have their own rules (`parts.rs`).
 //!
 //! Invariant: every lister whose record the result may not cover is reported, so that it lists the key again.
 
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
-use atoll_protocol::feed::Candidate;
+use atoll_protocol::feed::Hidden;
 use atoll_protocol::feed::peer::{Answer, Query};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::record_digest;
@@ -21,7 +21,9 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
 use super::listing::Lists;
+use super::parts::{content, is_hidden};
 use super::plan::Plan;
+use super::resolve::Item;
 use super::{Changed, Feeds};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Target, answer_of};
@@ -35,7 +37,10 @@ const PROPOSER_PAUSES: u32 = 4;
 
 /// Whether a record that a quorum holds can be delivered, which requires that it has no pending Paxos promise and no lock. Expiry is not
 /// checked here, because the feed's consumer does that.
-pub(super) fn is_decided(record: &Record) -> bool {
+pub(super) fn is_decided(target: &Target, record: &Record) -> bool {
+    if is_hidden(target) {
+        return Hidden::of(&target.key, record).is_final();
+    }
     record.promise().is_none() && record.lock().is_none() || seeded_bug(Mutant::UndecidedDelivered)
 }
 
@@ -45,12 +50,16 @@ impl Feeds<'_> {
         &self,
         plan: &Plan<'_>,
         lists: &Lists,
-        candidate: &Candidate,
-        target: &Target,
+        Item { candidate, target, sifted, .. }: &Item,
     ) -> Result<(Changed, Vec<(NodeIndex, u64)>), Failure> {
         let mut read = restricted(target, lists);
         let record = match self.read_decided(plan, &read).await {
             Some(record) => record,
+            None if is_hidden(target) => {
+                read.replicas.nodes.clear();
+                let group = content(target, sifted.as_ref()).and_then(Hidden::group);
+                self.settle_hidden(plan, target, group).await?
+            }
             None => {
                 read.replicas.nodes.clear();
                 let get = self.get_of(plan, target, plan.feed.level, plan.deadline);
@@ -91,7 +100,7 @@ impl Feeds<'_> {
             match record {
                 // After a topology change the get may have been replanned and read other nodes, so discard its result.
                 _ if self.deps.cluster.view().topology.epoch() != plan.epoch() => break,
-                Some(record) if is_decided(&record) => return Some(record),
+                Some(record) if is_decided(target, &record) => return Some(record),
                 _ if !target.keyspace.id.is_serial()
                     || attempt == PROPOSER_PAUSES
                     || again > latest =>
@@ -121,7 +130,13 @@ impl Feeds<'_> {
         }
     }
 
-    fn get_of(&self, plan: &Plan<'_>, target: &Target, level: Level, deadline: MonoTime) -> Get {
+    pub(super) fn get_of(
+        &self,
+        plan: &Plan<'_>,
+        target: &Target,
+        level: Level,
+        deadline: MonoTime,
+    ) -> Get {
         let arrival = Arrival { at: self.deps.env.mono(), trace: None };
         Get::plain(target.clone(), level, plan.feed.local, deadline, arrival)
     }

@@ -11,16 +11,17 @@ use std::time::Duration;
 
 use atoll_protocol::collections::{VecMap, sort};
 use atoll_protocol::feed::peer::{Answer, Query};
-use atoll_protocol::feed::{Candidate, Step};
+use atoll_protocol::feed::{Candidate, Hidden, Step};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
-use atoll_protocol::transaction::transaction_of;
+use atoll_protocol::transaction::BYTES_MAX;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 
 use super::listing::Lists;
+use super::parts::is_hidden;
 use super::plan::Plan;
 use super::reconcile::is_decided;
 use super::{Changed, Feeds};
@@ -50,14 +51,15 @@ pub(super) struct Resolved {
     pub(super) missed: VecMap<NodeIndex, u64>,
     /// The first listed key that this page does not include. The next page starts there.
     pub(super) next: Option<Bytes>,
-    /// Whether a replica has listed the decision key of a transaction. Those keys are not delivered.
-    pub(super) has_transactions: bool,
 }
 
-struct Item {
-    candidate: Candidate,
-    target: Target,
-    step: Step,
+/// A listed key.
+pub(super) struct Item {
+    pub(super) candidate: Candidate,
+    pub(super) target: Target,
+    pub(super) step: Step,
+    /// The record with a part that a lister of a hidden key has returned (`parts.rs`).
+    pub(super) sifted: Option<Bytes>,
 }
 
 /// The result of fetching an item from one replica that has it.
@@ -78,17 +80,13 @@ impl Feeds<'_> {
         let locate = |candidate: Candidate| {
             let target = plan.target(StoredKey::parse(candidate.key.clone())?);
             let step = candidate.step(|counts| plan.is_quorum(&target.replicas, counts));
-            Some(Item { candidate, target, step })
+            Some(Item { candidate, target, step, sifted: None })
         };
         let items: Option<Vec<Item>> = candidates.into_iter().map(locate).collect();
         let mut items = items.ok_or_else(|| Failure::Storage {
             detail: "a replica listed a malformed key".to_owned(),
         })?;
-        let listed = items.len();
-        items.retain(|item| {
-            !item.target.keyspace.id.is_serial() || transaction_of(&item.target.key).is_none()
-        });
-        let has_transactions = items.len() < listed;
+        let unsifted = self.sift(plan, lists, &mut items).await;
         self.look_up(plan, lists, &mut items).await;
         items.retain(|item| item.step != Step::Skip);
         // A replica with a newer topology refuses the lookup above. Keys that have only moved would then look changed and be
@@ -103,11 +101,9 @@ impl Feeds<'_> {
         let until = env.mono().after(plan.deadline.since(env.mono()) / 2);
         let differing = items.iter().zip(&fetched).filter(|(_, fetched)| fetched.changed.is_none());
         let fitting = reads_at_once(differing.clone().map(|(_, fetched)| fetched.bytes).collect());
-        let reads: Vec<_> = differing
-            .map(|(item, _)| self.reconcile(plan, lists, &item.candidate, &item.target))
-            .collect();
+        let reads: Vec<_> = differing.map(|(item, _)| self.reconcile(plan, lists, item)).collect();
         let mut reads = stream::iter(reads).buffered(fitting);
-        let mut resolved = Resolved { has_transactions, ..Resolved::default() };
+        let mut resolved = Resolved::default();
         let mut bytes = 0;
         for fetched in fetched {
             let is_first = resolved.changed.is_empty();
@@ -127,7 +123,13 @@ impl Feeds<'_> {
                 *lowest = sequence.min(*lowest);
             }
         }
-        resolved.next = items.get(resolved.changed.len()).map(|item| item.candidate.key.clone());
+        let unread = items.get(resolved.changed.len()).map(|item| item.candidate.key.clone());
+        resolved.next = unread.or(unsifted);
+        let mut read = items.iter().map(|item| &item.target);
+        resolved.changed.retain(|Changed { record, .. }| {
+            let hidden = read.next().filter(|target| is_hidden(target));
+            hidden.is_none_or(|target| Hidden::of(&target.key, record) != Hidden::Nothing)
+        });
         Ok(resolved)
     }
 
@@ -180,13 +182,11 @@ impl Feeds<'_> {
         // maximum size for each would let fewer of them be reconciled concurrently.
         let differing = items.iter().filter(|item| item.step == Step::Reconcile).count();
         let needs_sizes = differing.min(READS_AT_ONCE) * bytes_max > READ_BYTES_MAX;
-        let mut nearest: Vec<NodeIndex> = lists.keys().copied().collect();
-        sort::by_cached_key(&mut nearest, |node| {
-            (*node != self.deps.cluster.own(), self.deps.peers.rtt(*node))
-        });
+        let nearest = self.nearest(lists);
         let source = |item: &Item| {
             let holder = nearest.iter().copied().find(|node| item.candidate.is_held_by(*node));
-            holder.filter(|_| needs_sizes || item.step != Step::Reconcile)
+            holder
+                .filter(|_| item.sifted.is_none() && (needs_sizes || item.step != Step::Reconcile))
         };
         let mut wanted = VecMap::<NodeIndex, Vec<Bytes>>::new();
         for item in items {
@@ -194,6 +194,34 @@ impl Feeds<'_> {
                 wanted.entry(node).or_default().push(item.candidate.key.clone());
             }
         }
+        let mut replies = self.records(plan, wanted).await;
+        let take = |item: &Item| {
+            let record = match source(item).and_then(|node| replies.get_mut(&node)) {
+                Some(records) => records.next()?,
+                None => item.sifted.clone(),
+            };
+            let bytes_max = if is_hidden(&item.target) { BYTES_MAX } else { bytes_max };
+            let bytes = record.as_ref().map_or(bytes_max, Bytes::len);
+            Some(Fetched { changed: record.and_then(|record| agreed(item, record)), bytes })
+        };
+        items.iter().map_while(take).collect()
+    }
+
+    /// The nodes of `lists`, nearest first.
+    pub(super) fn nearest(&self, lists: &Lists) -> Vec<NodeIndex> {
+        let mut nearest: Vec<NodeIndex> = lists.keys().copied().collect();
+        sort::by_cached_key(&mut nearest, |node| {
+            (*node != self.deps.cluster.own(), self.deps.peers.rtt(*node))
+        });
+        nearest
+    }
+
+    /// The first records of the `wanted` keys of each node that answers in time.
+    pub(super) async fn records(
+        &self,
+        plan: &Plan<'_>,
+        wanted: VecMap<NodeIndex, Vec<Bytes>>,
+    ) -> VecMap<NodeIndex, std::vec::IntoIter<Option<Bytes>>> {
         let deadline = self.patience(plan);
         let fetches = wanted.into_iter().map(|(node, keys)| async move {
             match self.ask_if_in_time(node, Query::Records(keys), plan.epoch(), deadline).await? {
@@ -203,16 +231,7 @@ impl Feeds<'_> {
                 _ => None,
             }
         });
-        let mut replies: VecMap<_, _> = join_all(fetches).await.into_iter().flatten().collect();
-        let take = |item: &Item| {
-            let record = match source(item).and_then(|node| replies.get_mut(&node)) {
-                Some(records) => records.next()?,
-                None => None,
-            };
-            let bytes = record.as_ref().map_or(bytes_max, Bytes::len);
-            Some(Fetched { changed: record.and_then(|record| agreed(item, record)), bytes })
-        };
-        items.iter().map_while(take).collect()
+        join_all(fetches).await.into_iter().flatten().collect()
     }
 }
 
@@ -231,7 +250,7 @@ pub(super) fn reads_at_once(mut sizes: Vec<usize>) -> usize {
 fn agreed(item: &Item, encoded: Bytes) -> Option<Changed> {
     let digest = record_digest(&encoded);
     let record = Record::decode(encoded).ok()?;
-    (item.step == Step::Fetch(digest) && is_decided(&record)).then(|| Changed {
+    (item.step == Step::Fetch(digest) && is_decided(&item.target, &record)).then(|| Changed {
         stored: item.target.stored.clone(),
         record,
         digest,

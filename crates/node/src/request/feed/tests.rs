@@ -5,8 +5,11 @@ use atoll_protocol::feed::{FeedStart, ReadFeed, Scope};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::keyspace::Conflict;
-use atoll_protocol::record::{Cell, CellBody, RoundId, Term};
+use atoll_protocol::record::{Cell, CellBody, PartState, RoundId, Term};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
+use atoll_protocol::transaction::decision_key;
+use atoll_protocol::types::RequestId;
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{self, Envelope, Kind, PeerReply, PeerRequest};
 use tempfile::TempDir;
@@ -23,6 +26,7 @@ const HOUR: Duration = Duration::from_hours(1);
 struct Node {
     deps: Deps,
     coordinator: Coordinator,
+    changes: KeyChanges,
     directory: Directory,
     link: Arc<FakeLink>,
     refuses_reads: bool,
@@ -40,8 +44,10 @@ impl Node {
     fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let deps = first_of_three(&folder);
+        let coordinator = coordinator(&folder, &deps);
         Self {
-            coordinator: coordinator(&folder, &deps),
+            changes: KeyChanges::new(&deps, &coordinator, HOUR),
+            coordinator,
             directory: serving(&deps),
             deps,
             link: FakeLink::create(),
@@ -54,6 +60,7 @@ impl Node {
         Feeds {
             deps: &self.deps,
             coordinator: &self.coordinator,
+            changes: &self.changes,
             directory: &self.directory,
             boot: 1,
             purge_after: HOUR,
@@ -124,9 +131,21 @@ impl Trio {
             level: Level::Quorum,
             local: DcIndex(0),
             states_max: 10,
+            reader: None,
             deadline: deps.env.mono().after(HOUR),
         };
         Self { key: StoredKey::new(feed.keyspace.id, b"key"), nodes, feed, cursor }
+    }
+
+    /// A reader of a serial keyspace, whose key is a hidden one.
+    fn of_reader() -> Self {
+        let mut trio = Self::new(|keyspace| keyspace.id = keyspace.id.to_serial());
+        trio.key = StoredKey::new(
+            trio.feed.keyspace.id,
+            &decision_key(RequestId::from_parts(WallTime::default(), 7)),
+        );
+        trio.feed.reader = Some(ReaderId(1));
+        trio
     }
 
     async fn store(&self, nodes: &[usize], record: &Record) {
@@ -196,6 +215,42 @@ async fn a_serial_cell_under_a_promise_is_not_delivered_without_a_vote() {
     trio.store(&[0, 1, 2], &proposed(2)).await;
     trio.feed.deadline = trio.nodes[0].deps.env.mono().after(Duration::from_secs(1));
     assert!(trio.pass().await.is_err());
+}
+
+const ATTEMPT: Term = Term { time: Timestamp(5), incarnation: Incarnation(9) };
+
+/// A part without keys, from the bytes of record version 5.
+fn part(state: PartState, counter: u64) -> Record {
+    let tombstone = Cell { body: CellBody::Tombstone, ..cell() };
+    let plain = Record::proposing(RoundId { term: ATTEMPT, counter }, tombstone, []).encode();
+    let head = [ATTEMPT.time.0, ATTEMPT.incarnation.0, 1 << 60].map(u64::to_le_bytes);
+    let bytes = [&[5], &plain[1..], &[5], head.as_flattened(), &[state as u8], &[0; 15]].concat();
+    Record::decode(bytes.into()).unwrap()
+}
+
+#[tokio::test]
+async fn a_reader_skips_a_bare_promise_without_a_get_and_receives_its_part_later() {
+    let mut trio = Trio::of_reader();
+    trio.nodes.iter_mut().for_each(|node| node.refuses_reads = true);
+    trio.store(&[0], &Record::promising(ATTEMPT)).await;
+    assert_eq!(trio.pass().await.unwrap(), []);
+    trio.nodes.iter_mut().for_each(|node| node.refuses_reads = false);
+    trio.store(&[0, 1, 2], &part(PartState::Committed, 1)).await;
+    assert_eq!(trio.pass().await.unwrap(), [part(PartState::Committed, 1)]);
+    trio.feed.reader = None;
+    trio.store(&[0, 1, 2], &part(PartState::Done, 2)).await;
+    assert_eq!(trio.pass().await.unwrap(), [], "other feeds hide it");
+}
+
+#[tokio::test]
+async fn a_part_that_is_prepared_or_not_known_to_be_chosen_holds_the_page() {
+    for (state, holders) in [(PartState::Prepared, &[0, 1, 2][..]), (PartState::Committed, &[0])] {
+        let mut trio = Trio::of_reader();
+        trio.store(holders, &part(state, 1)).await;
+        trio.nodes.iter_mut().for_each(|node| node.refuses_reads = holders.len() == 1);
+        trio.feed.deadline = trio.nodes[0].deps.env.mono().after(Duration::from_millis(500));
+        assert!(trio.pass().await.is_err(), "{state:?}");
+    }
 }
 
 #[test]

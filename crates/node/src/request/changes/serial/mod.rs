@@ -6,6 +6,7 @@ mod common_driver;
 mod groups;
 mod read;
 mod resolver;
+mod forgetting;
 mod attempt;
 mod later_parts;
 mod outcome;
@@ -30,6 +31,7 @@ pub(super) struct Transactions {
     groups: groups::Groups,
     attempts: outcome::Attempts,
     contention: common_driver::Contention,
+    forgetting: forgetting::Forgetting,
     memory: attempt::FetchMemory,
     copies: Mutex<Copies>,
 }

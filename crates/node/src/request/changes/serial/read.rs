@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::record::{Holder, Record};
-use atoll_protocol::serial::{Action, Change, is_settled};
+use atoll_protocol::record::{Holder, Lock, Record};
+use atoll_protocol::serial::{Action, Change, Step, is_settled};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::transaction::{Address, KeyStatus};
 use atoll_protocol::wire::Failure;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use super::outcome::{DriverReply, Question};
 use crate::request::changes::waits::Waited;
 use crate::request::changes::{Decided, KeyChange, KeyChanges};
-use crate::request::coordinator::{Answer, Get, GetAnswer, not_applied};
+use crate::request::coordinator::{Answer, Get, GetAnswer, Target, answer_of, not_applied};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -141,6 +142,21 @@ impl KeyChanges {
         reply
     }
 
+    /// Reads the decision key of `group` with a round, and leaves its content as it is.
+    pub(in crate::request) async fn choose_part(
+        &self,
+        target: Target,
+        group: Lock,
+        deadline: MonoTime,
+    ) -> Result<Record, Failure> {
+        let step = Arc::new(Step::Resolve(group.attempt));
+        let arrival = Arrival { at: self.env.mono(), trace: None };
+        let decided =
+            answer_of(|answer| self.send_step(target, step, 0, deadline, arrival, answer));
+        let decided = decided.await.unwrap_or_else(|_| Err(self.coordinator.stopping()));
+        decided.map_err(not_applied)?.record.ok_or_else(no_record)
+    }
+
     pub(in crate::request::changes) fn read_at_proposer(
         &self,
         get: Get,
@@ -149,9 +165,7 @@ impl KeyChanges {
         let Get { target, level, ttl, deadline, arrival, .. } = get;
         let change = Change::always(ttl.map_or(Action::Read, Action::Touch));
         let found = |Decided { reply, record, .. }| {
-            let record = record.ok_or_else(|| Failure::Internal {
-                detail: "the proposer returned no record".to_owned(),
-            })?;
+            let record = record.ok_or_else(no_record)?;
             Ok(GetAnswer { record, answered: reply.acknowledged.acked, touched_at: None })
         };
         let request =
@@ -161,4 +175,8 @@ impl KeyChanges {
             Box::new(move |decided| answer(decided.map_err(not_applied).and_then(found))),
         );
     }
+}
+
+fn no_record() -> Failure {
+    Failure::Internal { detail: "the proposer returned no record".to_owned() }
 }

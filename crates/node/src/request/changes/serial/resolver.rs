@@ -85,7 +85,7 @@ impl Observer for Joining<'_> {
 
 impl KeyChanges {
     /// Sees to it that the attempt of `holder` ends, and that its lock leaves `key`. It has been in the way `since` then.
-    pub(in crate::request::changes) fn resolve(
+    pub(in crate::request) fn resolve(
         &self,
         keyspace: KeyspaceId,
         holder: Holder,

@@ -21,7 +21,7 @@ use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::{ChangeError, MayVote};
 use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
-use crate::request::changes::{AskDriver, DriveTransaction, StorePart};
+use crate::request::changes::{AskDriver, DriveTransaction, StorePart, NoteReader};
 use crate::request::console_logins::UseToken;
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
@@ -83,6 +83,7 @@ pub(super) const METHODS: &[Route] = &[
     from_peer!(|_: AskReplica, call| {
         call.reports.parts.feeds().answer_peer(&call.payload, call.planned, call.deadline).await?
     }),
+    from_peer!(|note: NoteReader, call| call.reports.parts.key_changes.note_reader(note)),
     from_peer!(|batch: Batch, call| call.pubsub.on_batch(&batch, &call.payload).await),
     from_peer!(|update: InterestUpdate, call| {
         call.pubsub.on_interest(call.from, update, &call.payload)?

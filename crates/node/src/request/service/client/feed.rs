@@ -6,13 +6,16 @@ use std::time::Duration;
 use atoll_protocol::collections::sort;
 use atoll_protocol::feed::peer::{KEYS_MAX, Selection};
 use atoll_protocol::feed::{
-    CancelFeed, Cursor, CursorError, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX,
+    CancelFeed, Cursor, CursorError, FeedPage, FeedPart, FeedStart, FeedState, READER_LIFETIME,
+    ReadFeed, Scope, WAIT_MAX,
 };
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::{KEY_BYTES_MAX, META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::Right;
+use atoll_protocol::topology::{ClusterVersion, Right};
+use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanRequest, Wanted, to_json};
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
@@ -73,10 +76,18 @@ impl ClientService {
         // reports the end of the pass.
         let may_wait = cursor.stamp().is_some() && cursor.place().is_none();
         let spare = params.deadline.since(params.arrival.at).saturating_sub(READ_TIME_MIN);
+        // Nodes would forget a reader during a longer wait.
+        let wait_max = if feed.reader.is_some() { READER_LIFETIME / 3 } else { WAIT_MAX };
         let until =
-            deps.replica.poll_timeout(params.arrival.at, request.wait.min(WAIT_MAX).min(spare));
-        let (mut pause, mut has_transactions) = (Duration::ZERO, false);
+            deps.replica.poll_timeout(params.arrival.at, request.wait.min(wait_max).min(spare));
+        let mut pause = Duration::ZERO;
         let page = loop {
+            if let Some(reader) = feed.reader {
+                self.parts
+                    .key_changes
+                    .announce_reader(feed.keyspace.id, reader, feed.deadline)
+                    .await;
+            }
             tokio::select! {
                 biased;
                 () = self.draining() => return Err(self.is_stopping()),
@@ -93,7 +104,6 @@ impl ClientService {
             let page = self
                 .read_page(&request.keyspace, feed.level, params.deadline, reply_to, read, size)
                 .await?;
-            has_transactions |= page.has_transactions;
             check_grant(&deps.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;
             // The client's stored cursor ages during the wait, so return a new one after an eighth of the retention period.
             let waited = deps.env.mono().since(params.arrival.at);
@@ -112,9 +122,7 @@ impl ClientService {
             }
             pause = EMPTY_PASS_PAUSE;
         };
-        let mut reply = self.feed_reply(&feed, page)?;
-        reply.is_quiet = !has_transactions && lists_decisions(request, &feed);
-        Ok(reply)
+        self.feed_reply(&feed, page)
     }
 
     fn feed_reply(&self, feed: &Feed, page: ChangePage) -> Result<FeedPage, Failure> {
@@ -124,11 +132,19 @@ impl ClientService {
             page.cursor.encode().map_err(internal)?,
             deps.env.wall(),
         );
-        reply.states = page
-            .changed
-            .iter()
-            .map(|changed| state(feed, changed, reply.now))
-            .collect::<Result<_, _>>()?;
+        for changed in &page.changed {
+            let Changed { stored, record, .. } = changed;
+            if let Some(reader) = feed.reader {
+                let key = stored.user_key();
+                if transaction_of(&key).is_some() {
+                    reply.parts.extend(FeedPart::of(&key, record, reader));
+                    continue;
+                }
+                let version = record.cells().next().map(|(_, cell)| cell.timestamp);
+                reply.versions.push(version.unwrap_or_default());
+            }
+            reply.states.push(state(feed, changed, reply.now)?);
+        }
         if seeded_bug(Mutant::ExpiredStateOmitted) {
             let is_live = |at: Option<WallTime>| at.is_none_or(|at| at > deps.env.wall());
             reply
@@ -174,6 +190,9 @@ impl ClientService {
         };
         let (scan, _) = self.begin_scan(as_scan, params)?;
         let id = scan.keyspace.id;
+        if request.reader.is_some() {
+            check_reader(request, id, view.topology.cluster_version())?;
+        }
         let mut range = scan.range;
         if let Some(key) = request.single_key() {
             check_key(key)?;
@@ -193,6 +212,7 @@ impl ClientService {
             level: scan.level,
             local: params.local,
             states_max: u32::try_from(states_max).map_err(internal)?,
+            reader: request.reader,
             deadline: params.deadline,
         })
     }
@@ -252,8 +272,43 @@ fn internal(error: impl std::error::Error) -> Failure {
     Failure::Internal { detail: error.to_string() }
 }
 
-/// Whether the pages of `feed` meet all decision keys of a serial keyspace.
-fn lists_decisions(request: &ReadFeed, feed: &Feed) -> bool {
+/// Checks that `request`, which has a reader, meets all hidden keys of a serial keyspace, and that all nodes know of readers.
+fn check_reader(
+    request: &ReadFeed,
+    keyspace: KeyspaceId,
+    version: ClusterVersion,
+) -> Result<(), Failure> {
+    if version < ClusterVersion::V8 {
+        return Err(Failure::unsupported(
+            "a feed with a reader needs cluster version 8; upgrade all nodes and finalize the upgrade, or omit the reader",
+        ));
+    }
     let is_whole = request.keys == KeyFilter::default() && request.segment == Segment::default();
-    is_whole && feed.keyspace.id.is_serial() && feed.states_max > 0
+    if is_whole && keyspace.is_serial() {
+        return Ok(());
+    }
+    let detail = format!(
+        "a feed with a reader must have all keys of a serial keyspace, and this one of `{}` does not; omit the reader",
+        request.keyspace
+    );
+    Err(Invalid::Message { detail }.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::wire::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn a_reader_needs_a_whole_serial_keyspace_and_cluster_version_8() {
+        let mut request = ReadFeed::new("shop".parse().unwrap(), FeedStart::Now);
+        let (plain, serial) = (KeyspaceId(7), KeyspaceId(7).to_serial());
+        assert_eq!(check_reader(&request, serial, ClusterVersion::V8), Ok(()));
+        let early = check_reader(&request, serial, ClusterVersion::V7).unwrap_err();
+        assert_eq!(early.code(), Some(ErrorCode::Unsupported));
+        assert!(check_reader(&request, plain, ClusterVersion::V8).is_err());
+        request.select_key("key".into());
+        assert!(check_reader(&request, serial, ClusterVersion::V8).is_err());
+    }
 }
