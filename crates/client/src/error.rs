@@ -184,8 +184,9 @@ pub enum Error {
     /// An [atomic batch](crate::AtomicBatch) wrote nothing, because one of its requests failed. The
     /// error has the kind and code of its cause.
     #[error(
-        "the transaction was not committed, because of {}: {cause}",
-        key.as_ref().map_or_else(|| format!("operation {index}"), |key| format!("key `{}`", key.escape_ascii()))
+        "the transaction was not committed, because of {}{}: {cause}",
+        key.as_ref().map_or_else(|| format!("operation {index}"), |key| format!("key `{}`", key.escape_ascii())),
+        keyspace.as_ref().map(|name| format!(" in keyspace `{name}`")).unwrap_or_default()
     )]
     #[non_exhaustive]
     NotCommitted {
@@ -193,6 +194,8 @@ pub enum Error {
         index: usize,
         /// After [`transact`](crate::Keyspace::transact), where the index means nothing: the key.
         key: Option<Box<[u8]>>,
+        /// The keyspace of that key.
+        keyspace: Option<Arc<str>>,
         /// Its failed condition, bound or limit.
         cause: Box<Error>,
     },
@@ -436,7 +439,7 @@ impl Error {
     }
 
     pub(crate) fn not_committed(index: usize, cause: Self) -> Self {
-        Self::NotCommitted { index, key: None, cause: Box::new(cause) }
+        Self::NotCommitted { index, key: None, keyspace: None, cause: Box::new(cause) }
     }
 
     pub(crate) fn aborted(cause: BoxError) -> Self {

@@ -1,7 +1,8 @@
-//! Atomic batches: one transaction of a serial keyspace.
+//! Atomic batches: one transaction of one or several serial keyspaces.
 //!
 //! Invariants
 //! - Every sending has the same request ID, so a retry gets the first result.
+//! - The call depends only on the requests, so a batch that the application repeats is the same call.
 //! - A refusal covers only its own sending. After an unknown outcome, only a result replaces that error.
 
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec::decode_payload;
-use atoll_protocol::ids::{Incarnation, KeyspaceId};
+use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
 use atoll_protocol::limits::TRANSACTION_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Cell;
@@ -19,7 +20,7 @@ use atoll_protocol::token::Token;
 use atoll_protocol::topology::Right;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::transaction::{
-    self, Cause, KeyWrite, Program, Results, RunTransaction, decision_key,
+    self, Cause, KeyWrite, Program, Results, RunAcross, RunTransaction, decision_key,
 };
 use atoll_protocol::version::{self, Dot, Timestamp};
 use atoll_protocol::wire::{
@@ -38,7 +39,10 @@ use crate::versions::{Deleted, Versions, Written};
 /// The pauses between sendings.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
-/// A transaction on up to 100 keys of a serial keyspace, created by [`Batch::atomic`](super::Batch::atomic).
+/// The refusal of an older node names only a method, and suggests that upgrading that node is enough.
+const UPGRADE_UNFINISHED: &str = "a transaction across keyspaces needs cluster version 8; finish the upgrade: upgrade all nodes, then run `atoll upgrade finalize`";
+
+/// A transaction on up to 100 keys of up to four serial keyspaces of one client, created by [`Batch::atomic`](super::Batch::atomic).
 /// Await it to get one result per request, in request order.
 ///
 /// It has either only gets, which see one point in time, or only sets, deletes, additions and
@@ -46,9 +50,10 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_mi
 /// deadline if its outcome is unknown.
 ///
 /// ```no_run
-/// # async fn show(shop: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
-/// let order = shop.set("order/91", "2 tea").if_absent();
-/// shop.batch().with(order).with(shop.add("stock/tea", -2).at_least(0)).atomic().await?;
+/// # async fn show(client: atoll_client::Client) -> Result<(), atoll_client::Error> {
+/// let (orders, stock) = (client.keyspace("orders"), client.keyspace("stock"));
+/// let order = orders.set("order/91", "2 tea").if_absent();
+/// orders.batch().with(order).with(stock.add("tea", -2).at_least(0)).atomic().await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -99,34 +104,49 @@ impl AtomicBatch {
             return Ok(Vec::new());
         }
         let id = self.once.unwrap_or_else(RequestId::new).into();
-        let transaction =
-            transaction::Transaction::new(id, self.program()?).map_err(Error::Invalid)?;
+        let (names, places) = self.keyspaces()?;
+        let transaction = transaction::Transaction::across(id, self.program()?, places)
+            .map_err(Error::Invalid)?;
+        // The key selects a node of the client's datacenter, which passes the call on if another one must drive it.
+        let first = names.first().map_or(self.keyspace.name(), Name::as_str);
         let target = Target {
             deadline: self.deadline,
             trace: self.trace,
-            ..self.keyspace.target(&decision_key(id), Level::Quorum)
+            ..self.keyspace.beside(first).target(&decision_key(id), Level::Quorum)
         };
         let limits = target.begin();
-        Box::pin(self.check_contexts(&target, &limits)).await?;
-        let answer = send(&target, &transaction, limits).await?;
-        let keyspace = answer.result_of::<RunTransaction>()?.keyspace;
+        Box::pin(self.check_contexts(&limits)).await?;
+        let (answer, ids) = call(&target, &transaction, names, limits).await?;
+        let ids = transaction.places.iter().map_while(|place| ids.get(usize::from(*place)));
+        let results = self.results(&answer, ids.copied().collect())?;
+        for (request, result) in self.requests.iter_mut().zip(&results) {
+            if let Some(context) = result.context() {
+                request.target().note(context, &answer, &limits).await?;
+            }
+        }
+        Ok(results)
+    }
+
+    /// Decodes `answer`. `keyspaces` has the keyspace of each request.
+    fn results(
+        &mut self,
+        answer: &Answer,
+        keyspaces: Vec<KeyspaceId>,
+    ) -> Result<Vec<BatchResult>, Error> {
+        let requests = self.requests.iter_mut().zip(keyspaces);
         let results: Vec<_> = match decode_payload(&answer.payload)
             .map_err(|error| answer.malformed(&error.to_string()))?
         {
-            Results::Committed(outcomes) => self
-                .requests
-                .iter_mut()
+            Results::Committed(outcomes) => requests
                 .zip(outcomes)
-                .filter_map(|(request, outcome)| written(request, keyspace, outcome))
+                .filter_map(|((request, keyspace), outcome)| written(request, keyspace, outcome))
                 .collect(),
-            Results::Read(cells) => self
-                .requests
-                .iter_mut()
+            Results::Read(cells) => requests
                 .zip(cells)
                 .enumerate()
-                .map(|(index, (request, cell))| {
+                .map(|(index, ((request, keyspace), cell))| {
                     found(request, keyspace, &cell).map_err(|cause| {
-                        Error::not_committed(index, error_of(Cause::Refused(cause), &answer))
+                        Error::not_committed(index, error_of(Cause::Refused(cause), answer))
                     })
                 })
                 .collect::<Result<_, _>>()?,
@@ -139,27 +159,39 @@ impl AtomicBatch {
                     }
                     cause => cause,
                 };
-                return Err(Error::not_committed(index, error_of(cause, &answer)));
+                return Err(Error::not_committed(index, error_of(cause, answer)));
             }
             _ => Vec::new(),
         };
         if results.len() != self.requests.len() {
             return Err(answer.malformed("the results do not match the requests"));
         }
-        for (request, result) in self.requests.iter_mut().zip(&results) {
-            if let Some(context) = result.context() {
-                request.target().note(context, &answer, &limits).await?;
-            }
-        }
         Ok(results)
     }
 
+    /// The keyspaces in the order of their first requests, and for each request the index of its own.
+    fn keyspaces(&mut self) -> Result<(Vec<Name>, Vec<u8>), Error> {
+        let (mut names, mut places) = (Vec::new(), Vec::new());
+        for (index, request) in self.requests.iter_mut().enumerate() {
+            let target = request.target();
+            let checked = self.keyspace.check_same_client(&target.keyspace);
+            checked.map_err(|cause| Error::not_committed(index, cause))?;
+            let name = target.name()?;
+            let place = names.iter().position(|known| *known == name).unwrap_or(names.len());
+            if place == names.len() {
+                names.push(name);
+            }
+            places.push(u8::try_from(place).unwrap_or(u8::MAX));
+        }
+        Ok((names, places))
+    }
+
     /// Refuses the context of another key. The node cannot, because it gets only the condition.
-    async fn check_contexts(&mut self, target: &Target, limits: &Limits) -> Result<(), Error> {
-        let (dispatcher, name) = (&target.keyspace.dispatcher, target.name()?);
+    async fn check_contexts(&mut self, limits: &Limits) -> Result<(), Error> {
+        let dispatcher = &self.keyspace.dispatcher;
         for (index, request) in self.requests.iter_mut().enumerate() {
             let Some(context) = context_in(request) else { continue };
-            let key: Bytes = request.target().key.clone();
+            let (name, key) = (request.target().name()?, request.target().key.clone());
             let is_foreign = async || {
                 let keyspace = dispatcher.keyspace(&name, limits).await;
                 keyspace.is_some_and(|found| Token::of_key(found.id, &key).0 != context.token())
@@ -183,10 +215,7 @@ impl AtomicBatch {
                 Error::not_committed(index, Error::message(&format!("the operation {what}")))
             };
             let target = request.target().clone();
-            if target.name()?.as_str() != self.keyspace.name() {
-                return Err(invalid("is for another keyspace; a transaction has one"));
-            }
-            if !keys.insert(target.key.clone()) {
+            if !keys.insert((target.name()?, target.key.clone())) {
                 return Err(invalid(
                     "repeats the key of an earlier one; combine them, and put a check's condition on the write",
                 ));
@@ -240,13 +269,43 @@ impl IntoFuture for AtomicBatch {
     }
 }
 
-/// Sends `transaction` until a node answers with its result.
+/// Runs `transaction` in the keyspaces `names`, and returns the answer with their IDs.
+async fn call(
+    target: &Target,
+    transaction: &transaction::Transaction,
+    names: Vec<Name>,
+    limits: Limits,
+) -> Result<(Answer, Vec<KeyspaceId>), Error> {
+    let is_across = names.len() > 1;
+    let call = if is_across {
+        Call::new(&transaction.call_across(names))
+    } else {
+        Call::new(&transaction.call(target.name()?))
+    };
+    let answer = match send(target, transaction, Request::Call(call), limits).await {
+        Err(Error::Failed { node, operation, failure })
+            if is_across && failure.code() == Some(ErrorCode::Unsupported) =>
+        {
+            let failure = Failure::unsupported(UPGRADE_UNFINISHED);
+            return Err(Error::Failed { node, operation, failure });
+        }
+        answer => answer?,
+    };
+    let ids = if is_across {
+        answer.result_of::<RunAcross>()?.keyspaces
+    } else {
+        vec![answer.result_of::<RunTransaction>()?.keyspace]
+    };
+    Ok((answer, ids))
+}
+
+/// Sends the `request` of `transaction` until a node answers with its result.
 async fn send(
     target: &Target,
     transaction: &transaction::Transaction,
+    request: Request,
     limits: Limits,
 ) -> Result<Answer, Error> {
-    let request = Request::Call(Call::new(&transaction.call(target.name()?)));
     let operation =
         if transaction.program.right() == Right::Read { Operation::Read } else { Operation::Write };
     let (mut unknown, mut pause) = (None, Duration::ZERO);

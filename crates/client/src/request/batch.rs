@@ -149,7 +149,7 @@ impl Batch {
         self.with(add)
     }
 
-    /// Turns the batch into one transaction. Needs a serial keyspace.
+    /// Turns the batch into one transaction. Its requests can be of up to four serial keyspaces.
     pub fn atomic(self) -> AtomicBatch {
         AtomicBatch::new(self.keyspace, self.requests)
     }

@@ -210,6 +210,24 @@ impl Keyspace {
         }
     }
 
+    /// A handle for the keyspace `name`, with the same client, profile and session. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beside(&self, name: &str) -> Self {
+        Self { name: Name::new(name), ..self.clone() }
+    }
+
+    /// Refuses a handle of another client, whose keyspace may be in another cluster.
+    fn check_same_client(&self, other: &Self) -> Result<(), Error> {
+        if Arc::ptr_eq(&self.dispatcher, &other.dispatcher) {
+            return Ok(());
+        }
+        Err(Error::message(&format!(
+            "the handle of keyspace `{}` belongs to another client; open all keyspaces of a transaction with one",
+            other.name()
+        )))
+    }
+
     /// Binds the handle to a session.
     pub(crate) fn within(self, past: Past) -> Self {
         Self { past: Some(past), ..self }

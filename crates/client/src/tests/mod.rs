@@ -18,6 +18,7 @@ mod requests;
 mod scale;
 mod sessions;
 mod traces;
+mod transactions;
 mod typed;
 
 use std::future::Future;

@@ -1,13 +1,14 @@
 //! Transactions as functions: their gets become checks, and their writes are buffered.
 //!
 //! Invariants
-//! - A function's result or error is returned only if all its gets belonged to one state of the keyspace.
+//! - A function's result or error is returned only if all its gets belonged to one state of its keyspaces.
 //! - Nothing is committed while anything can still use the transaction.
 
 mod state;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +21,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::atomic::AtomicBatch;
-use super::{BatchRequest, BatchResult, GetMany, Keyspace};
+use super::{BatchRequest, BatchResult, Get, GetMany, Keyspace};
 use crate::dispatch::Limits;
 use crate::error::Error;
-use state::{Read, State, Write, at_key};
+use state::{Key, Read, State, Write, at_key};
 
 /// The upper bounds of the random pauses before a function runs again.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(256));
@@ -33,13 +34,25 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_mil
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Transaction {
-    keyspace: Keyspace,
+    /// The keyspace that the keys of this view are in.
+    keyspace: Arc<str>,
     limits: Limits,
-    state: Arc<Mutex<State>>,
+    shared: Arc<Shared>,
+}
+
+/// What all views of a transaction share.
+#[derive(Debug)]
+struct Shared {
+    /// The handle whose `transact` is running.
+    own: Keyspace,
+    /// The first handle of each other keyspace.
+    others: Mutex<BTreeMap<Arc<str>, Keyspace>>,
+    state: Mutex<State>,
 }
 
 impl Keyspace {
     /// Runs `function` as a transaction of this serial keyspace, on up to 100 keys.
+    /// [`Transaction::keyspace`] includes other keyspaces.
     ///
     /// Its writes take effect together, and only if no key that it has read has changed. Otherwise
     /// the function runs again, for up to 5 s, so it must have no other effects. If it returns an
@@ -83,9 +96,12 @@ impl Keyspace {
     ) -> Result<T, E> {
         let (limits, mut bound) = (Limits::begin(&self.profile, deadline), Duration::ZERO);
         loop {
-            let transaction = Transaction { keyspace: self.clone(), limits, state: Arc::default() };
+            let shared =
+                Shared { own: self.clone(), others: Mutex::default(), state: Mutex::default() };
+            let transaction =
+                Transaction { keyspace: self.name().into(), limits, shared: Arc::new(shared) };
             let result = function(transaction.clone()).await;
-            if result.is_ok() && Arc::strong_count(&transaction.state) > 1 {
+            if result.is_ok() && Arc::strong_count(&transaction.shared) > 1 {
                 let problem = "the function has ended while a task or future still holds its transaction, so nothing was written; await it, or drop it, inside the function";
                 return Err(Error::message(&problem).into());
             }
@@ -107,13 +123,27 @@ impl Keyspace {
 }
 
 impl Transaction {
+    /// Returns a view of this transaction whose keys are in `keyspace`, a serial keyspace of the same
+    /// client. All views commit together, and can use up to four keyspaces. Like a clone, a view must
+    /// not outlive the function.
+    #[must_use]
+    pub fn keyspace(&self, keyspace: &Keyspace) -> Self {
+        let Shared { own, others, state } = &*self.shared;
+        if let Err(refusal) = own.check_same_client(keyspace) {
+            state.lock().refuse(refusal);
+        } else if keyspace.name() != own.name() {
+            others.lock().entry(keyspace.name().into()).or_insert_with(|| keyspace.clone());
+        }
+        Self { keyspace: keyspace.name().into(), ..self.clone() }
+    }
+
     /// Reads the value of `key`, including this transaction's own writes. A key is read only once.
     ///
     /// # Errors
-    /// Those of a [`Get`](super::Get) at `QUORUM`. [`Error::NotCommitted`] if this is the 101st key,
-    /// or the function's own addition to it fails.
+    /// Those of a [`Get`](super::Get) at `QUORUM`. [`Error::NotCommitted`] if this is the 101st key
+    /// or the fifth keyspace, or the function's own addition to it fails.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
-        let keys = vec![Bytes::copy_from_slice(key.as_ref())];
+        let keys = vec![self.key(key.as_ref())];
         Ok(self.values(keys).await?.pop().flatten())
     }
 
@@ -125,7 +155,7 @@ impl Transaction {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>, Error> {
-        let keys = keys.into_iter().map(|key| Bytes::copy_from_slice(key.as_ref())).collect();
+        let keys = keys.into_iter().map(|key| self.key(key.as_ref())).collect();
         self.values(keys).await
     }
 
@@ -167,29 +197,38 @@ impl Transaction {
         self.buffer(key.as_ref(), Write::add(amount, &bounds, Some(ttl)));
     }
 
-    fn buffer(&self, key: &[u8], write: Write) {
-        self.state.lock().write(&Bytes::copy_from_slice(key), write);
+    fn key(&self, key: &[u8]) -> Key {
+        Key { keyspace: self.keyspace.clone(), bytes: Bytes::copy_from_slice(key) }
     }
 
-    async fn values(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, Error> {
-        let unknown = self.state.lock().unknown(&keys)?;
+    fn handle_of(&self, key: &Key) -> Keyspace {
+        self.shared.others.lock().get(&key.keyspace).unwrap_or(&self.shared.own).clone()
+    }
+
+    fn get_of(&self, key: &Key) -> Get {
+        self.handle_of(key).get(&key.bytes).level(Level::Quorum)
+    }
+
+    fn buffer(&self, key: &[u8], write: Write) {
+        self.shared.state.lock().write(&self.key(key), write);
+    }
+
+    async fn values(&self, keys: Vec<Key>) -> Result<Vec<Option<Bytes>>, Error> {
+        let unknown = self.shared.state.lock().unknown(&keys)?;
         self.read(unknown).await?;
-        let state = self.state.lock();
+        let state = self.shared.state.lock();
         keys.iter().map(|key| state.value_of(key)).collect()
     }
 
-    async fn read(&self, keys: Vec<Bytes>) -> Result<(), Error> {
+    async fn read(&self, keys: Vec<Key>) -> Result<(), Error> {
         let left = self.limits.left();
-        let mut gets: Vec<_> = keys
-            .iter()
-            .map(|key| self.keyspace.get(key).level(Level::Quorum).deadline(left))
-            .collect();
+        let mut gets: Vec<_> = keys.iter().map(|key| self.get_of(key).deadline(left)).collect();
         let results = match gets.len() {
             0 => Vec::new(),
             1 => vec![gets.remove(0).await],
             _ => GetMany::new(gets).await,
         };
-        let mut state = self.state.lock();
+        let mut state = self.shared.state.lock();
         for (key, found) in keys.into_iter().zip(results) {
             let found = found?;
             state.note(key, Read { version: found.version(), value: found.bytes().cloned() });
@@ -199,9 +238,9 @@ impl Transaction {
 
     /// Commits the writes, or verifies the gets if there are none.
     async fn commit(&self) -> Result<(), Error> {
-        let replaced = self.state.lock().replaced_counters();
+        let replaced = self.shared.state.lock().replaced_counters();
         self.read(replaced).await?;
-        let planned = self.state.lock().plan();
+        let planned = self.shared.state.lock().plan();
         let error = match planned {
             Ok(plan) if plan.iter().all(|(_, _, write)| write.is_none()) => {
                 return self.verify().await;
@@ -230,20 +269,18 @@ impl Transaction {
         Err(error)
     }
 
-    /// Fails if the gets belong to different states of the keyspace. A single get needs no second look.
+    /// Fails if the gets belong to different states of their keyspaces. A single get needs no second look.
     async fn verify(&self) -> Result<(), Error> {
-        let count = self.state.lock().versions().len();
+        let count = self.shared.state.lock().versions().len();
         if count > 1 { self.read_again().await } else { Ok(()) }
     }
 
     /// Fails if a key has changed since it was read.
     async fn read_again(&self) -> Result<(), Error> {
-        let versions = self.state.lock().versions();
+        let versions = self.shared.state.lock().versions();
         let gets = versions
             .iter()
-            .map(|(key, _)| {
-                (key.clone(), self.keyspace.get(key).with_types().level(Level::Quorum).into())
-            })
+            .map(|(key, _)| (key.clone(), self.get_of(key).with_types().into()))
             .collect();
         let results = self.run(gets).await?;
         for ((key, read), result) in versions.into_iter().zip(results) {
@@ -256,8 +293,8 @@ impl Transaction {
         Ok(())
     }
 
-    fn request(&self, key: &Bytes, condition: Precondition, write: Option<Write>) -> BatchRequest {
-        let (keyspace, level) = (&self.keyspace, Level::Quorum);
+    fn request(&self, key: &Key, condition: Precondition, write: Option<Write>) -> BatchRequest {
+        let (keyspace, key, level) = (self.handle_of(key), &key.bytes, Level::Quorum);
         match write {
             None => keyspace.check(key, condition).level(level).into(),
             Some(Write::Set(value, None)) => {
@@ -276,13 +313,14 @@ impl Transaction {
     }
 
     /// Runs an atomic batch, whose error names the key.
-    async fn run(&self, requests: Vec<(Bytes, BatchRequest)>) -> Result<Vec<BatchResult>, Error> {
+    async fn run(&self, requests: Vec<(Key, BatchRequest)>) -> Result<Vec<BatchResult>, Error> {
         let (keys, requests) = requests.into_iter().unzip::<_, _, Vec<_>, Vec<_>>();
-        let batch = AtomicBatch::new(self.keyspace.clone(), requests).deadline(self.limits.left());
+        let batch =
+            AtomicBatch::new(self.shared.own.clone(), requests).deadline(self.limits.left());
         batch.await.map_err(|error| match error {
-            Error::NotCommitted { index, key, cause } => match keys.get(index) {
+            Error::NotCommitted { index, cause, .. } => match keys.get(index) {
                 Some(key) => at_key(key, *cause),
-                None => Error::NotCommitted { index, key, cause },
+                None => Error::not_committed(index, *cause),
             },
             error => error,
         })

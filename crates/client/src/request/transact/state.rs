@@ -9,18 +9,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::limits::TRANSACTION_KEYS_MAX;
 use atoll_protocol::serial::{Addition, Precondition, Version};
+use atoll_protocol::transaction::KEYSPACES_MAX;
 use bytes::Bytes;
 
 use crate::error::Error;
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    keys: BTreeMap<Bytes, Used>,
+    keys: BTreeMap<Key, Used>,
+    keyspaces: BTreeSet<Arc<str>>,
     refusal: Option<Error>,
+}
+
+/// A key, with the name of its keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub(super) keyspace: Arc<str>,
+    pub(super) bytes: Bytes,
 }
 
 /// What a key had when it was first read.
@@ -38,7 +48,7 @@ pub(super) enum Write {
 }
 
 /// A key's operation in the commit. Without a write, it is a check.
-pub(super) type Planned = (Bytes, Precondition, Option<Write>);
+pub(super) type Planned = (Key, Precondition, Option<Write>);
 
 #[derive(Debug, Default)]
 struct Used {
@@ -66,7 +76,7 @@ impl Write {
 
 impl State {
     /// Counts `keys` as used, and returns those that must be read.
-    pub(super) fn unknown(&mut self, keys: &[Bytes]) -> Result<Vec<Bytes>, Error> {
+    pub(super) fn unknown(&mut self, keys: &[Key]) -> Result<Vec<Key>, Error> {
         let mut unknown = BTreeSet::new();
         for key in keys {
             let used = self.used(key)?;
@@ -77,13 +87,18 @@ impl State {
         Ok(unknown.into_iter().collect())
     }
 
+    /// Fails the transaction, unless it has failed already.
+    pub(super) fn refuse(&mut self, error: Error) {
+        self.refusal.get_or_insert(error);
+    }
+
     /// Records a read, unless the key has one.
-    pub(super) fn note(&mut self, key: Bytes, read: Read) {
+    pub(super) fn note(&mut self, key: Key, read: Read) {
         self.keys.entry(key).or_default().read.get_or_insert(read);
     }
 
     /// The value that the transaction sees, for a key that is no longer [unknown](Self::unknown).
-    pub(super) fn value_of(&self, key: &Bytes) -> Result<Option<Bytes>, Error> {
+    pub(super) fn value_of(&self, key: &Key) -> Result<Option<Bytes>, Error> {
         match self.keys.get(key) {
             Some(Used { replacement: Some(Write::Set(value, _)), .. }) => Ok(Some(value.clone())),
             Some(used @ Used { replacement: None, .. }) => {
@@ -93,14 +108,14 @@ impl State {
         }
     }
 
-    pub(super) fn write(&mut self, key: &Bytes, write: Write) {
+    pub(super) fn write(&mut self, key: &Key, write: Write) {
         if let Ok(Err(cause)) = self.used(key).map(|used| used.write(write)) {
             self.refusal = Some(at_key(key, cause));
         }
     }
 
     /// The keys that must be read before [`plan`](Self::plan), because their additions are not sent.
-    pub(super) fn replaced_counters(&self) -> Vec<Bytes> {
+    pub(super) fn replaced_counters(&self) -> Vec<Key> {
         self.keys
             .iter()
             .filter(|(_, used)| used.has_replaced_addition() && used.read.is_none())
@@ -108,7 +123,7 @@ impl State {
             .collect()
     }
 
-    pub(super) fn versions(&self) -> Vec<(Bytes, Option<Version>)> {
+    pub(super) fn versions(&self) -> Vec<(Key, Option<Version>)> {
         self.keys
             .iter()
             .filter_map(|(key, used)| Some((key.clone(), used.read.as_ref()?.version)))
@@ -135,11 +150,15 @@ impl State {
         Ok(plan)
     }
 
-    fn used(&mut self, key: &Bytes) -> Result<&mut Used, Error> {
+    fn used(&mut self, key: &Key) -> Result<&mut Used, Error> {
         if self.keys.len() >= TRANSACTION_KEYS_MAX && !self.keys.contains_key(key) {
             let problem =
                 format!("a transaction has at most {TRANSACTION_KEYS_MAX} keys; split it");
-            self.refusal.get_or_insert_with(|| at_key(key, Error::message(&problem)));
+            self.refuse(at_key(key, Error::message(&problem)));
+        }
+        if self.keyspaces.insert(key.keyspace.clone()) && self.keyspaces.len() > KEYSPACES_MAX {
+            let problem = format!("a transaction uses at most {KEYSPACES_MAX} keyspaces; split it");
+            self.refuse(at_key(key, Error::message(&problem)));
         }
         self.refusal.clone().map_or(Ok(()), Err)?;
         Ok(self.keys.entry(key.clone()).or_default())
@@ -177,8 +196,9 @@ impl Used {
 }
 
 /// The error of a transaction that fails because of `key`.
-pub(super) fn at_key(key: &[u8], cause: Error) -> Error {
-    Error::NotCommitted { index: 0, key: Some(key.into()), cause: Box::new(cause) }
+pub(super) fn at_key(Key { keyspace, bytes }: &Key, cause: Error) -> Error {
+    let (key, keyspace) = (Some(bytes.as_ref().into()), Some(keyspace.clone()));
+    Error::NotCommitted { index: 0, key, keyspace, cause: Box::new(cause) }
 }
 
 /// Adds as a node does.

@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use atoll_protocol::serial::{Addition, Precondition, Version};
-use bytes::Bytes;
 
-use super::state::{Read, State, Write};
+use super::state::{Key, Read, State, Write};
 use crate::error::{Error, ErrorKind};
 
-fn key() -> Bytes {
-    Bytes::from_static(b"stock")
+fn key_in(keyspace: &str, key: &str) -> Key {
+    Key { keyspace: keyspace.into(), bytes: key.to_owned().into() }
+}
+
+fn key() -> Key {
+    key_in("shop", "stock")
 }
 
 fn after(writes: impl IntoIterator<Item = Write>) -> State {
@@ -47,10 +50,20 @@ fn a_replaced_addition_still_has_its_bound() {
 
 #[test]
 fn the_first_key_beyond_the_limit_fails_the_transaction() {
-    let keys: Vec<_> = (0..=100).map(|number| Bytes::from(format!("k{number}"))).collect();
+    let keys: Vec<_> = (0..=100).map(|number| key_in("shop", &format!("k{number}"))).collect();
     let mut state = State::default();
     assert_eq!(state.unknown(&keys[..100]).unwrap().len(), 100);
     let error = state.unknown(&keys).unwrap_err();
     assert!(error.to_string().contains("key `k100`"), "{error}");
+    assert!(matches!(state.plan(), Err(Error::NotCommitted { .. })));
+}
+
+#[test]
+fn the_first_keyspace_beyond_the_limit_fails_the_transaction() {
+    let keys = ["a", "b", "c", "d", "e"].map(|keyspace| key_in(keyspace, "same"));
+    let mut state = State::default();
+    assert_eq!(state.unknown(&keys[..4]).unwrap().len(), 4);
+    let error = state.unknown(&keys).unwrap_err();
+    assert!(error.to_string().contains("key `same` in keyspace `e`"), "{error}");
     assert!(matches!(state.plan(), Err(Error::NotCommitted { .. })));
 }
