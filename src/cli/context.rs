@@ -30,6 +30,17 @@ pub(super) async fn connect_as_admin_if_possible(args: &ConnectArgs) -> Result<C
 /// # Errors
 /// As [`connect`].
 pub(super) async fn connect_for(args: &ConnectArgs, keyspace: &Name) -> Result<Client, Error> {
+    connect_for_all(args, std::slice::from_ref(keyspace)).await
+}
+
+/// Like [`connect_for`], for a command that needs all of `keyspaces`.
+///
+/// # Errors
+/// As [`connect`].
+pub(super) async fn connect_for_all(
+    args: &ConnectArgs,
+    keyspaces: &[Name],
+) -> Result<Client, Error> {
     let client = connect(args, Role::Client).await?;
     let has_admin = || {
         Ok::<_, ProfileError>(
@@ -37,10 +48,9 @@ pub(super) async fn connect_for(args: &ConnectArgs, keyspace: &Name) -> Result<C
         )
     };
     let is_hidden = has_admin()?
-        && client
-            .keyspaces()
-            .await
-            .is_ok_and(|visible| visible.iter().all(|definition| definition.name != *keyspace));
+        && client.keyspaces().await.is_ok_and(|visible| {
+            keyspaces.iter().any(|name| visible.iter().all(|definition| definition.name != *name))
+        });
     Ok(if is_hidden { elevated(client, args).await } else { client })
 }
 

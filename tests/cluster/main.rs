@@ -71,6 +71,7 @@ mod sessions;
 mod sick_nodes;
 mod single;
 mod transactions;
+mod transactions_across;
 mod typed;
 mod data_types;
 

@@ -15,7 +15,7 @@ use atoll_gateway::{LineBatch, LineResult};
 use clap::Args;
 
 use crate::cli::common::{ConnectArgs, KeyspaceArg};
-use crate::cli::context::connect_for;
+use crate::cli::context::connect_for_all;
 use crate::cli::exit::Error;
 use crate::cli::node::Stops;
 use crate::cli::output::Console;
@@ -32,7 +32,7 @@ pub(in crate::cli) struct BatchArgs {
     /// Consistency level of every operation [default: from the profile]
     #[arg(long, value_name = "LEVEL")]
     level: Option<Level>,
-    /// Run all operations as one transaction of a serial keyspace: up to 100 gets, or up to 100 sets, deletes, adds and checks
+    /// Run all operations as one transaction: up to 100 gets, or up to 100 sets, deletes, adds and checks. With "keyspace", they can use up to four serial keyspaces
     #[arg(long)]
     atomic: bool,
     /// Request ID that makes the transaction safe to repeat for ten minutes: a version 7 UUID
@@ -45,7 +45,16 @@ pub(in crate::cli) struct BatchArgs {
 /// `atoll batch`.
 pub(in crate::cli) async fn batch(args: BatchArgs, console: &mut Console) -> Result<(), Error> {
     let input: Vec<u8> = read_input(&args.file, console)?;
-    let client = connect_for(&args.connect, &args.keyspace.keyspace).await?;
+    let named = LineBatch::named_keyspaces(&input);
+    if let Some((line, _)) = named.first().filter(|_| !args.atomic) {
+        let what = format!(
+            "line {line}: only an atomic batch takes `keyspace`; add --atomic, or run one batch for each keyspace"
+        );
+        return Err(Error::usage(what, NOTHING_WRITTEN));
+    }
+    let mut used: Vec<_> = named.into_iter().map(|(_, name)| name).collect();
+    used.push(args.keyspace.keyspace.clone());
+    let client = connect_for_all(&args.connect, &used).await?;
     let keyspace = client.keyspace(args.keyspace.keyspace.as_str());
     let batch = LineBatch::parse(&input, &keyspace, args.level)
         .map_err(|what| Error::usage(what, NOTHING_WRITTEN))?;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use atoll_client::window::{Slot, Window};
 use atoll_client::{Client, Context, Keyspace, Precondition, RequestId, Version, Written};
 use atoll_protocol::dispatch::Feedback;
+use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -41,7 +42,7 @@ const READ_BYTES_MAX: usize = 16 << 20;
 /// Memory for one operation and its result, without values.
 const OPERATION_BYTES: usize = 1_024;
 
-/// Several operations on one keyspace.
+/// Several operations.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Batch<'a> {
@@ -49,7 +50,7 @@ pub(super) struct Batch<'a> {
     #[serde(borrow)]
     #[schemars(with = "Vec<BatchOperation>", length(max = OPERATIONS_MAX))]
     operations: Vec<&'a RawValue>,
-    /// Run all operations as one transaction of a serial keyspace: up to 100 gets, or up to 100 puts, deletes, adds and checks. It takes
+    /// Run all operations as one transaction of up to four serial keyspaces: up to 100 gets, or up to 100 puts, deletes, adds and checks. It takes
     /// an `Idempotency-Key`. If it fails, the response is a problem, and nothing was written unless that says `may_have_applied`.
     #[serde(default)]
     atomic: bool,
@@ -64,6 +65,8 @@ pub(super) struct Batch<'a> {
 #[serde(deny_unknown_fields)]
 pub(super) struct BatchOperation {
     op: Verb,
+    /// In an atomic batch: the keyspace of the key. Default: that of the path. Any other batch is refused if it has this member.
+    keyspace: Option<String>,
     /// The key as UTF-8.
     key: Option<String>,
     /// The key in base64, instead of `key`.
@@ -188,6 +191,8 @@ pub(super) struct BatchResult {
 /// A validated operation.
 pub(super) struct Step {
     index: usize,
+    /// Replaces the keyspace of the batch.
+    keyspace: Option<Name>,
     pub(super) operation: Operation,
     pub(super) options: Options,
     pub(super) value: Bytes,
@@ -237,7 +242,7 @@ async fn run_atomically(
         let prepared = operation.validate(index, options.clone()).and_then(|step| {
             let read = step.options.key.as_ref().filter(|_| step.operation == Operation::Get);
             kinds.push((step.operation, read.cloned()));
-            prepare(keyspace, step.operation, &step.options, step.value)
+            prepare(&step.keyspace_or(keyspace), step.operation, &step.options, step.value)
         });
         batch = batch.with(prepared.map_err(|problem| problem.at(index))?.0);
     }
@@ -286,12 +291,16 @@ fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Prob
         )));
     }
     let operations = batch.operations.iter().enumerate().map(|(index, text)| {
-        serde_json::from_str(text.get())
+        serde_json::from_str::<BatchOperation>(text.get())
             .map_err(|error| Problem::invalid(format!("operations[{index}]: {error}")))
     });
     let operations = operations.collect::<Result<Vec<_>, _>>()?;
     if batch.atomic {
         options.atomicity = Atomicity::Transaction;
+    } else if let Some(index) = operations.iter().position(|found| found.keyspace.is_some()) {
+        return Err(Problem::invalid(format!(
+            "operations[{index}]: only an atomic batch takes `keyspace`; set `atomic`, or send one batch to each keyspace"
+        )));
     } else if options.once.is_some()
         && let Some(index) = operations.iter().position(BatchOperation::can_apply_twice)
     {
@@ -314,7 +323,7 @@ async fn run(
     deadline: MonoTime,
     collected: &Mutex<Collected<'_>>,
 ) {
-    for Step { index, operation, options, value } in steps {
+    for Step { index, operation, options, value, .. } in steps {
         let timeout = options.timeout.unwrap_or(keyspace.default_deadline());
         let attempt = |left| {
             let (mut options, value) = (options.clone(), value.clone());
@@ -369,6 +378,13 @@ fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
     }
 }
 
+impl Step {
+    /// The handle for its key, in the session of the `batch`'s keyspace.
+    pub(super) fn keyspace_or(&self, batch: &Keyspace) -> Keyspace {
+        self.keyspace.as_ref().map_or_else(|| batch.clone(), |name| batch.beside(name.as_str()))
+    }
+}
+
 impl BatchOperation {
     pub(super) fn validate(self, index: usize, mut options: Options) -> Result<Step, Problem> {
         let operation = match self.op {
@@ -417,7 +433,10 @@ impl BatchOperation {
             }
             _ => Bytes::new(),
         };
-        Ok(Step { index, operation, options, value })
+        let keyspace = self.keyspace.as_deref().map(Name::new).transpose();
+        let keyspace =
+            keyspace.map_err(|error| Problem::invalid(format!("`keyspace`: {error}")))?;
+        Ok(Step { index, keyspace, operation, options, value })
     }
 
     fn can_apply_twice(&self) -> bool {

@@ -1,12 +1,13 @@
 //! The operations and results of a batch as JSON Lines, for `atoll batch`.
 //!
-//! Invariant: a [`LineBatch`] exists only if every line is valid, and no key occurs twice.
+//! Invariant: a [`LineBatch`] exists only if every line is valid, and no key occurs twice in a keyspace.
 
 use std::collections::BTreeMap;
 
 use atoll_client::{Batch, BatchRequest, Error, Keyspace, Level, RequestId};
+use atoll_protocol::ids::Name;
 use atoll_protocol::types::{EditAction, KeyEdit};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::batch::{BatchOperation, BatchResult, OPERATIONS_MAX, Step};
 use super::edit::EditRequest;
@@ -40,11 +41,23 @@ struct Line {
     edit: Option<EditRequest>,
 }
 
+/// The member of a line that is needed before there is a connection.
+#[derive(Deserialize)]
+struct Named {
+    keyspace: Name,
+}
+
 impl LineBatch {
     /// The most input that the caller should accept.
     pub const BYTES_MAX: usize = BATCH_BYTES_MAX;
 
-    /// Reads one operation from each line that is not blank.
+    /// The lines that name a keyspace, by their numbers. It skips invalid ones, which [`parse`](Self::parse) reports.
+    pub fn named_keyspaces(input: &[u8]) -> Vec<(usize, Name)> {
+        let named = |text| serde_json::from_slice::<Named>(text).ok();
+        lines_of(input).filter_map(|(number, text)| Some((number, named(text)?.keyspace))).collect()
+    }
+
+    /// Reads one operation from each line that is not blank. `keyspace` is for those that name none.
     ///
     /// # Errors
     /// Describes the first invalid line, with its number.
@@ -52,12 +65,8 @@ impl LineBatch {
         let options = Options { level, types: Types::All, ..Options::default() };
         let mut batch: Batch = keyspace.batch();
         let mut lines: Vec<Line> = Vec::new();
-        let mut keys: BTreeMap<Option<Vec<u8>>, usize> = BTreeMap::new();
-        for (number, text) in (1_usize..).zip(input.split(|byte| *byte == b'\n')) {
-            let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-            if text.trim_ascii().is_empty() {
-                continue;
-            }
+        let mut keys = BTreeMap::new();
+        for (number, text) in lines_of(input) {
             if lines.len() == OPERATIONS_MAX {
                 return Err(format!(
                     "line {number}: a batch has at most {OPERATIONS_MAX} operations; split it"
@@ -65,12 +74,13 @@ impl LineBatch {
             }
             let located = |problem: Problem| format!("line {number}: {}", problem.detail);
             let step: Step = parse_line(text, lines.len(), options.clone()).map_err(located)?;
+            let own = step.keyspace_or(keyspace);
             let (request, edit): (BatchRequest, Option<EditRequest>) =
-                prepare(keyspace, step.operation, &step.options, step.value).map_err(located)?;
+                prepare(&own, step.operation, &step.options, step.value).map_err(located)?;
             if let Some(changes) = &edit {
                 check_edit(changes, &step.options).map_err(located)?;
             }
-            if let Some(first) = keys.insert(step.options.key, number) {
+            if let Some(first) = keys.insert((own.name().to_owned(), step.options.key), number) {
                 return Err(format!(
                     "line {number}: line {first} has the same key, and operations run in any order; combine them, or use two batches"
                 ));
@@ -125,6 +135,13 @@ impl Line {
         let result: BatchResult = outcome.map_or_else(BatchResult::failed, BatchResult::of);
         LineResult { line: self.number, result, failure }
     }
+}
+
+/// The lines that are not blank, with their numbers.
+fn lines_of(input: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let lines = input.split(|byte| *byte == b'\n');
+    let lines = lines.map(|text| text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
+    (1..).zip(lines).filter(|(_, text)| !text.trim_ascii().is_empty())
 }
 
 fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Problem> {
