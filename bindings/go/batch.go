@@ -25,9 +25,11 @@ func (k Keyspace[T]) Batch() *Batch[T] {
 	return &Batch[T]{keyspace: k}
 }
 
-// Read appends a [Keyspace.Read].
-func (b *Batch[T]) Read(key string) *Batch[T] {
-	return b.push(newOperation("get", key, nil))
+// Read appends a [Keyspace.Read]. The only option is [In].
+func (b *Batch[T]) Read(key string, options ...Option) *Batch[T] {
+	o := newOperation("get", key, options)
+	_, o.err = b.keyspace.formatOf(o)
+	return b.push(o)
 }
 
 // Touch appends a [Keyspace.Touch].
@@ -55,9 +57,9 @@ func (b *Batch[T]) Edit(key string, edit Edit, options ...Option) *Batch[T] {
 	return b.push(editOperation(key, edit, options))
 }
 
-// Check appends a [Keyspace.Check].
-func (b *Batch[T]) Check(key string, condition Option) *Batch[T] {
-	return b.push(newOperation("check", key, nil, condition))
+// Check appends a [Keyspace.Check]. The only further option is [In].
+func (b *Batch[T]) Check(key string, condition Option, options ...Option) *Batch[T] {
+	return b.push(newOperation("check", key, options, condition))
 }
 
 // Run runs up to 1,000 operations, not atomically; those on one key run in order.
@@ -71,9 +73,9 @@ func (b *Batch[T]) Run(ctx context.Context) ([]Result[T], error) {
 	return b.results(responses)
 }
 
-// RunAtomic runs the batch as one transaction on up to 100 keys of a serial keyspace: either only reads, or only sets,
-// deletes, additions and checks. If a condition, bound or limit fails, nothing is written, there are no results, and
-// [FailedOperation] returns the index.
+// RunAtomic runs the batch as one transaction on up to 100 keys: either only reads, or only sets, deletes, additions
+// and checks. With [In], they can use up to four serial keyspaces. If a condition, bound or limit fails, nothing is
+// written, there are no results, and [FailedOperation] returns the index.
 //
 // An unknown outcome is retried until the timeout. The only option is [Once]: for ten minutes, every batch with the
 // same ID and operations gets the first result.
@@ -108,7 +110,8 @@ func (b *Batch[T]) results(responses []response) ([]Result[T], error) {
 		}
 		switch r.Key = o.key; o.op {
 		case "get", "touch":
-			results[i].Entry = b.keyspace.format.entry(r)
+			format, _ := b.keyspace.formatOf(o) // A batch with that error is not sent.
+			results[i].Entry = format.entry(r)
 		case "check":
 		case "add":
 			results[i].Added = Added{r.Sum, r.Repeated}

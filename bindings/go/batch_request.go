@@ -72,7 +72,7 @@ func (s scope) runAtomic(ctx context.Context, operations []operation, id string)
 		return nil, failure
 	}
 	err = s.inSession(ctx, func(ctx context.Context, token string) (string, error) {
-		r, err := batchRequest(operations, batchBody{Atomic: true, Session: token}, response.hasSucceeded)
+		r, err := s.batchRequest(operations, batchBody{Atomic: true, Session: token}, response.hasSucceeded)
 		if err != nil {
 			return "", err
 		}
@@ -121,7 +121,7 @@ func (s scope) completeBatch(ctx context.Context, operations []operation, token 
 
 // sendBatch treats a batch whose operations are all refused as one failed attempt, which may be retried.
 func (s scope) sendBatch(ctx context.Context, operations []operation, token string) (batchResponse, error) {
-	r, err := batchRequest(operations, batchBody{Session: token}, func(r response) bool { return !r.Error.isRefusal() })
+	r, err := s.batchRequest(operations, batchBody{Session: token}, func(r response) bool { return !r.Error.isRefusal() })
 	if err != nil {
 		return batchResponse{}, err
 	}
@@ -150,7 +150,7 @@ func resendable(operations []operation, results []response) (rest []int) {
 
 // sendBatchOfOne lets the operation's error fail the attempt, as on a route of its own.
 func (s scope) sendBatchOfOne(ctx context.Context, o operation, token string) (batchResponse, error) {
-	r, err := batchRequest([]operation{o}, batchBody{Session: token}, response.hasSucceeded)
+	r, err := s.batchRequest([]operation{o}, batchBody{Session: token}, response.hasSucceeded)
 	if err != nil {
 		return batchResponse{}, err
 	}
@@ -159,11 +159,25 @@ func (s scope) sendBatchOfOne(ctx context.Context, o operation, token string) (b
 }
 
 // batchRequest returns a request whose attempt fails if no result isDecided.
-func batchRequest(operations []operation, body batchBody, isDecided func(response) bool) (r request[batchResponse], err error) {
+func (s scope) batchRequest(operations []operation, body batchBody, isDecided func(response) bool) (r request[batchResponse], err error) {
 	r = request[batchResponse]{name: "batch", method: http.MethodPost, route: "batch", query: url.Values{"types": {"true"}}}
-	for _, o := range operations {
+	body.Operations = convert(operations, operation.members)
+	for i, o := range operations {
 		if o.err != nil {
 			return r, o.err
+		}
+		if o.in != nil {
+			if !body.Atomic {
+				return r, ErrInvalid.with("only an atomic batch takes In; call RunAtomic, or use that keyspace's handle")
+			}
+			other := o.in.ownScope()
+			if err := s.checkSameClient(other); err != nil {
+				return r, err
+			}
+			// An older gateway refuses the member, even if it names the batch's own keyspace.
+			if other.keyspace != s.keyspace {
+				body.Operations[i]["keyspace"] = other.keyspace
+			}
 		}
 		r.effect = max(r.effect, o.effect())
 	}
@@ -177,7 +191,6 @@ func batchRequest(operations []operation, body batchBody, isDecided func(respons
 		}
 		return batch, err
 	}
-	body.Operations = convert(operations, operation.members)
 	r.body, err = json.Marshal(body)
 	return r, err
 }

@@ -61,6 +61,8 @@ type Error struct {
 	Version uint64
 	// Key is the key whose condition, bound or limit has failed [Keyspace.Transact], or empty.
 	Key string `json:"-"`
+	// Keyspace is the keyspace of Key.
+	Keyspace string `json:"-"`
 
 	operation *int
 	cause     error

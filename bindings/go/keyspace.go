@@ -119,10 +119,37 @@ func (k Keyspace[T]) Add(ctx context.Context, key string, amount int64, options 
 
 func (k Keyspace[T]) setOperation(key string, value T, options []Option) operation {
 	o := newOperation("set", key, options)
-	if o.body, o.err = k.format.codec.Encode(value); o.err != nil {
+	format, err := k.formatOf(o)
+	if o.err = err; err != nil {
+		return o
+	}
+	if o.body, o.err = format.codec.Encode(value); o.err != nil {
 		o.err = ErrCodec.with("the value of key %q cannot be encoded", key).because(o.err)
 	}
 	return o
+}
+
+// formatOf returns the format of the keyspace that o is in.
+func (k Keyspace[T]) formatOf(o operation) (format[T], error) {
+	switch other := o.in.(type) {
+	case nil:
+		return k.format, nil
+	case *Keyspace[T]:
+		return other.format, nil
+	}
+	return k.format, ErrInvalid.with("the handle of keyspace `%s` has another type of value than the batch; open it with the same type, or use Transact with View", o.in.ownScope().keyspace)
+}
+
+func (k Keyspace[T]) ownScope() scope { return k.scope }
+
+func (s scope) ownScope() scope { return s }
+
+// checkSameClient refuses a keyspace of another client, which may be in another cluster.
+func (s scope) checkSameClient(other scope) error {
+	if other.client == s.client {
+		return nil
+	}
+	return ErrInvalid.with("the handle of keyspace `%s` belongs to another client; open all keyspaces of a transaction with one", other.keyspace)
 }
 
 func (r response) written() Written {

@@ -20,10 +20,14 @@ type operation struct {
 	op, key string
 	body    []byte // a value, or the JSON of an edit
 	params  map[string]any
-	err     error // from encoding the body
+	err     error  // from encoding the body
+	in      handle // nil for the keyspace of the request
 	// Gateways refuse an empty edit, so it becomes a touch if it renews the TTL, and is otherwise skipped.
 	isEmptyEdit bool
 }
+
+// handle is a *Keyspace of any type, or just its scope.
+type handle interface{ ownScope() scope }
 
 // response is the result of an operation, or a key of a scan or feed.
 type response struct {
@@ -54,7 +58,9 @@ func newOperation(op, key string, options []Option, more ...Option) operation {
 	for _, option := range slices.Concat(options, more) {
 		params[option.name] = option.value
 	}
-	return operation{op: op, key: key, params: params}
+	in, _ := params["keyspace"].(handle)
+	delete(params, "keyspace")
+	return operation{op: op, key: key, params: params, in: in}
 }
 
 func (o operation) isSkipped() bool {
@@ -101,7 +107,8 @@ func (o operation) needsBatch(token string) bool {
 	if o.op == "set" || o.op == "delete" {
 		return true
 	}
-	if o.op == "check" {
+	// A batch that is not atomic refuses another keyspace.
+	if o.op == "check" || o.in != nil {
 		return true
 	}
 	// A batch enforces or refuses an ID. The route of add may ignore it, and a retry would count twice.

@@ -62,6 +62,10 @@ func LowestFirst() Option { return Option{"lowest_first", true} }
 // It also sets the ID of [Batch.RunAtomic].
 func Once(id string) Option { return Option{"request_id", id} }
 
+// In puts an operation of [Batch.RunAtomic] into another serial keyspace of the same client. A Set or Read uses that
+// handle's codec, so its values must have the type of the batch. [View] has no such limit.
+func In[T any](keyspace Keyspace[T]) Option { return Option{"keyspace", &keyspace} }
+
 // NewRequestID creates an ID for [Once]: a version 7 UUID, valid for ten minutes.
 func NewRequestID() string {
 	var id [16]byte

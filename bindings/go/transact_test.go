@@ -203,3 +203,62 @@ func TestAFailedBoundCountsOnlyIfTheGetsStillHold(t *testing.T) {
 	expect(t, errors.As(err, &failure) && failure.Code == atoll.ErrOutOfBounds && failure.Key == "n", true)
 	expect(t, seen.bodies[`{"atomic":true,"operations":[{"by":-9,"if_version":"8","key_base64":"bg==","min":0,"op":"add"}]}`], 1)
 }
+
+// twoKeyspaces opens k and stock with one client, whose gateways follow the script.
+func twoKeyspaces(t *testing.T, script ...http.HandlerFunc) (*atoll.Client, atoll.Keyspace[string], atoll.Keyspace[int]) {
+	answers := make(chan http.HandlerFunc, len(script))
+	for _, next := range script {
+		answers <- next
+	}
+	close(answers)
+	client, err := atoll.New(serve(t, nil, func(w http.ResponseWriter, r *http.Request) {
+		if isProbe(r) {
+			answer(200, "{}")(w, r)
+		} else if next, ok := <-answers; ok {
+			next(w, r)
+		} else {
+			t.Errorf("unexpected request %s", r.URL)
+		}
+	}))
+	expect(t, err, nil)
+	t.Cleanup(client.Close)
+	return client, atoll.Open(client, "k", atoll.Text()), atoll.Open(client, "stock", atoll.JSON[int]())
+}
+
+func TestOnlyAnotherKeyspaceIsNamedAndItBringsItsCodec(t *testing.T) {
+	read := func(w http.ResponseWriter, r *http.Request) {
+		expect(t, strings.Contains(r.URL.Path, "/keyspaces/stock/"), true)
+		w.Header().Set("ETag", `"7"`)
+		answer(200, "5")(w, r)
+	}
+	seen, script := record(batch(`{}`, `{}`), read, failedAt(2, "quota-exceeded"))
+	client, keys, stock := twoKeyspaces(t, script...)
+	quoted := atoll.Open(client, "quoted", atoll.JSON[string]())
+	expect(t, errorOf(keys.Batch().Set("a", "x", atoll.In(keys)).Set("a", "x", atoll.In(quoted)).RunAtomic(ctx)), nil)
+	expect(t, seen.bodies[`{"atomic":true,"operations":[{"key_base64":"YQ==","op":"set","value_base64":"eA=="},`+
+		`{"key_base64":"YQ==","keyspace":"quoted","op":"set","value_base64":"Ingi"}]}`], 1)
+	err := keys.Transact(ctx, func(ctx context.Context, tx *transaction) error {
+		count, err := atoll.View(tx, stock).Get(ctx, "a")
+		return errors.Join(err, tx.Set("a", "x"), atoll.View(tx, stock).Set("b", count+1))
+	})
+	var failure *atoll.Error
+	expect(t, errors.As(err, &failure) && failure.Keyspace == "stock" && failure.Key == "b", true)
+	expect(t, seen.bodies[`{"atomic":true,"operations":[{"key_base64":"YQ==","op":"set","value_base64":"eA=="},`+
+		`{"if_version":"7","key_base64":"YQ==","keyspace":"stock","op":"check"},`+
+		`{"key_base64":"Yg==","keyspace":"stock","op":"set","value_base64":"Ng=="}]}`], 1)
+}
+
+func TestAKeyspaceThatDoesNotFitIsRefusedUnsent(t *testing.T) {
+	_, keys, stock := twoKeyspaces(t)
+	_, foreign, _ := twoKeyspaces(t)
+	for _, err := range []error{
+		errorOf(keys.Batch().Set("a", "x", atoll.In(stock)).RunAtomic(ctx)),
+		errorOf(keys.Batch().Read("a", atoll.In(stock)).RunAtomic(ctx)),
+		errorOf(keys.Batch().Delete("a", atoll.In(foreign)).RunAtomic(ctx)),
+		errorOf(keys.Batch().Delete("a", atoll.In(stock)).Run(ctx)),
+		errorOf(keys.Add(ctx, "a", 1, atoll.In(stock))),
+		keys.Transact(ctx, func(_ context.Context, tx *transaction) error { return tx.Keyspace(foreign).Delete("a") }),
+	} {
+		expectError(t, err, atoll.ErrInvalid)
+	}
+}

@@ -300,6 +300,8 @@ impl Request {
     async fn run_steps(&self, keys: &Keyspace, tx: Transaction, round: u32) -> Results {
         let mut results = Vec::new();
         for text in self.operations.split(';') {
+            let (own, text) = placed(keys, text);
+            let tx = tx.keyspace(&own);
             let parts: Vec<_> = text.split(',').map(str::to_owned).collect();
             match parts[0].as_str() {
                 "get" => {
@@ -365,7 +367,14 @@ impl Request {
     }
 }
 
+/// The keyspace of an operation, and the rest of its text.
+fn placed<'a>(keys: &Keyspace, text: &'a str) -> (Keyspace, &'a str) {
+    let (name, rest) = text.split_once('!').unzip();
+    (keys.beside(name.unwrap_or(keys.name())), rest.unwrap_or(text))
+}
+
 fn operation(keys: &Keyspace, text: &str) -> BatchRequest {
+    let (keys, text) = placed(keys, text);
     let mut parts = text.split(',');
     let [op, key, guard, value] = std::array::from_fn(|_| parts.next().unwrap_or_default());
     let key = bytes_of(key);

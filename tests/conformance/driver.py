@@ -2,10 +2,14 @@
 
 import json
 import sys
+from collections.abc import Callable
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
 import atoll
+
+Opener = Callable[[str], atoll.Keyspace]
 
 
 class AbortedError(Exception):
@@ -82,17 +86,19 @@ def batch(keys: atoll.Keyspace, key: str, amount: int) -> list[object]:
     return [results[0], results[1].sum, results[2].single(), results[3].sums[b"n"]]
 
 
-def operation(text: str) -> atoll.Operation:
+def operation(text: str, open_keyspace: Opener) -> atoll.Operation:
+    other, _, text = text.rpartition("!")
+    place = {"keyspace": open_keyspace(other) if other else None}
     op, name, guard, value = [*text.split(","), "", ""][:4]
     key = name.encode("latin-1")
     match op:
         case "get":
-            return atoll.Get(key)
+            return atoll.Get(key, **place)
         case "set":
-            return atoll.Set(key, value.encode("latin-1"), **condition(guard))
+            return atoll.Set(key, value.encode("latin-1"), **condition(guard), **place)
         case "add":
-            return atoll.Add(key, int(value), at_least=number(guard))
-    return {"delete": atoll.Delete, "check": atoll.Check}[op](key, **condition(guard))
+            return atoll.Add(key, int(value), at_least=number(guard), **place)
+    return {"delete": atoll.Delete, "check": atoll.Check}[op](key, **condition(guard), **place)
 
 
 def outcome(result: object) -> object:
@@ -125,14 +131,16 @@ def transact(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
     return keys.with_codec(atoll.JSON).transact(run)
 
 
-def steps(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+def steps(keys: atoll.Keyspace, r: SimpleNamespace, open_keyspace: Opener) -> list[object]:
     rounds = 0
 
-    def run(tx: atoll.Transaction) -> list[object]:
+    def run(own: atoll.Transaction) -> list[object]:
         nonlocal rounds
         rounds += 1
         found: list[object] = []
-        for op, key, *rest in (text.split(",") for text in r.operations.split(";")):
+        for other, _, text in (step.rpartition("!") for step in r.operations.split(";")):
+            tx = own.keyspace(open_keyspace(other)) if other else own
+            op, key, *rest = text.split(",")
             if op == "get":
                 found += [value or "missing" for value in tx.get_many([key, *rest])]
             elif op == "set":
@@ -148,7 +156,8 @@ def steps(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
     return keys.transact(run)
 
 
-def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+def execute(open_keyspace: Opener, r: SimpleNamespace) -> list[object]:
+    keys = open_keyspace(r.keyspace)
     key, value, field = (text.encode("latin-1") for text in (r.key, r.value, r.field))
     match r.op:
         case "new-id":
@@ -195,12 +204,15 @@ def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
         case "check":
             keys.check(key, **condition(r.condition))
         case "atomic":
-            operations = map(operation, filter(None, r.operations.split(";")))
-            return list(map(outcome, keys.batch(operations, atomic=True, once=r.once or None)))
+            operations = [
+                operation(text, open_keyspace) for text in r.operations.split(";") if text
+            ]
+            results = keys.batch(operations, atomic=r.mode != "plain", once=r.once or None)
+            return list(map(outcome, results))
         case "transact":
             return transact(keys, r)
         case "steps":
-            return steps(keys, r)
+            return steps(keys, r, open_keyspace)
         case "scan":
             return list(keys.keys(key, page_size=2, reverse=r.mode == "reverse"))
         case "page":
@@ -218,7 +230,7 @@ def execute(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
 def answer(client: atoll.Client, r: SimpleNamespace) -> dict[str, object]:
     scope = client.session(None if r.session == "new" else r.session) if r.session else client
     try:
-        results = execute(scope.keyspace(r.keyspace, level=r.level, timeout=int(r.timeout)), r)
+        results = execute(partial(scope.keyspace, level=r.level, timeout=int(r.timeout)), r)
     except (atoll.AtollError, AbortedError) as error:
         applied = getattr(error, "may_have_applied", False)
         reply = {"error": show(error), "may_have_applied": applied, "detail": str(error)}

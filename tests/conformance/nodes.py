@@ -59,6 +59,7 @@ class Cluster(NodeCluster):
         self.password: str = created["password"]
         for kind in KINDS:
             self.create_keyspace(kind, kind)
+        self.create_keyspace("serial", "stock")
 
     def create_keyspace(self, kind: str, name: str, options: str = "") -> None:
         eventually(lambda: self.cli(f"keyspace create {name} --kind {kind} --group-by / {options}"))

@@ -384,6 +384,61 @@ def the_keys_of_get_many_count_like_gets(sdk: Sdk, key: str) -> None:
     expect_refusal(sdk, key, ";".join(f"add,{name},,1" for name in keys), "invalid", key + "-99")
 
 
+@each
+def an_order_takes_stock_of_another_keyspace_once_or_not_at_all(sdk: Sdk, key: str) -> None:
+    sdk("set", "stock", key, value=5)
+    [once] = sdk("new-id", "serial")
+    # The order has the same key as its stock.
+    order = [f"set,{key},absent,tea", f"stock!add,{key},0,-2", f"stock!check,{key}gone,absent"]
+    first = sdk.atomic("serial", *order, once=once)
+    sdk.expect(first, [Read(sdk, "serial", key).version, "3", "done"])
+    sdk.expect(sdk.atomic("serial", *order, once=once), first)
+    for keyspace, operations, index in [
+        ("serial", [f"set,{key}next,,tea", f"stock!add,{key},0,-4"], 1),
+        ("stock", [f"serial!set,{key},absent,coffee", f"add,{key},0,-1"], 0),
+    ]:
+        failure = sdk.refused(keyspace, *operations)
+        sdk.expect((failure.kind, failure.operation), ("condition", index))
+    gets = [f"stock!get,{key}", f"get,{key}", f"serial!get,{key}next"]
+    sdk.expect(sdk.atomic("serial", *gets), ["3", "tea", "missing"])
+    sdk.expect(sdk.atomic("serial", f"stock!get,{key}"), ["3"])
+
+
+@each
+def a_bad_batch_across_keyspaces_is_refused_with_its_cause(sdk: Sdk, key: str) -> None:
+    cases = [
+        (["merged"], "", "`merged`"),
+        (["missing"], "", "`missing`"),
+        (["serial"], "", "repeats the key"),
+        (["stock", "a", "b", "c"], "", "4 keyspaces"),
+    ]
+    # A plain batch of the Rust SDK takes the requests of any handle.
+    if sdk.name != "rust":
+        cases.append((["stock"], "plain", "only an atomic batch"))
+    for others, mode, cause in cases:
+        writes = [f"{other}!set,{key},,x" for other in others]
+        failure = sdk.refused("serial", f"set,{key},,x", *writes, mode=mode)
+        assert failure.kind == "invalid" and cause in failure.detail, failure
+    for keyspace in ("serial", "stock", "merged"):
+        sdk.expect(sdk("get", keyspace, key), [])
+
+
+@each
+def a_transaction_has_a_view_of_each_keyspace(sdk: Sdk, key: str) -> None:
+    sdk("set", "stock", key, value=5)
+    steps = "set,@,,tea;stock!add,@,0,-2;stock!get,@;get,@"
+    sdk.expect(sdk.steps(key, steps), ["3", "tea", "1"])
+    # A changed key repeats the function, whether it only reads, or writes in the other keyspace.
+    sdk.expect(sdk.steps(key, "get,@;stock!get,@", value="a"), ["a", "3", "2"])
+    sdk.expect(sdk.steps(key, "get,@;stock!add,@,0,-1", value="b"), ["b", "2"])
+    for operations in ("stock!add,@,0,-3", "stock!add,@,0,-3;stock!delete,@"):
+        expect_refusal(sdk, key, operations, "condition", "keyspace `stock`")
+    expect_refusal(sdk, key, "merged!set,@,,x", "invalid", "`merged`")
+    five = ";".join(f"{other}!set,@,,x" for other in ("stock", "a", "b", "c"))
+    expect_refusal(sdk, key, five, "invalid", "4 keyspaces")
+    sdk.expect(sdk.atomic("serial", f"get,{key}", f"stock!get,{key}"), ["b", "2"])
+
+
 @together
 def concurrent_transactions_lose_no_increment(_: Cluster, sdks: list[Sdk]) -> None:
     sums: list[int] = []

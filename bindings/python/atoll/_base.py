@@ -4,7 +4,7 @@ A call is a generator that yields requests and is sent their results, so it is w
 both clients.
 """
 
-from collections.abc import Generator, Iterable
+from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
 from os import PathLike
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
@@ -79,6 +79,7 @@ class Target(NamedTuple):
 
     def batch(self, operations: Iterable[Operation]) -> Call[list[Result]]:
         listed = list(operations)
+        _refuse_keyspaces(listed)
         if len({operation.key for operation in listed}) < len(listed):
             raise InvalidError("the operations of a batch run concurrently; name each key once")
         sent = [operation._encoded for operation in listed if operation._encoded]
@@ -98,13 +99,21 @@ class Target(NamedTuple):
         error.results = results
         raise error
 
-    def atomic(self, operations: Iterable[Operation], once: RequestId | None) -> Call[list[Result]]:
-        encoded = [operation._encoded for operation in operations]
+    def atomic(
+        self,
+        operations: Iterable[Operation],
+        once: RequestId | None,
+        name_of: Callable[[object], str] = str,
+    ) -> Call[list[Result]]:
+        listed = list(operations)
+        encoded = [operation._encoded for operation in listed]
+        named = (operation._keyspace for operation in listed)
+        names = [self.keyspace if other is None else name_of(other) for other in named]
         if () in encoded:
             raise InvalidError(
                 f"operation {encoded.index(())} is not a get, set, delete, addition or check"
             )
-        results: list[Result] = yield Request.atomic(self, encoded, to_text(once))
+        results: list[Result] = yield Request.atomic(self, encoded, names, to_text(once))
         for index, found in enumerate(results):
             if isinstance(found, Versions) and found and type(found.values[0]) is TouchedCollection:
                 error = WrongTypeError(f"operation {index} has read a collection; use GetTyped")
@@ -113,6 +122,7 @@ class Target(NamedTuple):
         return results
 
     def apply(self, change: Change[T]) -> Call[T]:
+        _refuse_keyspaces([change])
         reply = (yield Request.one(self, change._encoded)) if change._encoded else None
         result: T = change._result(reply)
         return result
@@ -157,6 +167,13 @@ class Target(NamedTuple):
             yield Request.release(self, lease)
 
 
+def _refuse_keyspaces(operations: Iterable[Operation]) -> None:
+    if any(operation._keyspace is not None for operation in operations):
+        raise InvalidError(
+            "only an atomic batch takes keyspace=; pass atomic=True, or use that keyspace's handle"
+        )
+
+
 class BaseKeyspace:
     def __init__(self, connection: Connection, target: Target) -> None:
         self._connection = connection
@@ -168,6 +185,19 @@ class BaseKeyspace:
 
     def _at(self, level: str | None) -> Target:
         return self._target if level is None else self._target._replace(level=level)
+
+    def _name_of(self, other: object) -> str:
+        """Return the name of a keyspace that is to share a transaction with this one."""
+        if isinstance(other, str):
+            return other
+        if not isinstance(other, BaseKeyspace):
+            raise TypeError(f"keyspace= takes a name, or a handle without a codec, not {other!r}")
+        if not self._connection.has_same_client(other._connection):
+            raise InvalidError(
+                f"the handle of keyspace `{other.name}` belongs to another client; "
+                "open all keyspaces of a transaction with one"
+            )
+        return other.name
 
 
 K = TypeVar("K", bound=BaseKeyspace)

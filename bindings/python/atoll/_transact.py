@@ -3,7 +3,7 @@
 It follows the Rust SDK's loop, which cannot be used: the function must run on the caller's thread.
 
 Invariants
-- A function's result is returned only if all its gets belonged to one state of the keyspace.
+- A function's result is returned only if all its gets belonged to one state of their keyspaces.
 - The function runs again only after a failed check, which has written nothing.
 - Nothing is committed if the function has left work unfinished.
 - The operations on a key take effect in their order.
@@ -14,10 +14,10 @@ import random
 import time
 from collections.abc import AsyncGenerator, Coroutine, Generator, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from ._additions import HIGHEST, LOWEST, Addition
-from ._base import Call, Target
+from ._base import BaseKeyspace, Call, Target
 from ._native import Request
 from ._update import TIME_SHARE_MIN
 from .arguments import Data, Duration, Level, to_bytes, to_seconds
@@ -25,7 +25,11 @@ from .errors import AtollError, ConditionFailedError, DeadlineError, InvalidErro
 from .operations import Add, Check, Delete, Expected, GetTyped, Operation, Set
 from .results import TypedVersions
 
+V_co = TypeVar("V_co", covariant=True)
+V = TypeVar("V")
+
 KEYS_MAX = 100
+KEYSPACES_MAX = 4
 # As in the Rust SDK: the default timeout, and the upper bounds of the pauses between rounds.
 TIMEOUT_SECONDS = 5.0
 PAUSE_SECONDS_MIN = 0.002
@@ -34,6 +38,17 @@ PAUSE_SECONDS_MAX = 0.256
 LEFT_SECONDS_MIN = 0.001
 # Results whose code runs only when they are awaited or iterated.
 LAZY_TYPES = (Generator, AsyncGenerator, Coroutine, map, filter)
+
+
+class Key(NamedTuple):
+    keyspace: str
+    data: bytes
+
+
+class Handle(Protocol[V_co]):
+    """A keyspace with or without a codec, whose view of a transaction is a V_co."""
+
+    def _view_in(self, current: "Round") -> V_co: ...
 
 
 class Rounds:
@@ -68,14 +83,16 @@ class Rounds:
 class Round:
     """The gets and writes of one call of the function."""
 
-    def __init__(self, rounds: Rounds) -> None:
+    def __init__(self, rounds: Rounds, own: BaseKeyspace) -> None:
         self._rounds = rounds
-        self._reads: dict[bytes, TypedVersions] = {}
+        self._own = own
+        self._reads: dict[Key, TypedVersions] = {}
         # The value, or None for a deletion, and the TTL.
-        self._writes: dict[bytes, tuple[bytes | None, Duration | None]] = {}
+        self._writes: dict[Key, tuple[bytes | None, Duration | None]] = {}
         # The additions before a key's first set or delete.
-        self._additions: dict[bytes, Addition] = {}
-        self._keys: set[bytes] = set()
+        self._additions: dict[Key, Addition] = {}
+        self._keys: set[Key] = set()
+        self._keyspaces: set[str] = set()
         # It fails the commit even if the function has caught it.
         self._refusal: AtollError | None = None
         self._is_open = True
@@ -93,19 +110,22 @@ class Round:
         finally:
             self._gets_in_flight.remove(get)
 
-    def get_many(self, keys: Iterable[Data]) -> Call[list[bytes | None]]:
+    def name_of(self, keyspace: BaseKeyspace) -> str:
+        return self._own._name_of(keyspace)
+
+    def get_many(self, keyspace: str, keys: Iterable[Data]) -> Call[list[bytes | None]]:
         if isinstance(keys, str):
             raise TypeError("get_many() takes a list of keys, not one string")
         self._check_open()
-        used = [self._use(key) for key in keys]
+        used = [self._use(keyspace, key) for key in keys]
         yield from self._read(key for key in used if key not in self._writes)
         return [self._writes[key][0] if key in self._writes else self._sum(key) for key in used]
 
-    def write(self, key: Data, value: bytes | None, ttl: Duration | None = None) -> None:
-        self._writes[self._use(key)] = value, ttl
+    def write(self, keyspace: str, data: Data, value: bytes | None, ttl: Duration | None) -> None:
+        self._writes[self._use(keyspace, data)] = value, ttl
 
-    def add(self, key: Data, addition: Addition) -> None:
-        key = self._use(key)
+    def add(self, keyspace: str, data: Data, addition: Addition) -> None:
+        key = self._use(keyspace, data)
         with self._refusing(key):
             if key in self._writes:
                 value, ttl = self._writes[key]
@@ -168,29 +188,42 @@ class Round:
             yield from self._rounds.in_time().atomic(map(self._operation, keys), None)
         except AtollError as error:
             if error.operation is not None:
-                _name(error, keys[error.operation])
+                self._name(error, keys[error.operation])
             raise
 
-    def _operation(self, key: bytes) -> Operation:
+    def _operation(self, key: Key) -> Operation:
+        keyspace, data = key
         version: Expected = self._reads[key].version if key in self._reads else ...
         if key in self._writes:
             value, ttl = self._writes[key]
             if value is None:
-                return Delete(key, if_version=version)
-            return Set(key, value, ttl=ttl, if_version=version)
+                return Delete(data, if_version=version, keyspace=keyspace)
+            return Set(data, value, ttl=ttl, if_version=version, keyspace=keyspace)
         if key in self._additions:
             amount, low, high, ttl = self._additions[key]
-            return Add(key, amount, at_least=low, at_most=high, ttl=ttl, _if_version=version)
-        return Check(key, if_version=version)
+            return Add(
+                data,
+                amount,
+                at_least=low,
+                at_most=high,
+                ttl=ttl,
+                keyspace=keyspace,
+                _if_version=version,
+            )
+        return Check(data, if_version=version, keyspace=keyspace)
 
-    def _read(self, keys: Iterable[bytes]) -> Call[None]:
+    def _read(self, keys: Iterable[Key]) -> Call[None]:
         unread = [key for key in dict.fromkeys(keys) if key not in self._reads]
-        results: list[TypedVersions | AtollError] = []
+        for keyspace in dict.fromkeys(key.keyspace for key in unread):
+            yield from self._read_in(keyspace, [key for key in unread if key.keyspace == keyspace])
+
+    def _read_in(self, keyspace: str, unread: list[Key]) -> Call[None]:
+        target = self._rounds.in_time()._replace(keyspace=keyspace)
+        results: list[TypedVersions | AtollError]
         if len(unread) == 1:
-            results = [(yield from self._rounds.in_time().read_typed(unread[0]))]
-        elif unread:
-            gets = [GetTyped(key)._encoded for key in unread]
-            results = yield Request.batch(self._rounds.in_time(), gets)
+            results = [(yield from target.read_typed(unread[0].data))]
+        else:
+            results = yield Request.batch(target, [GetTyped(key.data)._encoded for key in unread])
         for key, found in zip(unread, results, strict=True):
             if isinstance(found, AtollError):
                 raise found
@@ -198,40 +231,53 @@ class Round:
 
     def _read_again(self) -> Call[None]:
         reads = dict(self._reads)
-        current: list[Any] = yield from self._rounds.in_time().atomic(map(GetTyped, reads), None)
+        gets = [GetTyped(key.data, keyspace=key.keyspace) for key in reads]
+        current: list[Any] = yield from self._rounds.in_time().atomic(gets, None)
         for index, (key, found) in enumerate(reads.items()):
             if current[index].version != found.version:
                 error = ConditionFailedError(
-                    f"the transaction was not committed, because other writers changed {key!r}"
+                    "the transaction was not committed, because other writers changed it"
                 )
-                error.operation, error.key, error.version = index, key, current[index].version
+                error.operation, error.version = index, current[index].version
+                self._name(error, key)
                 raise error
 
-    def _sum(self, key: bytes) -> bytes | None:
+    def _sum(self, key: Key) -> bytes | None:
         """Return the value that was read, after the additions."""
         if key not in self._additions:
             return self._reads[key]._strings().single()
         with self._refusing(key):
             return self._additions[key].sum(self._reads[key]._strings().single())
 
-    def _use(self, key: Data) -> bytes:
-        key = to_bytes(key)
+    def _use(self, keyspace: str, data: Data) -> Key:
+        key = Key(keyspace, to_bytes(data))
         self._check_open()
         if key not in self._keys and len(self._keys) >= KEYS_MAX:
             with self._refusing(key):
                 raise InvalidError(f"a transaction has at most {KEYS_MAX} keys; split it")
+        if keyspace not in self._keyspaces and len(self._keyspaces) >= KEYSPACES_MAX:
+            with self._refusing(key):
+                raise InvalidError(
+                    f"a transaction uses at most {KEYSPACES_MAX} keyspaces; split it"
+                )
         self._keys.add(key)
+        self._keyspaces.add(keyspace)
         return key
 
     @contextmanager
-    def _refusing(self, key: bytes) -> Iterator[None]:
+    def _refusing(self, key: Key) -> Iterator[None]:
         """Name the key in an error, which then fails the commit."""
         try:
             yield
         except AtollError as error:
-            _name(error, key)
+            self._name(error, key)
             self._refusal = self._refusal or error
             raise
+
+    def _name(self, error: AtollError, key: Key) -> None:
+        error.keyspace, error.key = key
+        place = "" if key.keyspace == self._own.name else f" in keyspace `{key.keyspace}`"
+        error.args = (f"key {key.data!r}{place}: {error}",)
 
     def _check_open(self) -> None:
         if not self._is_open:
@@ -243,10 +289,20 @@ class BaseTransaction:
     """What transactions with and without a codec share."""
 
     _round: Round
+    _name: str
+
+    def keyspace(self, keyspace: Handle[V]) -> V:
+        """Return a view whose keys are in another serial keyspace of this client, with its codec.
+
+        All views commit together, and can use up to four keyspaces.
+        """
+        if not hasattr(keyspace, "_view_in"):
+            raise TypeError(f"keyspace() takes the result of client.keyspace(), not {keyspace!r}")
+        return keyspace._view_in(self._round)
 
     def delete(self, key: Data) -> None:
         """Delete the key when the transaction commits."""
-        self._round.write(key, None)
+        self._round.write(self._name, key, None, None)
 
     def add(
         self,
@@ -266,17 +322,12 @@ class BaseTransaction:
         Add(key, amount, at_least=at_least, at_most=at_most, ttl=ttl)
         low = LOWEST if at_least is None else at_least
         high = HIGHEST if at_most is None else at_most
-        self._round.add(key, Addition(amount, low, high, ttl))
+        self._round.add(self._name, key, Addition(amount, low, high, ttl))
 
 
 def is_conflict(error: AtollError) -> bool:
     """Whether a key has changed since it was read. A failed bound has the counter's value."""
     return isinstance(error, ConditionFailedError) and error.value is None
-
-
-def _name(error: AtollError, key: bytes) -> None:
-    error.key = key
-    error.args = (f"key {key!r}: {error}",)
 
 
 def begin(target: Target, timeout: Duration | None) -> Call[Rounds]:

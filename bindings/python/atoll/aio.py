@@ -344,14 +344,14 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
     ) -> list[Result]:
         """Run operations concurrently, not atomically; raise BatchError if any fails.
 
-        With atomic, they are one transaction on up to 100 keys of a serial keyspace: either only
+        With atomic, they are one transaction on up to 100 keys of serial keyspaces: either only
         gets, or only sets, deletes, additions and checks. If a condition, bound or limit fails,
         nothing is written, and its error has the index in .operation. An unknown outcome is
         retried, by default for 5 s. For ten minutes, every atomic batch with the same
         once=request_id() and operations gets the first result.
         """
         if atomic:
-            return await self._run(self._at(level).atomic(operations, once))
+            return await self._run(self._at(level).atomic(operations, once, self._name_of))
         if once is not None:
             raise InvalidError("once= needs atomic=True; otherwise, pass it to each Add or edit")
         return await self._run(self._at(level).batch(operations))
@@ -373,11 +373,11 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         """
         rounds = await self._run(begin(self._target, timeout))
         while True:
-            current = Round(rounds)
+            current = Round(rounds, self)
             try:
-                result = await function(AsyncTransaction(self, current))
+                result = await function(self._view_in(current))
             except Exception:
-                # The exception may come from gets that saw different states of the keyspace.
+                # The exception may come from gets that saw different states of the keyspaces.
                 conflict = None
                 with suppress(AtollError):
                     conflict = await self._conflict_of(current, current.verify())
@@ -470,6 +470,9 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         max_staleness is the lowest bound that reads will use. It sets the polling rate.
         """
         return await self._run(load_mirror(self._at(level), prefix, bytes_max, max_staleness))
+
+    def _view_in(self, current: Round) -> "AsyncTransaction":
+        return AsyncTransaction(self, current)
 
     async def _items(self, pager: Pager) -> AsyncIterator[Any]:
         while pager.has_more():
@@ -574,9 +577,7 @@ class AsyncCodecKeyspace(Generic[T]):
         timeout: Duration | None = None,
     ) -> R:
         """Run function as a transaction, and return its result."""
-        return await self.raw.transact(
-            lambda raw: function(AsyncCodecTransaction(raw, self._form)), timeout=timeout
-        )
+        return await self.raw.transact(lambda raw: function(raw.keyspace(self)), timeout=timeout)
 
     def scan(
         self,
@@ -612,13 +613,15 @@ class AsyncCodecKeyspace(Generic[T]):
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(await self.raw._run(pager.next_page()))
 
+    def _view_in(self, current: Round) -> "AsyncCodecTransaction[T]":
+        return AsyncCodecTransaction(self.raw._view_in(current), self._form)
+
 
 class AsyncTransaction(BaseTransaction):
     """What the function of transact() reads and writes through."""
 
     def __init__(self, keyspace: AsyncKeyspace, current: Round) -> None:
-        self._keyspace = keyspace
-        self._round = current
+        self._keyspace, self._round, self._name = keyspace, current, current.name_of(keyspace)
 
     async def get(self, key: Data) -> bytes | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
@@ -627,11 +630,11 @@ class AsyncTransaction(BaseTransaction):
     async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Like get() for each key, concurrently."""
         with self._round.getting():
-            return await self._keyspace._run(self._round.get_many(keys))
+            return await self._keyspace._run(self._round.get_many(self._name, keys))
 
     def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""
-        self._round.write(key, to_bytes(value), ttl)
+        self._round.write(self._name, key, to_bytes(value), ttl)
 
 
 class AsyncCodecTransaction(BaseTransaction, Generic[T]):
@@ -640,7 +643,7 @@ class AsyncCodecTransaction(BaseTransaction, Generic[T]):
     def __init__(self, raw: AsyncTransaction, form: Format[T]) -> None:
         self.raw = raw
         """The same transaction without the codec."""
-        self._form, self._round = form, raw._round
+        self._form, self._round, self._name = form, raw._round, raw._name
 
     async def get(self, key: Data) -> T | None:
         """Return the value or None, including this transaction's writes. A key is read once."""

@@ -340,14 +340,14 @@ class Keyspace(FeedSource[Feed]):
     ) -> list[Result]:
         """Run operations concurrently, not atomically; raise BatchError if any fails.
 
-        With atomic, they are one transaction on up to 100 keys of a serial keyspace: either only
+        With atomic, they are one transaction on up to 100 keys of serial keyspaces: either only
         gets, or only sets, deletes, additions and checks. If a condition, bound or limit fails,
         nothing is written, and its error has the index in .operation. An unknown outcome is
         retried, by default for 5 s. For ten minutes, every atomic batch with the same
         once=request_id() and operations gets the first result.
         """
         if atomic:
-            return self._run(self._at(level).atomic(operations, once))
+            return self._run(self._at(level).atomic(operations, once, self._name_of))
         if once is not None:
             raise InvalidError("once= needs atomic=True; otherwise, pass it to each Add or edit")
         return self._run(self._at(level).batch(operations))
@@ -369,11 +369,11 @@ class Keyspace(FeedSource[Feed]):
         """
         rounds = self._run(begin(self._target, timeout))
         while True:
-            current = Round(rounds)
+            current = Round(rounds, self)
             try:
-                result = function(Transaction(self, current))
+                result = function(self._view_in(current))
             except Exception:
-                # The exception may come from gets that saw different states of the keyspace.
+                # The exception may come from gets that saw different states of the keyspaces.
                 conflict = None
                 with suppress(AtollError):
                     conflict = self._conflict_of(current, current.verify())
@@ -466,6 +466,9 @@ class Keyspace(FeedSource[Feed]):
         max_staleness is the lowest bound that reads will use. It sets the polling rate.
         """
         return self._run(load_mirror(self._at(level), prefix, bytes_max, max_staleness))
+
+    def _view_in(self, current: Round) -> "Transaction":
+        return Transaction(self, current)
 
     def _items(self, pager: Pager) -> Iterator[Any]:
         while pager.has_more():
@@ -569,9 +572,7 @@ class CodecKeyspace(Generic[T]):
         timeout: Duration | None = None,
     ) -> R:
         """Run function as a transaction, and return its result."""
-        return self.raw.transact(
-            lambda raw: function(CodecTransaction(raw, self._form)), timeout=timeout
-        )
+        return self.raw.transact(lambda raw: function(raw.keyspace(self)), timeout=timeout)
 
     def scan(
         self,
@@ -607,13 +608,15 @@ class CodecKeyspace(Generic[T]):
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(self.raw._run(pager.next_page()))
 
+    def _view_in(self, current: Round) -> "CodecTransaction[T]":
+        return CodecTransaction(self.raw._view_in(current), self._form)
+
 
 class Transaction(BaseTransaction):
     """What the function of transact() reads and writes through."""
 
     def __init__(self, keyspace: Keyspace, current: Round) -> None:
-        self._keyspace = keyspace
-        self._round = current
+        self._keyspace, self._round, self._name = keyspace, current, current.name_of(keyspace)
 
     def get(self, key: Data) -> bytes | None:
         """Return the value or None, including this transaction's writes. A key is read once."""
@@ -622,11 +625,11 @@ class Transaction(BaseTransaction):
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Like get() for each key, concurrently."""
         with self._round.getting():
-            return self._keyspace._run(self._round.get_many(keys))
+            return self._keyspace._run(self._round.get_many(self._name, keys))
 
     def set(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
         """Set the key when the transaction commits."""
-        self._round.write(key, to_bytes(value), ttl)
+        self._round.write(self._name, key, to_bytes(value), ttl)
 
 
 class CodecTransaction(BaseTransaction, Generic[T]):
@@ -635,7 +638,7 @@ class CodecTransaction(BaseTransaction, Generic[T]):
     def __init__(self, raw: Transaction, form: Format[T]) -> None:
         self.raw = raw
         """The same transaction without the codec."""
-        self._form, self._round = form, raw._round
+        self._form, self._round, self._name = form, raw._round, raw._name
 
     def get(self, key: Data) -> T | None:
         """Return the value or None, including this transaction's writes. A key is read once."""

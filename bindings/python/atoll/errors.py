@@ -15,6 +15,8 @@ class AtollError(Exception):
     """After an atomic batch: the index of the operation whose condition, bound or limit failed."""
     key: bytes | None = None
     """After transact(): the key whose condition, bound or limit failed."""
+    keyspace: str | None = None
+    """The keyspace of that key."""
 
     def __init__(
         self,

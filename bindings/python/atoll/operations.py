@@ -1,12 +1,18 @@
-"""The operations of a batch. Each is like the keyspace method of the same name."""
+"""The operations of a batch. Each is like the keyspace method of the same name.
+
+In an atomic batch, keyspace= names another serial keyspace of the same client than the batch's.
+"""
 
 from collections.abc import Iterable
 from types import EllipsisType
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
 from ._edits import ByField, Changes, Number, of_map, of_set, of_sorted_set
 from .arguments import Data, Duration, RequestId, check_range, to_bytes, to_seconds, to_text
 from .results import Added, Edited
+
+if TYPE_CHECKING:
+    from ._base import BaseKeyspace
 
 R = TypeVar("R")
 
@@ -17,6 +23,8 @@ _NEVER_MICROS = 2**64 - 1
 
 # None is the version of a missing key, so it cannot also mean "no condition".
 Expected: TypeAlias = int | EllipsisType | None
+# A handle without a codec, or a name. None is the keyspace of the batch.
+InKeyspace: TypeAlias = "BaseKeyspace | str | None"
 
 
 class Operation:
@@ -24,6 +32,7 @@ class Operation:
 
     # One of the Raw types in src/operation.rs; empty if there is nothing to send.
     _encoded: tuple[object, ...]
+    _keyspace: InKeyspace = None
 
     def __init__(
         self,
@@ -68,15 +77,17 @@ class Operation:
 class Get(Operation):
     """Read a key. The result is a Versions."""
 
-    def __init__(self, key: Data) -> None:
+    def __init__(self, key: Data, *, keyspace: InKeyspace = None) -> None:
         super().__init__("get", key)
+        self._keyspace = keyspace
 
 
 class GetTyped(Operation):
     """Read a key of any type. The result is a TypedVersions."""
 
-    def __init__(self, key: Data) -> None:
+    def __init__(self, key: Data, *, keyspace: InKeyspace = None) -> None:
         super().__init__("get_typed", key)
+        self._keyspace = keyspace
 
 
 class Set(Operation):
@@ -92,7 +103,9 @@ class Set(Operation):
         if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
+        keyspace: InKeyspace = None,
     ) -> None:
+        self._keyspace = keyspace
         super().__init__(
             "set",
             key,
@@ -119,7 +132,9 @@ class Put(Operation):
         if_present: bool = False,
         if_version: Expected = ...,
         flags: int = 0,
+        keyspace: InKeyspace = None,
     ) -> None:
+        self._keyspace = keyspace
         super().__init__(
             "put",
             key,
@@ -143,7 +158,9 @@ class Delete(Operation):
         context: str | None = None,
         if_present: bool = False,
         if_version: Expected = ...,
+        keyspace: InKeyspace = None,
     ) -> None:
+        self._keyspace = keyspace
         super().__init__(
             "delete", key, context=context, if_present=if_present, if_version=if_version
         )
@@ -159,7 +176,9 @@ class Check(Operation):
         if_absent: bool = False,
         if_present: bool = False,
         if_version: Expected = ...,
+        keyspace: InKeyspace = None,
     ) -> None:
+        self._keyspace = keyspace
         super().__init__(
             "check", key, if_absent=if_absent, if_present=if_present, if_version=if_version
         )
@@ -215,6 +234,7 @@ class Add(Change[Added]):
         ttl: Duration | None = None,
         renew_ttl: Duration | None = None,
         once: RequestId | None = None,
+        keyspace: InKeyspace = None,
         _if_version: Expected = ...,
     ) -> None:
         if amount is None:
@@ -223,6 +243,7 @@ class Add(Change[Added]):
             check_range(name, number, -(2**63), 2**63 - 1)
         version = None if _if_version is ... else _if_version or 0
         super().__init__("add", key, (amount, at_least, at_most, version), ttl, renew_ttl, once)
+        self._keyspace = keyspace
 
 
 class Edit(Change[Edited]):

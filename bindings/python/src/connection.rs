@@ -97,6 +97,10 @@ impl Connection {
         Ok(Self { shared: self.shared.clone(), session: Some(Mutex::new(session)) })
     }
 
+    fn has_same_client(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
     fn token(&self) -> Option<String> {
         self.own_session()?.token().map(|token| token.to_string())
     }

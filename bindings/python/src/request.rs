@@ -1,5 +1,6 @@
 //! Validated requests, and how the SDK executes them.
 
+use std::iter::repeat;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,14 +29,24 @@ pub(crate) enum Plan {
 pub(crate) enum Work {
     One(Operation),
     Batch(Vec<Operation>),
-    Atomic(Vec<Operation>, Option<RequestId>),
+    /// The operations, the keyspace of each, and the request ID.
+    Atomic(Vec<Operation>, Vec<String>, Option<RequestId>),
     Page(Range),
     FeedPage(NextPage),
-    Mirror { prefix: Vec<u8>, bytes_max: usize, max_staleness: Duration },
+    Mirror {
+        prefix: Vec<u8>,
+        bytes_max: usize,
+        max_staleness: Duration,
+    },
     Lookup(Lookup),
     Timeout,
     HasDefaultTtl,
-    Acquire { key: Vec<u8>, ttl: Duration, wait: Option<Duration>, label: Option<String> },
+    Acquire {
+        key: Vec<u8>,
+        ttl: Duration,
+        wait: Option<Duration>,
+        label: Option<String>,
+    },
     Release(Option<Arc<atoll_client::Lease>>),
 }
 
@@ -81,10 +92,12 @@ impl Request {
     fn atomic(
         target: RawTarget,
         operations: Vec<Bound<'_, PyAny>>,
+        keyspaces: Vec<String>,
         once: Option<String>,
     ) -> PyResult<Self> {
+        assert_eq!(operations.len(), keyspaces.len(), "each operation has a keyspace");
         let operations = operations.iter().map(Operation::parse).collect::<PyResult<_>>()?;
-        Self::data(target, Work::Atomic(operations, parse(once)?))
+        Self::data(target, Work::Atomic(operations, keyspaces, parse(once)?))
     }
 
     #[staticmethod]
@@ -189,10 +202,12 @@ impl Work {
                 Ok(operation.outcome(result))
             }
             Self::Batch(operations) => {
-                Ok(outcomes_of(operations, batch_of(operations, keyspace, options).await))
+                let batch = batch_of(operations, repeat(keyspace.clone()), keyspace, options);
+                Ok(outcomes_of(operations, batch.await))
             }
-            Self::Atomic(operations, once) => {
-                let batch = batch_of(operations, keyspace, options).atomic();
+            Self::Atomic(operations, keyspaces, once) => {
+                let keyspaces = keyspaces.iter().map(|name| keyspace.beside(name));
+                let batch = batch_of(operations, keyspaces, keyspace, options).atomic();
                 let batch =
                     with!(batch, once(*once), deadline(options.timeout), trace(options.trace));
                 Ok(outcomes_of(operations, batch.await?.into_iter().map(Ok)))
@@ -243,9 +258,16 @@ impl Work {
     }
 }
 
-fn batch_of(operations: &[Operation], keyspace: &Keyspace, options: &Options) -> Batch {
-    let requests = operations.iter().map(|operation| operation.build(keyspace, options));
-    requests.fold(keyspace.batch(), Batch::with)
+/// A batch of `own`, with each operation in its keyspace.
+fn batch_of(
+    operations: &[Operation],
+    keyspaces: impl Iterator<Item = Keyspace>,
+    own: &Keyspace,
+    options: &Options,
+) -> Batch {
+    let placed = operations.iter().zip(keyspaces);
+    let requests = placed.map(|(operation, keyspace)| operation.build(&keyspace, options));
+    requests.fold(own.batch(), Batch::with)
 }
 
 fn outcomes_of(

@@ -223,3 +223,42 @@ def test_the_limit_of_keys_fails_the_call_that_exceeds_it(keys: atoll.Keyspace, 
     with pytest.raises(atoll.InvalidError, match="at most 100 keys"):
         keys.transact(fill)
     assert keys.get(key + b"0") is None
+
+
+def test_views_have_their_own_keys_and_codecs(key: bytes) -> None:
+    async def run() -> None:
+        async with atoll.AsyncClient(timeout=30) as client:
+            orders, stock = client.keyspace("serial"), client.keyspace("stock")
+            await orders.batch([atoll.Add(key, 5, keyspace=stock)], atomic=True)
+
+            async def buy(tx: atoll.AsyncTransaction) -> int:
+                counts = tx.keyspace(stock.with_codec(atoll.JSON))
+                tx.set(key, "tea")
+                counts.add(key, -3, at_least=0)
+                return await counts.get(key)
+
+            assert await orders.transact(buy) == 2
+            with pytest.raises(atoll.ConditionFailedError) as failed:
+                await orders.transact(buy)
+            assert (failed.value.keyspace, failed.value.key) == ("stock", key)
+            gets = [atoll.Get(key), atoll.Get(key, keyspace="stock")]
+            found = await orders.batch(gets, atomic=True)
+            assert [versions.single() for versions in found] == [b"tea", b"2"]
+
+    asyncio.run(run())
+
+
+def test_a_keyspace_that_does_not_fit_is_refused(
+    keys: atoll.Keyspace, rival: atoll.Client, key: bytes
+) -> None:
+    foreign = rival.keyspace("stock")
+    for call, cause in [
+        (lambda: keys.batch([atoll.Add(key, keyspace=foreign)], atomic=True), "another client"),
+        (lambda: keys.transact(lambda tx: tx.keyspace(foreign).add(key)), "another client"),
+        (lambda: keys.apply(atoll.Add(key, keyspace="stock")), "only an atomic batch"),
+    ]:
+        with pytest.raises(atoll.InvalidError, match=cause):
+            call()
+    with pytest.raises(TypeError, match="without a codec"):
+        keys.batch([atoll.Add(key, keyspace=keys.with_codec(atoll.JSON))], atomic=True)
+    assert (keys.get(key), foreign.get(key)) == (None, None)

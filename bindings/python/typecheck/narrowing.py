@@ -47,3 +47,7 @@ async def results_follow_the_arguments(keys: atoll.AsyncKeyspace) -> None:
 def a_transaction_has_the_types_of_its_codec(keys: atoll.Keyspace) -> None:
     assert_type(keys.transact(lambda tx: tx.get("key")), bytes | None)
     assert_type(keys.with_codec(atoll.TEXT).transact(lambda tx: tx.get("key")), str | None)
+    texts = keys.with_codec(atoll.TEXT)
+    assert_type(keys.transact(lambda tx: tx.keyspace(texts).get("key")), str | None)
+    assert_type(texts.transact(lambda tx: tx.keyspace(keys).get("key")), bytes | None)
+    keys.batch([atoll.Add("views", keyspace=keys)], atomic=True)

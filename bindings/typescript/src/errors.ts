@@ -30,6 +30,8 @@ export class AtollError extends Error {
   readonly operation: number | undefined;
   /** After `transact`: the key whose condition, bound or limit has failed. */
   key: Buffer | undefined;
+  /** The keyspace of that key. */
+  keyspace: string | undefined;
 
   constructor(problem: Problem, cause?: unknown) {
     super(problem.detail, cause === undefined ? {} : { cause });

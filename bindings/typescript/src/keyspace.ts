@@ -22,7 +22,7 @@ import { isRead, isSkipped, resultOf, stepOf } from "./operations.js";
 import { type CallOptions, lookup, runAtomic, runBatch, runOne, type Scope, send } from "./scope.js";
 import type { Selector } from "./selector.js";
 import type { Session } from "./session.js";
-import { type Transaction, transact } from "./transact.js";
+import { type Place, type Transaction, transact } from "./transact.js";
 import { Update, type UpdateOptions, type Updater } from "./update.js";
 import {
   bytesOf,
@@ -100,7 +100,14 @@ export interface FeedPage<T> {
 
 type Order = CallOptions & { lowestFirst?: boolean };
 type Results<T, O extends readonly Operation<T>[]> = { -readonly [I in keyof O]: Result<T, O[I]["op"]> };
-type Checked<T, O extends readonly (Operation<T> | Check)[]> = { -readonly [I in keyof O]: ResultOf<T, O[I]["op"]> };
+type Checked<T, O extends readonly Atomic<T>[]> = { -readonly [I in keyof O]: ResultOf<ValueOf<T, O[I]>, O[I]["op"]> };
+/** An operation of an atomic batch. A handle as its `keyspace` brings its own codec. */
+type Atomic<T> =
+  | ((Operation<T> | Check) & { keyspace?: string })
+  | ((Operation<unknown> | Check) & { keyspace: Pick<Keyspace<unknown>, "name"> });
+type ValueOf<T, O> = O extends { keyspace: Keyspace<infer V> } ? V : T;
+/** Each value has the type of its keyspace. */
+type Typed<T, O> = { [I in keyof O]: O[I] extends { op: "set" } ? { value: ValueOf<T, O[I]> } : unknown };
 type ResultOf<T, Op> = Op extends Operation<T>["op"] ? Result<T, Op> : undefined;
 
 /** A handle for one keyspace, with values of type `T`. Handles are cheap, and share their client's connections. */
@@ -181,6 +188,7 @@ export class Keyspace<T> {
 
   /**
    * Runs `run` as a transaction on up to 100 keys of a serial keyspace, at `QUORUM`, and returns its result.
+   * `transaction.keyspace(other)` includes other keyspaces.
    *
    * Its writes take effect together, and only if no key that it has read has changed. Otherwise it runs again, so it must
    * have no other effects. If it throws, nothing is written. Conflicts that last until the timeout are `condition-failed`.
@@ -191,31 +199,42 @@ export class Keyspace<T> {
   ): Promise<R> {
     const [scope, unknown] = this.#begin(options);
     refuseUnknown("level" in options ? { level: options.level } : unknown);
-    return transact(scope, this.#format, run);
+    return transact(scope, this.#format, (other) => this.#placeOf(other), run);
   }
 
   /** Runs up to 1,000 operations, not atomically. Throws a `BatchError` with all results if some fail. */
-  batch<const O extends readonly Operation<T>[]>(operations: O, options?: CallOptions): Promise<Results<T, O>>;
+  batch<const O extends readonly (Operation<T> & { keyspace?: undefined })[]>(
+    operations: O,
+    options?: CallOptions,
+  ): Promise<Results<T, O>>;
   /**
    * With `atomic`, runs one transaction on up to 100 keys: either only gets, or only sets, deletes, additions and checks.
    * If a condition, bound or limit fails, nothing is written, and its `AtollError` has the index in `operation`.
+   * With `keyspace`, a handle of this client or a name, the operations can use up to four serial keyspaces.
    */
-  batch<const O extends readonly (Operation<T> | Check)[]>(
-    operations: O,
+  batch<const O extends readonly Atomic<T>[]>(
+    operations: O & Typed<T, O>,
     options?: BatchOptions,
   ): Promise<Checked<T, O>>;
-  async batch(operations: readonly (Operation<T> | Check)[], options: BatchOptions = {}): Promise<unknown> {
+  async batch(operations: readonly Atomic<T>[], options: BatchOptions = {}): Promise<unknown> {
     const [scope, { atomic = false, once, ...unknown }] = this.#begin(options);
     refuseUnknown(unknown);
     if (typeof atomic !== "boolean")
       throw invalid(`\`atomic\` must be true or false, not ${JSON.stringify(String(atomic))}`);
     if (once !== undefined && !atomic)
       throw invalid("`once` needs `atomic: true`; otherwise, pass it with each addition");
-    const steps = operations.map((operation) => stepOf(operation, this.#format.codec));
+    if (!atomic && operations.some(({ keyspace }) => keyspace !== undefined))
+      throw invalid("only an atomic batch takes `keyspace`; pass `atomic: true`, or use that keyspace's handle");
+    const placed = operations.map(({ keyspace, ...operation }) => {
+      const { name, format } = this.#placeOf(keyspace === undefined ? this : keyspace);
+      const step = stepOf<unknown>(operation, format.codec);
+      return { step: atomic ? { ...step, keyspace: name } : step, format };
+    });
+    const steps = placed.map(({ step }) => step);
     const replies = await (atomic ? runAtomic(scope, steps, once) : runBatch(scope, steps));
-    const results = steps.map((step, index) => {
+    const results = placed.map(({ step, format }, index) => {
       const reply = replies[index] ?? {};
-      return reply.error ? new AtollError(reply.error) : resultOf(step, reply, this.#format);
+      return reply.error ? new AtollError(reply.error) : resultOf(step, reply, format);
     });
     const errors = results.filter((result) => result instanceof AtollError);
     if (!errors[0]) return results;
@@ -346,6 +365,17 @@ export class Keyspace<T> {
     const deadline = new Deadline(timeoutMs, signal, 2 * waitMs);
     const { session } = this.#defaults;
     return [{ selector: this.#selector, keyspace: this.name, level, session, deadline, traceparent }, rest];
+  }
+
+  /** The keyspace `other`, which is to share a transaction with this one. A name has this handle's codec. */
+  #placeOf(other: unknown): Place<unknown> {
+    if (typeof other === "string") return { name: other, format: this.#format as Format<unknown> };
+    if (!(other instanceof Keyspace)) throw invalid(`a keyspace is a handle of this client or a name, not ${other}`);
+    if (other.#selector !== this.#selector)
+      throw invalid(
+        `the handle of keyspace \`${other.name}\` belongs to another client; open all keyspaces of a transaction with one`,
+      );
+    return { name: other.name, format: other.#format };
   }
 
   async #run<O extends Operation<T> | Check>(operation: O, options: CallOptions): Promise<ResultOf<T, O["op"]>> {

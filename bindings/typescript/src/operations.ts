@@ -99,6 +99,8 @@ export type Result<T, Op extends Operation<T>["op"] = Operation<T>["op"]> = {
 export interface Step {
   op: Operation<unknown>["op"] | Check["op"];
   key: Buffer;
+  /** In an atomic batch, if it is not the batch's own. */
+  keyspace?: string;
   value?: Buffer;
   edit?: object;
   /** Gateways refuse an empty edit, so it becomes a touch if it renews the TTL, and is otherwise skipped. */

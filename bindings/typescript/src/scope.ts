@@ -80,7 +80,9 @@ export async function runAtomic(scope: Scope, steps: Step[], id = requestId()): 
     const detail = `operation ${operation} is not a get, set, delete, addition or check`;
     throw new AtollError({ code: "invalid-request", detail, operation });
   }
-  return inSession(scope, (token) => send(scope, atomicBatchOf(steps, token, id)));
+  // An older gateway refuses the member, even if it names the batch's own keyspace.
+  const sent = steps.map((step) => (step.keyspace === scope.keyspace ? { ...step, keyspace: undefined } : step));
+  return inSession(scope, (token) => send(scope, atomicBatchOf(sent, token, id)));
 }
 
 export function lookup(scope: Scope, params: Params): Promise<WireLookup> {

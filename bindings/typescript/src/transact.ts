@@ -1,7 +1,7 @@
 // Transactions as functions, as in crates/client/src/request/transact: gets become checks, and writes are buffered.
 //
 // Invariants:
-// - A function's result is returned only if all its gets belonged to one state of the keyspace.
+// - A function's result is returned only if all its gets belonged to one state of their keyspaces.
 // - The function runs again only after a failed check, which has written nothing.
 // - Nothing is committed if the function has left work unfinished.
 // - The operations on a key take effect in their order.
@@ -12,11 +12,13 @@ import { combined, sum } from "./additions.js";
 import { bytes, type Data, toBuffer } from "./codecs.js";
 import { Entry, type Format } from "./entry.js";
 import { AtollError, hasCode, invalid } from "./errors.js";
-import { type AddOptions, type SetOptions, type Step, stepOf } from "./operations.js";
+import type { Keyspace } from "./keyspace.js";
+import { type AddOptions, type Operation, type SetOptions, type Step, stepOf } from "./operations.js";
 import { runAtomic, runBatch, runOne, type Scope } from "./scope.js";
 import { refuseUnknown, type WireResult } from "./wire.js";
 
 const KEYS_MAX = 100;
+const KEYSPACES_MAX = 4;
 
 /** The upper bounds of the random pauses before a function runs again. */
 const PAUSE_MS_MIN = 2;
@@ -40,18 +42,36 @@ export interface Transaction<T> {
   set(key: Data, value: T, options?: Pick<SetOptions, "ttlMs" | "flags">): void;
   /** Deletes the key when the transaction commits. */
   delete(key: Data): void;
+  /**
+   * Returns a view whose keys are in another serial keyspace of this client, with that handle's codec.
+   * All views commit together, and can use up to four keyspaces.
+   */
+  keyspace<V>(other: Keyspace<V>): Transaction<V>;
 }
+
+/** A keyspace of a transaction. */
+export interface Place<T> {
+  name: string;
+  format: Format<T>;
+}
+
+/** Refuses anything but a keyspace of the same client. */
+type PlaceOf = (keyspace: unknown) => Place<unknown>;
+
+type Located<K = { key: Buffer }> = K & { keyspace: string };
 
 export async function transact<T, R>(
   scope: Scope,
   format: Format<T>,
+  placeOf: PlaceOf,
   run: (transaction: Transaction<T>) => R | Promise<R>,
 ): Promise<R> {
   const { deadline } = scope;
   const reserveMs = deadline.leftMs * TIME_SHARE_MIN;
   for (let boundMs = PAUSE_MS_MIN; deadline.leftMs > 0; boundMs = Math.min(2 * boundMs, PAUSE_MS_MAX)) {
-    const round = new Round({ ...scope, level: "QUORUM" }, format);
-    const [ended] = (await deadline.race([Promise.allSettled([(async () => run(round))()])])) ?? [];
+    const round = new Round({ ...scope, level: "QUORUM" });
+    const view = new View(round, { name: scope.keyspace, format }, placeOf);
+    const [ended] = (await deadline.race([Promise.allSettled([(async () => run(view))()])])) ?? [];
     round.close();
     if (!ended) break;
     if (ended.status === "fulfilled") await round.checkFinished(ended.value);
@@ -70,16 +90,59 @@ export async function transact<T, R>(
   throw deadline.error();
 }
 
-/** The gets and writes of one call of the function. Its maps have each key in Latin-1. */
-class Round<T> implements Transaction<T> {
+/** The transaction as its function sees it, for the keys of one keyspace. */
+class View<T> implements Transaction<T> {
+  readonly #round: Round;
+  readonly #place: Place<T>;
+  readonly #placeOf: PlaceOf;
+
+  constructor(round: Round, place: Place<T>, placeOf: PlaceOf) {
+    this.#round = round;
+    this.#place = place;
+    this.#placeOf = placeOf;
+  }
+
+  keyspace<V>(other: Keyspace<V>): Transaction<V> {
+    return new View(this.#round, this.#placeOf(other) as Place<V>, this.#placeOf);
+  }
+
+  get(key: Data): Promise<T | undefined> {
+    return this.getMany([key]).then(([value]) => value);
+  }
+
+  getMany(keys: readonly Data[]): Promise<(T | undefined)[]> {
+    return this.#round.getMany(this.#place, keys);
+  }
+
+  add(key: Data, by: number | bigint, options: Pick<AddOptions, "min" | "max" | "ttlMs"> = {}): void {
+    const { min, max, ttlMs, ...unknown } = options;
+    refuseUnknown(unknown);
+    this.#round.add(this.#stepOf({ op: "add", key, by, min, max, ttlMs }));
+  }
+
+  set(key: Data, value: T, { ttlMs, flags, ...unknown }: Pick<SetOptions, "ttlMs" | "flags"> = {}): void {
+    refuseUnknown(unknown);
+    this.#round.replace(this.#stepOf({ op: "set", key, value, ttlMs, flags }));
+  }
+
+  delete(key: Data): void {
+    this.#round.replace(this.#stepOf({ op: "delete", key }));
+  }
+
+  #stepOf(operation: Operation<T>): Located<Step> {
+    return { ...stepOf(operation, this.#place.format.codec), keyspace: this.#place.name };
+  }
+}
+
+/** The gets and writes of one call of the function. Its maps have the names of keys. */
+class Round {
   readonly #scope: Scope;
-  readonly #format: Format<T>;
-  readonly #reads = new Map<string, Entry<T>>();
-  readonly #found = new Map<string, WireResult>();
+  readonly #keys = new Map<string, Located>();
+  readonly #keyspaces = new Set<string>();
+  readonly #reads = new Map<string, WireResult>();
   readonly #writes = new Map<string, Step>();
   /** The additions before a key's first set or delete. */
   readonly #additions = new Map<string, Step>();
-  readonly #names = new Set<string>();
   /** It fails the commit even if the function has caught it. */
   #refusal: AtollError | undefined;
   #isOpen = true;
@@ -87,52 +150,33 @@ class Round<T> implements Transaction<T> {
   /** Whether the function had a get in flight when it ended, or has used the transaction since. */
   #isUnfinished = false;
 
-  constructor(scope: Scope, format: Format<T>) {
+  constructor(scope: Scope) {
     this.#scope = scope;
-    this.#format = format;
   }
 
-  get(key: Data): Promise<T | undefined> {
-    return this.getMany([key]).then(([value]) => value);
-  }
-
-  async getMany(data: readonly Data[]): Promise<(T | undefined)[]> {
+  async getMany<T>({ name: keyspace, format }: Place<T>, data: readonly Data[]): Promise<(T | undefined)[]> {
     if (!Array.isArray(data)) throw invalid("getMany takes an array of keys");
-    const names = data.map((key) => this.#nameOf(toBuffer(key)));
+    const names = data.map((key) => this.#use({ keyspace, key: toBuffer(key) }));
     const unknown = names.filter((name) => !this.#writes.has(name) && !this.#reads.has(name));
     if (unknown.length > 0) {
       this.#getsInFlight++;
-      await this.#read(unknown).finally(() => this.#getsInFlight--);
+      await this.#read(keyspace, unknown).finally(() => this.#getsInFlight--);
     }
-    return names.map((name) => {
-      const write = this.#writes.get(name);
-      if (!write && !this.#additions.has(name)) return this.#reads.get(name)?.value();
-      const value = write ? write.value : this.#sum(name);
-      const own: WireResult = { values: value ? [{ value_base64: value.toString("base64") }] : [] };
-      return new Entry(keyOf(name), own, this.#format).value();
-    });
+    return names.map((name) => new Entry(this.#at(name).key, this.#seen(name), format).value());
   }
 
-  add(key: Data, by: number | bigint, options: Pick<AddOptions, "min" | "max" | "ttlMs"> = {}): void {
-    const { min, max, ttlMs, ...unknown } = options;
-    refuseUnknown(unknown);
-    const addition = stepOf({ op: "add", key, by, min, max, ttlMs }, this.#format.codec);
-    const name = this.#nameOf(addition.key);
+  add(addition: Located<Step>): void {
+    const name = this.#use(addition);
     const write = this.#writes.get(name);
-    this.#refusing(name, () => {
+    this.#refusing(addition, () => {
       if (!write) return this.#additions.set(name, combined(this.#additions.get(name), addition));
       const params = write.value ? write.params : { ttl: addition.params.ttl };
-      return this.#writes.set(name, { op: "set", key: write.key, value: sum(write.value, addition), params });
+      return this.#writes.set(name, { ...write, op: "set", value: sum(write.value, addition), params });
     });
   }
 
-  set(key: Data, value: T, { ttlMs, flags, ...unknown }: Pick<SetOptions, "ttlMs" | "flags"> = {}): void {
-    refuseUnknown(unknown);
-    this.#buffer(stepOf({ op: "set", key, value, ttlMs, flags }, this.#format.codec));
-  }
-
-  delete(key: Data): void {
-    this.#buffer(stepOf({ op: "delete", key }, this.#format.codec));
+  replace(write: Located<Step>): void {
+    this.#writes.set(this.#use(write), write);
   }
 
   close(): void {
@@ -177,92 +221,108 @@ class Round<T> implements Transaction<T> {
     if (this.#refusal) throw this.#refusal;
     // These additions are not sent, so their bounds are tested here.
     const replaced = [...this.#additions.keys()].filter((name) => this.#writes.has(name));
-    await this.#read(replaced.filter((name) => !this.#reads.has(name)));
+    for (const keyspace of this.#keyspaces) {
+      const unread = replaced.filter((name) => !this.#reads.has(name) && this.#at(name).keyspace === keyspace);
+      await this.#read(keyspace, unread);
+    }
     for (const name of replaced) this.#sum(name);
     const steps = new Map([...this.#additions, ...this.#writes]);
-    for (const [name, { key, version }] of this.#reads) {
-      const step = steps.get(name) ?? { op: "check", key, params: {} };
-      const condition = version === null ? { if_absent: true } : { if_version: String(version) };
+    for (const [name, { version }] of this.#reads) {
+      const step = steps.get(name) ?? this.#stepOf("check", name);
+      const condition = version ? { if_version: version } : { if_absent: true };
       steps.set(name, { ...step, params: { ...step.params, ...condition } });
     }
     await runAtomic(this.#scope, [...steps.values()]).catch((error: unknown) => {
       const name = error instanceof AtollError ? [...steps.keys()][error.operation ?? -1] : undefined;
-      throw name === undefined ? error : named(error as AtollError, name);
+      throw name === undefined ? error : this.#named(error as AtollError, this.#at(name));
     });
   }
 
-  async #read(names: string[]): Promise<void> {
-    const gets = Array.from(new Set(names), (name): Step => ({ op: "get", key: keyOf(name), params: {} }));
+  async #read(keyspace: string, all: string[]): Promise<void> {
+    const [scope, names] = [{ ...this.#scope, keyspace }, [...new Set(all)]];
+    const gets = names.map((name): Step => ({ op: "get", key: this.#at(name).key, params: {} }));
     if (!gets[0]) return;
-    const results = gets[1] ? await runBatch(this.#scope, gets) : [await runOne(this.#scope, gets[0])];
-    for (const [index, { key }] of gets.entries()) {
-      const [name, found = {}] = [key.toString("latin1"), results[index]];
+    const results = gets[1] ? await runBatch(scope, gets) : [await runOne(scope, gets[0])];
+    for (const [index, name] of names.entries()) {
+      const found = results[index] ?? {};
       if (found.error) throw new AtollError(found.error);
-      if (this.#reads.has(name)) continue;
-      this.#reads.set(name, new Entry(key, found, this.#format));
-      this.#found.set(name, found);
+      if (!this.#reads.has(name)) this.#reads.set(name, found);
     }
   }
 
   async #readAgain(): Promise<void> {
-    const reads = [...this.#reads.values()];
+    const reads = [...this.#reads];
     if (reads.length === 0) return;
-    const gets = reads.map(({ key }): Step => ({ op: "get", key, params: {} }));
+    const gets = reads.map(([name]) => this.#stepOf("get", name));
     const current = await runAtomic(this.#scope, gets);
-    for (const [operation, { key, version: read }] of reads.entries()) {
+    for (const [operation, [name, read]] of reads.entries()) {
       const version = current[operation]?.version;
-      if (version === read?.toString()) continue;
+      if (version === read.version) continue;
       const detail = "the transaction was not committed, because other writers changed it";
-      throw named(new AtollError({ code: "condition-failed", detail, version, operation }), key.toString("latin1"));
+      throw this.#named(new AtollError({ code: "condition-failed", detail, version, operation }), this.#at(name));
     }
+  }
+
+  /** What the function sees of a key that has been read or written. */
+  #seen(name: string): WireResult {
+    const write = this.#writes.get(name);
+    if (!write && !this.#additions.has(name)) return this.#reads.get(name) ?? {};
+    const value = write ? write.value : this.#sum(name);
+    return { values: value ? [{ value_base64: value.toString("base64") }] : [] };
   }
 
   /** The value that was read, after the additions. */
   #sum(name: string): Buffer | undefined {
-    const addition = this.#additions.get(name);
-    const stored = new Entry(keyOf(name), this.#found.get(name) ?? {}, { codec: bytes, siblings: "error" });
-    return this.#refusing(name, () => {
+    const [addition, at] = [this.#additions.get(name), this.#at(name)];
+    const stored = new Entry(at.key, this.#reads.get(name) ?? {}, { codec: bytes, siblings: "error" });
+    return this.#refusing(at, () => {
       const value = stored.value();
       return addition && sum(value && toBuffer(value), addition);
     });
   }
 
   /** Names the key in an error of `work`, which then fails the commit. */
-  #refusing<R>(name: string, work: () => R): R {
+  #refusing<R>(at: Located, work: () => R): R {
     try {
       return work();
     } catch (error) {
       if (!(error instanceof AtollError)) throw error;
       this.#refusal ??= error;
-      throw named(error, name);
+      throw this.#named(error, at);
     }
   }
 
-  #buffer(step: Step): void {
-    this.#writes.set(this.#nameOf(step.key), step);
-  }
-
-  #nameOf(key: Buffer): string {
+  /** Counts a key as used, and returns its name: its keyspace, and the key in Latin-1. */
+  #use({ keyspace, key }: Located): string {
     if (!this.#isOpen) {
       this.#isUnfinished = true;
       throw invalid("the transaction has ended; use it only inside its function, and await each get");
     }
-    const name = key.toString("latin1");
-    return this.#refusing(name, () => {
-      if (this.#names.size >= KEYS_MAX && !this.#names.has(name))
+    const name = JSON.stringify([keyspace, key.toString("latin1")]);
+    return this.#refusing({ keyspace, key }, () => {
+      if (this.#keys.size >= KEYS_MAX && !this.#keys.has(name))
         throw invalid(`a transaction has at most ${KEYS_MAX} keys; split it`);
-      this.#names.add(name);
+      if (this.#keyspaces.size >= KEYSPACES_MAX && !this.#keyspaces.has(keyspace))
+        throw invalid(`a transaction uses at most ${KEYSPACES_MAX} keyspaces; split it`);
+      // The caller may reuse its buffer.
+      this.#keys.set(name, { keyspace, key: Buffer.from(key) });
+      this.#keyspaces.add(keyspace);
       return name;
     });
   }
-}
 
-function keyOf(name: string): Buffer {
-  return Buffer.from(name, "latin1");
-}
+  #at(name: string): Located {
+    return this.#keys.get(name) as Located;
+  }
 
-function named(error: AtollError, name: string): AtollError {
-  error.key = keyOf(name);
-  error.message = `key ${JSON.stringify(String(error.key))}: ${error.message}`;
-  return error;
+  #stepOf(op: "get" | "check", name: string): Step {
+    return { op, ...this.#at(name), params: {} };
+  }
+
+  #named(error: AtollError, { keyspace, key }: Located): AtollError {
+    const place = keyspace === this.#scope.keyspace ? "" : ` in keyspace \`${keyspace}\``;
+    [error.keyspace, error.key] = [keyspace, key];
+    error.message = `key ${JSON.stringify(String(key))}${place}: ${error.message}`;
+    return error;
+  }
 }

@@ -65,10 +65,19 @@ function operationOf(text) {
   return { op: op === "check" ? op : "delete", key, ...conditionOf(guard) };
 }
 
-/** @type {(keys: Keys, r: Request) => Promise<unknown[]>} */
-async function atomic(keys, r) {
-  const operations = r.operations.split(";").filter(Boolean).map(operationOf);
-  const results = await keys.batch(operations, { atomic: true, once: r.once || undefined });
+/** @type {(r: Request) => { other: string | undefined, text: string }[]} */
+const placed = (r) =>
+  r.operations
+    .split(";")
+    .filter(Boolean)
+    .map((step) => ({ other: step.match(/^(.*)!/)?.[1], text: step.replace(/^.*!/, "") }));
+
+/** @type {(open: (name: string) => Keys, r: Request) => Promise<unknown[]>} */
+async function atomic(open, r) {
+  const operations = placed(r).map(({ other, text }) =>
+    other ? { ...operationOf(text), keyspace: open(other) } : operationOf(text),
+  );
+  const results = await open(r.keyspace).batch(operations, { atomic: r.mode !== "plain", once: r.once || undefined });
   return results.map((result, index) => {
     if (!result || operations[index]?.op === "delete") return "done";
     return "value" in result ? (result.value() ?? "missing") : "sum" in result ? result.sum : result.version;
@@ -88,12 +97,15 @@ function transact(numbers, r) {
   });
 }
 
-/** @type {(texts: import("atoll").Keyspace<string>, r: Request) => Promise<unknown[]>} */
-function steps(texts, r) {
+/** @type {(open: (name: string) => import("atoll").Keyspace<string>, r: Request) => Promise<unknown[]>} */
+function steps(open, r) {
   let rounds = 0;
-  return texts.transact(async (tx) => {
+  const texts = open(r.keyspace);
+  return texts.transact(async (own) => {
     const found = [];
-    for (const [op, key = "", ...rest] of r.operations.split(";").map((step) => step.split(","))) {
+    for (const { other, text } of placed(r)) {
+      const tx = other ? own.keyspace(open(other)) : own;
+      const [op, key = "", ...rest] = text.split(",");
       const [min, value = ""] = rest;
       if (op === "get") found.push(...(await tx.getMany([key, ...rest])).map((read) => read ?? "missing"));
       else if (op === "set") tx.set(key, value);
@@ -137,9 +149,9 @@ function calls(client, r, options) {
     top: () => keys.top(key, 2),
     batch: () => batch(keys, r.key, BigInt(r.value)),
     check: () => keys.check(key, condition),
-    atomic: () => atomic(keys, r),
+    atomic: () => atomic((name) => client.keyspace(name, options), r),
     transact: () => transact(client.keyspace(r.keyspace, { ...options, codec: json() }), r),
-    steps: () => steps(client.keyspace(r.keyspace, { ...options, codec: text }), r),
+    steps: () => steps((name) => client.keyspace(name, { ...options, codec: text }), r),
     async "edit-map"() {
       const edited = await keys.edit(key, { type: "map", add: new Map([[field, BigInt(r.value)]]) }, { renewTtlMs });
       return [edited.sum(field)];

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { requestId } from "atoll";
+import { json, requestId, text } from "atoll";
 import { batch, gateways, hangUp, ok, problem, silence, written } from "./gateways.js";
 
 /** @import { Answer } from "./gateways.js" */
@@ -208,4 +208,49 @@ test("a failed bound counts only if the gets still hold", async (t) => {
   await assert.rejects(buying, { code: "out-of-bounds", key: Buffer.from("n") });
   const addition = { op: "add", key_base64: "bg==", by: "-9", min: "0", if_version: "8" };
   assert.deepEqual(JSON.parse(received[4]?.body ?? "").operations, [addition]);
+});
+
+test("only another keyspace is named, and it brings its codec", async (t) => {
+  const read = batch({ context: "A", values: [{ value: "5" }] }, { context: "A", values: [{ value: "5" }] });
+  const { client, keys, received } = await gateways(t, read, found("5", 7), batch({}, {}, {}));
+  const numbers = client.keyspace("stock", { codec: /** @type {import("atoll").Codec<number>} */ (json()) });
+  const [own, other] = await keys.batch(
+    [
+      { op: "get", key: "a", keyspace: keys },
+      { op: "get", key: "a", keyspace: numbers },
+    ],
+    { atomic: true },
+  );
+  assert.deepEqual([own.value()?.trim(), other.value()?.toFixed(1)], ["5", "5.0"]);
+  await keys.transact(async (tx) => {
+    tx.set("a", "x");
+    tx.keyspace(numbers).set("b", ((await tx.keyspace(numbers).get("a")) ?? 0) + 1);
+  });
+  assert.match(received[1]?.request.url ?? "", /\/keyspaces\/stock\//);
+  const sent = [0, 2].map((index) => JSON.parse(received[index]?.body ?? "").operations);
+  assert.deepEqual(sent, [
+    [
+      { op: "get", key_base64: "YQ==" },
+      { op: "get", keyspace: "stock", key_base64: "YQ==" },
+    ],
+    [
+      { op: "set", key_base64: "YQ==", value_base64: "eA==" },
+      { op: "set", keyspace: "stock", key_base64: "Yg==", value_base64: "Ng==" },
+      { op: "check", keyspace: "stock", key_base64: "YQ==", if_version: "7" },
+    ],
+  ]);
+});
+
+test("a keyspace of another client, or in a plain batch, is refused unsent", async (t) => {
+  const { connect, keys, received } = await gateways(t);
+  const keyspace = connect().keyspace("k", { codec: text });
+  await assert.rejects(keys.batch([{ op: "delete", key: "a", keyspace }], { atomic: true }), /another client/);
+  await assert.rejects(
+    keys.transact((tx) => tx.keyspace(keyspace).delete("a")),
+    /another client/,
+  );
+  await assert.rejects(keys.batch([{ op: "delete", key: "a", keyspace: "stock" }]), /only an atomic batch/);
+  // @ts-expect-error: the value must have the type of its keyspace.
+  await assert.rejects(keys.batch([{ op: "set", key: "a", value: 1, keyspace }], { atomic: true }));
+  assert.equal(received.length, 0);
 });

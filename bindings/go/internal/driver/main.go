@@ -43,7 +43,9 @@ func main() {
 		case "transact":
 			results, err = r.transact(open(client, session, r, atoll.JSON[int64]()))
 		case "steps":
-			results, err = r.steps(open(client, session, r, atoll.Text()))
+			results, err = r.steps(open(client, session, r, atoll.Text()), client)
+		case "atomic":
+			results, err = r.atomic(open(client, session, r, atoll.Text()), client)
 		default:
 			results, err = r.write(open(client, session, r, atoll.Text()))
 		}
@@ -93,8 +95,6 @@ func (r request) write(keys atoll.Keyspace[string]) (results []any, err error) {
 		_, err = keys.Edit(ctx, key, atoll.SortedSetEdit{Set: map[string]float64{field: float64(amount)}})
 	case "check":
 		err = keys.Check(ctx, key, r.options()[0])
-	case "atomic":
-		return r.atomic(keys)
 	case "batch":
 		batch := keys.Batch().Set(key, "1", atoll.IfAbsent()).Add(key+"sum", amount).Read(key + "text")
 		all, err := batch.Edit(key+"map", atoll.MapEdit{Add: map[string]int64{"n": amount}}).Run(ctx)
@@ -109,24 +109,32 @@ func (r request) write(keys atoll.Keyspace[string]) (results []any, err error) {
 	return nil, err
 }
 
-func (r request) atomic(keys atoll.Keyspace[string]) (results []any, err error) {
+func (r request) atomic(keys atoll.Keyspace[string], client *atoll.Client) (results []any, err error) {
 	var ops []string
 	batch := keys.Batch()
 	for _, text := range strings.FieldsFunc(r["operations"], func(c rune) bool { return c == ';' }) {
+		var in []atoll.Option
+		if other, rest, isPlaced := strings.Cut(text, "!"); isPlaced {
+			text, in = rest, append(in, atoll.In(atoll.Open(client, other, atoll.Text())))
+		}
 		parts := strings.Split(text+",,", ",")
 		op, o := parts[0], request{"key": parts[1], "condition": parts[2], "value": parts[3]}
 		switch ops = append(ops, op); op {
 		case "get":
-			batch.Read(o.bytes("key"))
+			batch.Read(o.bytes("key"), in...)
 		case "set":
-			batch.Set(o.bytes("key"), o.bytes("value"), o.options()...)
+			batch.Set(o.bytes("key"), o.bytes("value"), append(in, o.options()...)...)
 		case "delete":
-			batch.Delete(o.bytes("key"), o.options()...)
+			batch.Delete(o.bytes("key"), append(in, o.options()...)...)
 		case "check":
-			batch.Check(o.bytes("key"), o.options()[0])
+			batch.Check(o.bytes("key"), o.options()[0], in...)
 		case "add":
-			batch.Add(o.bytes("key"), o.number("value"), request{"min": parts[2]}.options()...)
+			batch.Add(o.bytes("key"), o.number("value"), append(in, request{"min": parts[2]}.options()...)...)
 		}
+	}
+	if r["mode"] == "plain" {
+		_, err = batch.Run(ctx)
+		return nil, err
 	}
 	all, err := batch.RunAtomic(ctx, r.options()...)
 	for i, result := range all {
@@ -163,11 +171,15 @@ func (r request) transact(numbers atoll.Keyspace[int64]) (results []any, err err
 	return results, err
 }
 
-func (r request) steps(texts atoll.Keyspace[string]) (results []any, err error) {
+func (r request) steps(texts atoll.Keyspace[string], client *atoll.Client) (results []any, err error) {
 	rounds := 0
-	err = texts.Transact(ctx, func(ctx context.Context, tx *atoll.Transaction[string]) (err error) {
+	err = texts.Transact(ctx, func(ctx context.Context, own *atoll.Transaction[string]) (err error) {
 		results = nil
 		for _, text := range strings.Split(r["operations"], ";") {
+			tx := own
+			if other, rest, isPlaced := strings.Cut(text, "!"); isPlaced {
+				text, tx = rest, own.Keyspace(atoll.Open(client, other, atoll.Text()))
+			}
 			switch parts := strings.Split(text, ","); parts[0] {
 			case "get":
 				var values map[string]string
