@@ -18,6 +18,7 @@ const batchTimeout = 7 * time.Second
 // operation is a member of an atomic batch, as the HTTP API takes it.
 type operation struct {
 	Op        verb   `json:"op"`
+	Keyspace  string `json:"keyspace,omitempty"`
 	Key       string `json:"key"`
 	Value     string `json:"value,omitempty"`
 	By        int    `json:"by,omitempty"`
@@ -44,6 +45,17 @@ type result struct {
 var errNoAnswer = errors.New("no definite answer")
 
 var gatewayClient = http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
+func (a answer) verdict() verdict {
+	if a.Code != "" {
+		return verdict{outcome: failed, cause: a.Operation}
+	}
+	v := verdict{outcome: applied}
+	for index, r := range a.Results {
+		v.values[index] = r.text()
+	}
+	return v
+}
 
 // text is the value of a get, or the sum of an addition.
 func (r result) text() string {

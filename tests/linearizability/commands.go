@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -42,9 +43,10 @@ func (b *bank) endPipeline(group string) {
 	b.pipelines[group]--
 }
 
-// drawPipeline writes three or four keys, and reads one between the writes.
+// drawPipeline writes three or four keys of the database's keyspace, and reads one between the writes.
 func (t *teller) drawPipeline(group string) (parts []part) {
-	for _, key := range t.random.Perm(groupKeys)[:pipelineKeysMin+t.random.Intn(2)] {
+	keys := slices.DeleteFunc(t.random.Perm(groupKeys), isResident)
+	for _, key := range keys[:min(len(keys), pipelineKeysMin+t.random.Intn(2))] {
 		p := part{request{verb: add}, key, 1}
 		if key >= accounts {
 			p = t.change(group, key, put, put, remove)
@@ -54,7 +56,7 @@ func (t *teller) drawPipeline(group string) (parts []part) {
 		parts = append(parts, p)
 	}
 	last := len(parts) - 1
-	return append(parts[:last:last], part{request{verb: get}, t.random.Intn(groupKeys), 0}, parts[last])
+	return append(parts[:last:last], part{request{verb: get}, keys[t.random.Intn(len(keys))], 0}, parts[last])
 }
 
 // pipeline records each command as an operation of its own, since a pipeline need not be atomic.
@@ -88,8 +90,11 @@ func (t *teller) pipeline(ctx context.Context, group string) {
 	}
 }
 
-// mget leaves a failed read out of the history.
+// mget reads the keys that are in the database's keyspace. It leaves a failed read out of the history.
 func (t *teller) mget(ctx context.Context, group string, parts []part) {
+	if parts = slices.DeleteFunc(parts, part.isResident); len(parts) == 0 {
+		return
+	}
 	var keys []string
 	for _, p := range parts {
 		keys = append(keys, keyName(group, p.key))

@@ -29,9 +29,10 @@ var (
 	reads        = flag.Bool("reads", false, "check ordered pipelines of reads against writers in other datacenters")
 	readSeconds  = flag.Int("read-seconds", 5, "minimum duration of -reads")
 	transactions = flag.Bool("transactions", false, "check transfers, pipelines, atomic reads and operations on single keys")
+	across       = flag.Bool("across", false, "check -transactions across a global keyspace and one in eu, and lose whole regions")
 	upgradeFrom  = flag.String("upgrade-from", "", "absolute path of the previous release: check -transactions through a rolling upgrade")
 	orders       = flag.Bool("orders", false, "check that orders keep the stock exact through ten kills")
-	unusableMax  = flag.Duration("unusable-max", 3*time.Second, "with -orders, the longest time for which a kill may block a key")
+	unusableMax  = flag.Duration("unusable-max", 3*time.Second, "with -orders and -across, the longest time for which a kill may block a key")
 )
 
 func main() {
@@ -54,11 +55,13 @@ func run(ctx context.Context, dir string) error {
 		return errors.New("-transactions and -orders do not take -redis, and -orders does not take -mutant")
 	case *upgradeFrom != "" && (*viaRedis || *reads || *pipelines || *orders || *mutant != ""):
 		return errors.New("-upgrade-from takes only -seconds, -seed and -wan")
+	case *across && (*viaRedis || *reads || *pipelines || *orders || *upgradeFrom != ""):
+		return errors.New("-across takes only -seconds, -seed, -wan, -unusable-max and -mutant")
 	case *reads:
 		return checkReads(ctx, dir)
 	case *pipelines:
 		return checkPipelines(ctx, dir)
-	case *transactions || *upgradeFrom != "":
+	case *transactions || *across || *upgradeFrom != "":
 		return checkTransactions(ctx, dir)
 	case *orders:
 		return checkOrders(ctx, dir)

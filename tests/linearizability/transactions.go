@@ -42,6 +42,8 @@ type bank struct {
 	gateways redisGateways
 	// Until the finalization of -upgrade-from.
 	isUpgrading atomic.Bool
+	// Only with -across.
+	border *border
 
 	mutex      sync.Mutex
 	generation [groupSlots]int
@@ -73,6 +75,9 @@ func checkTransactions(ctx context.Context, dir string) error {
 	c := &cluster{atoll: *atoll, dir: dir}
 	b := &bank{cluster: c, single: newWorkload(c), histories: map[string][]porcupine.Operation{}}
 	b.unknowns, b.pipelines, b.counts = map[string]int{}, map[string]int{}, map[string]int{}
+	if *across {
+		b.border = newBorder(b)
+	}
 	if err := b.recordAll(ctx); err != nil {
 		return err
 	}
@@ -87,6 +92,11 @@ func checkTransactions(ctx context.Context, dir string) error {
 		}
 	}
 	fmt.Printf("requests: %v\ngroups: %v, checked in %.1f s\n", b.counts, results, time.Since(began).Seconds())
+	required, borderErr := slices.Clone(requiredAnswers), error(nil)
+	if *across {
+		required = append(required, "transfer across: ok", "transfer across: condition failed", "atomic read across: ok")
+		borderErr = b.border.judge(ctx)
+	}
 	switch {
 	case *mutant != "" && results[porcupine.Illegal] > 0:
 		return os.RemoveAll(dir)
@@ -94,8 +104,9 @@ func checkTransactions(ctx context.Context, dir string) error {
 		return fmt.Errorf("the history of %s was not rejected; is this a debug build?", *mutant)
 	case results[porcupine.Ok] < len(b.histories):
 		return errors.New("the history was not accepted")
+	case borderErr != nil:
+		return borderErr
 	}
-	required := slices.Clone(requiredAnswers)
 	for _, dc := range datacenters {
 		required = append(required, "commits in "+dc)
 	}
@@ -122,6 +133,11 @@ func (b *bank) recordAll(ctx context.Context) error {
 	if err := b.connectDatabase(ctx); err != nil {
 		return err
 	}
+	if *across {
+		if err := b.border.createKeyspace(ctx); err != nil {
+			return err
+		}
+	}
 	random := rand.New(rand.NewSource(*seed))
 	var steps []func(context.Context) error
 	for id := range bankClients {
@@ -131,6 +147,9 @@ func (b *bank) recordAll(ctx context.Context) error {
 		span := time.Duration(*seconds) * time.Second
 		if *upgradeFrom != "" {
 			return b.cluster.upgrade(ctx, span, random, func() { b.isUpgrading.Store(false) })
+		}
+		if *across {
+			return b.border.injectFaults(ctx, span, random)
 		}
 		return b.cluster.injectFaults(ctx, append([]string{"cut a link"}, faults...), nil, span, random)
 	}); err != nil {
@@ -231,10 +250,17 @@ func (t *teller) change(group string, key int, verbs ...verb) part {
 	r := request{verb: verbs[t.random.Intn(len(verbs))], expected: t.seen[keyName(group, key)].value}
 	r.conditional = r.verb == check || t.random.Intn(2) == 0
 	if r.verb == put {
-		t.writes++
-		r.value = fmt.Sprintf("%d.%d", t.id, t.writes)
+		r.value = t.newValue(key)
 	}
 	return part{r, key, 0}
+}
+
+func (t *teller) newValue(key int) string {
+	t.writes++
+	if isResident(key) {
+		return fmt.Sprintf("%s%d.%d", plantedValue, t.id, t.writes)
+	}
+	return fmt.Sprintf("%d.%d", t.id, t.writes)
 }
 
 func (t *teller) useOneKey(group string) {
@@ -275,17 +301,16 @@ func (t *teller) transact(ctx context.Context, group string, parts []part) error
 	if err != nil {
 		return err
 	}
-	v := verdict{outcome: applied}
-	if reply.Code != "" {
-		v = verdict{outcome: failed, cause: reply.Operation}
-	}
 	for index, r := range reply.Results {
-		v.values[index] = r.text()
 		if parts[index].verb != check {
 			t.seen[operations[index].Key] = sighting{parts[index].value + r.text(), strconv.Quote(strconv.FormatUint(r.Version, 10))}
 		}
 	}
+	v := reply.verdict()
 	t.record(kind, group, call, parts, v)
+	if slices.ContainsFunc(parts, part.isResident) && slices.ContainsFunc(parts, part.isGlobal) {
+		t.count(kind + " across: " + string(v.outcome))
+	}
 	if id == "" || t.random.Intn(8) > 0 {
 		return nil
 	}
@@ -300,6 +325,9 @@ func (t *teller) transact(ctx context.Context, group string, parts []part) error
 func (t *teller) operations(group string, parts []part) (operations []operation) {
 	for _, p := range parts {
 		o := operation{Op: p.verb, Key: keyName(group, p.key), Value: p.value, By: p.by, IfAbsent: p.conditional && p.expected == ""}
+		if p.isResident() {
+			o.Keyspace = residentKeyspace
+		}
 		if p.conditional && !o.IfAbsent {
 			o.IfVersion = strings.Trim(t.seen[o.Key].etag, `"`)
 		}
@@ -325,4 +353,9 @@ func (t *teller) record(kind, group string, call int64, input any, v verdict) {
 	}
 }
 
-func keyName(group string, key int) string { return fmt.Sprintf("%s-%d", group, key) }
+func keyName(group string, key int) string {
+	if isResident(key) {
+		group = plantedKey + group
+	}
+	return fmt.Sprintf("%s-%d", group, key)
+}

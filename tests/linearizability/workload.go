@@ -131,7 +131,7 @@ func (w *workload) send(client int, key string, r request, etag string) (respons
 	if r.verb == add {
 		method, path = http.MethodPost, "add"
 	}
-	message, err := http.NewRequest(method, fmt.Sprintf("%s/v1/keyspaces/%s/%s/%s", url, keyspace, path, key), strings.NewReader(r.value))
+	message, err := http.NewRequest(method, fmt.Sprintf("%s/v1/keyspaces/%s/%s/%s", url, keyspaceOf(key), path, key), strings.NewReader(r.value))
 	if err != nil {
 		panic(err)
 	}
