@@ -235,8 +235,8 @@ async fn read(keyspace: &Keyspace, key: &str) -> Vec<usize> {
     .await
 }
 
-/// Chooses the victims.
-fn prng() -> Prng {
+/// Chooses the victims, or whatever else a test with kills draws.
+pub(crate) fn prng() -> Prng {
     let given = std::env::var("ATOLL_KILL_SEED").ok().map(|text| text.parse().unwrap());
     let seed = given.unwrap_or_else(|| u64::from(std::process::id()));
     eprintln!("ATOLL_KILL_SEED={seed}");

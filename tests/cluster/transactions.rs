@@ -56,10 +56,10 @@ async fn an_order_takes_its_stock_once_or_not_at_all() {
         .with_env("ATOLL_BACKUP_REPOSITORY", cluster.path("repository"))
         .with_env("ATOLL_BACKUP_KEY_FILE", cluster.path("key.txt"));
     run(&backups, "backup create").await.expect_code(0);
-    run(&backups, "backup restore -k s --as copy")
-        .await
-        .expect_code(0)
-        .expect_words(&["restored only in part", "--whole"]);
+    let restored = run(&backups, "backup restore -k s --as copy -o json").await.expect_code(0);
+    assert_eq!(restored.json()["may_be_torn"], json!([]));
+    assert_eq!(run(&cli, "get stock/tea -k copy -o raw").await.text(), "3");
+    assert_eq!(run(&cli, "scan -k copy -o json").await.text().lines().count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

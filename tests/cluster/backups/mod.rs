@@ -10,6 +10,8 @@ mod point_in_time;
 mod quotas;
 pub(crate) mod released;
 mod stores;
+mod transfers;
+mod whole;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,8 @@
 use super::programs::SCENARIOS;
 
 /// Name prefixes of the black-box tests that call `Seats::all`. One that is missing still runs alone, but holds up the others.
-pub(super) const EXCLUSIVE: [&str; 20] = [
+pub(super) const EXCLUSIVE: [&str; 21] = [
+    "backups::whole::every_backup",
     "bursts::",
     "console::the_pages_pass_their_checks_in_a_browser",
     "consumers::costs::",
