@@ -3,9 +3,10 @@
 redis-benchmark cannot do the first: it times only the first reply of a pipeline.
 """
 
+import json
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from queue import Queue
@@ -67,27 +68,32 @@ class LoneRedis:
 
 
 class LoneHttp:
-    """One connection to an HTTP gateway, and one key."""
+    """One connection to an HTTP gateway, and one keyspace."""
 
     def __init__(self, stack: ExitStack, url: str, keyspace: str) -> None:
         parts = urlsplit(url)
         connection = HTTPConnection(parts.hostname or "", parts.port, START_SECONDS_MAX)
         self.connection = stack.enter_context(closing(connection))
         self.headers = {"Authorization": f"Bearer {parts.password}"}
-        self.path = f"/v1/keyspaces/{keyspace}/keys/http?timeout=10s"
+        self.path = f"/v1/keyspaces/{keyspace}"
 
     def latency(self, method: str, repeats: int) -> float:
-        """The median ms of a PUT, or of a GET after one."""
+        """The median ms of a PUT of one key, or of a GET after one."""
+        body = VALUE.encode() if method == "PUT" else None
+        return _median_ms(lambda: self._send(method, "keys/http?timeout=10s", body), repeats)
 
-        def send() -> None:
-            body = VALUE.encode() if method == "PUT" else None
-            self.connection.request(method, self.path, body, self.headers)
-            response = self.connection.getresponse()
-            text = response.read()
-            if response.status not in (200, 204):
-                raise SystemExit(f"{method} failed: {response.status} {text[:400]!r}")
+    def atomic_ms(self, operations: Sequence[Mapping[str, object]]) -> float:
+        """The ms of one atomic batch, which must commit."""
+        body = json.dumps({"atomic": True, "operations": operations}).encode()
+        kind = {"Content-Type": "application/json"}
+        return _median_ms(lambda: self._send("POST", "batch", body, **kind), 1)
 
-        return _median_ms(send, repeats)
+    def _send(self, method: str, path: str, body: bytes | None, **headers: str) -> None:
+        self.connection.request(method, f"{self.path}/{path}", body, self.headers | headers)
+        response = self.connection.getresponse()
+        text = response.read()
+        if response.status not in (200, 204):
+            raise SystemExit(f"{method} failed: {response.status} {text[:400]!r}")
 
 
 def delaying_relay(stack: ExitStack, port: int, seconds: float) -> int:

@@ -2,14 +2,17 @@
 
 import base64
 import random
-from collections.abc import Callable
-from contextlib import ExitStack
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
 from clusters import one_datacenter
 from databases import database, http_url
-from harness import IN_FLIGHT, Counted, Sample, settle
+from harness import IN_FLIGHT, Counted, Sample, attempts, settle
 from lone_requests import LoneRedis
 from serial_figures import Bound, Figure, Readings, not_fewer, not_longer
 from serial_regions import BLIND, VALUE_BYTES
@@ -24,6 +27,8 @@ LARGE_WRITES = 96
 LONE_KEYS = 32
 # Two random accounts per transfer, so this leaves 2% of them cold.
 WARMUP_TRANSFERS_PER_ACCOUNT = 2
+# Values per account in a restored keyspace, so that the start of the command counts little.
+RESTORED_VALUES_PER_ACCOUNT = 3
 
 
 class Local(Atoll):
@@ -36,6 +41,8 @@ class Local(Atoll):
         self.redis_url = database(self, "serial").connection[1]
         self.http = f"--target {http_url(self)}"
         self.entries_per_transfer = 0.0
+        self.env["ATOLL_BACKUP_KEY_FILE"] = "backup.key"
+        self.atoll("backup", "keygen", "backup.key")
 
     def prepare_cost(self) -> Callable[[], Readings]:
         """Warms the keys. A turn measures transfers and writes under load."""
@@ -79,13 +86,73 @@ class Local(Atoll):
 
         return turn
 
+    def warm_accounts(self) -> None:
+        self._transfer(WARMUP_TRANSFERS_PER_ACCOUNT * self.keys)
+
+    def transfers(self, seconds: float, warmup_seconds: float) -> float:
+        """The rate of transfers between warm accounts."""
+        work = self._small("transfer", self.keys)
+        return self.send(work, f"--closed {IN_FLIGHT}", seconds, warmup_seconds / seconds).rate
+
+    @contextmanager
+    def follower(self, keyspace: str) -> Iterator[None]:
+        """Records a keyspace in a repository of its name. The recording must reach the end."""
+        follow = ["backup", "create", keyspace, "-k", keyspace, "--every", "1h", "--follow"]
+        with self._spawn(f"follower-{keyspace}", [self.program, *follow], {}) as process:
+            try:
+                self._wait_for_follower(keyspace)
+                yield
+                self._wait_for_follower(keyspace)
+            finally:
+                process.terminate()
+
+    def watermark_age(self, keyspace: str) -> float:
+        """In seconds, for the latest point that the follower of this keyspace has recorded."""
+        windows = self.report("backup", "list", keyspace, "--windows")
+        marks = (window["mark"] for window in windows if window["mark"])
+        times = (datetime.fromisoformat(mark.replace("Z", "+00:00")).timestamp() for mark in marks)
+        return time.time() - max(times, default=0)
+
+    def prepare_restore(self) -> Callable[[], Readings]:
+        """Backs up values, and records transfers after them. A turn restores both states."""
+        self.atoll("keyspace", "create", "saved", "--kind", "serial")
+        values = self._small("put", RESTORED_VALUES_PER_ACCOUNT * self.keys)
+        self.fill(replace(values, keyspace="saved"))
+        with self.follower("saved"):
+            self._transfer(WARMUP_TRANSFERS_PER_ACCOUNT * self.keys, "saved")
+        backup = self.report("backup", "list", "saved")[0]["id"]
+        sources = {"a backup": ["--backup", backup], "recorded transfers": ["--at", "latest"]}
+
+        def turn() -> Readings:
+            readings = {}
+            for what, source in sources.items():
+                self.runs += 1
+                began = time.monotonic()
+                done = self.report("backup", "restore", "saved", *source, f"--as=copy{self.runs}")
+                figure = Figure(f"restore of {what}, keys per second", Bound.RATIO_AT_LEAST, 0.8)
+                readings[figure] = done["keyspaces"][0]["keys"] / (time.monotonic() - began)
+                settle(self.pids())
+            return readings
+
+        return turn
+
+    def _wait_for_follower(self, keyspace: str) -> None:
+        began = time.time()
+        for _ in attempts(f"the follower of {keyspace}"):
+            time.sleep(1)
+            if "created backup" not in self.log(f"follower-{keyspace}").read_text():
+                continue
+            if time.time() - self.watermark_age(keyspace) > began:
+                return
+
     def _small(self, operation: str, keys: int) -> Workload:
         return Workload(operation, "QUORUM", keys, "serial", f"fixed:{VALUE_BYTES}")
 
-    def _transfer(self, count: int) -> Sample:
+    def _transfer(self, count: int, keyspace: str = "serial") -> Sample:
+        work = replace(self._small("transfer", self.keys), keyspace=keyspace)
         before = self._entries()
         load = f"--mix transfer=1 --closed {IN_FLIGHT} --warmup 0s --ops {count} --force"
-        sample = self.loadgen(f"run {self._small('transfer', self.keys).data()} {load}", 1)
+        sample = self.loadgen(f"run {work.data()} {load}", 1)
         self.entries_per_transfer = (self._entries() - before) / count
         return sample
 

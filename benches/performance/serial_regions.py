@@ -2,15 +2,17 @@
 
 import json
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 from clusters import REGIONS, three_regions
 from databases import database, http_url
 from harness import run
-from lone_requests import LoneRedis
+from lone_requests import LoneHttp, LoneRedis
 from serial_figures import Bound, Figure, Readings, failures, not_longer
 from store_atoll import EXIT_MISSED, Atoll
 from transfers import HOT, KEYS, RTT_MS, failed, percentile
@@ -21,6 +23,8 @@ WARM_INTERVAL_SECONDS = 0.5
 # Enough for a lone caller to warm its keys, and for contended keys to reach their common driver.
 WARMUP_SECONDS = 1
 PIPELINE = 100
+# Of each kind in a turn.
+ORDERS = 5
 HOT_CALLERS = 30
 BUYERS = 9
 GETS_PER_SECOND = 30
@@ -63,6 +67,31 @@ class Regions(Atoll):
             figure: percentile(report, 50) / RTT_MS
             for figure, report in zip(loads, reports, strict=True)
         }
+
+    def prepare_order(self) -> Callable[[], Readings]:
+        """Creates a keyspace in eu. A turn places orders there that take global stock."""
+        self.atoll("keyspace", "create", "orders", "--kind", "serial", "--residency", "eu")
+        self.wait_healthy()
+
+        def turn() -> Readings:
+            prefix, readings = self._new_prefix(), {}
+            products = [f"{prefix}{n}" for n in range(ORDERS)]
+            for product in products:
+                self.atoll("add", "-k", "serial", product, "10", "--dc", "us", "--deadline", "10s")
+            with ExitStack() as stack:
+                http = LoneHttp(stack, http_url(self), "orders")
+                for state in ("last written in us", "warm"):
+                    times = []
+                    for product in products:
+                        time.sleep(WARM_INTERVAL_SECONDS)
+                        order = {"op": "set", "key": f"{product} {state}", "value": "1"}
+                        take = {"op": "add", "keyspace": "serial", "key": product, "by": -1}
+                        times += [http.atomic_ms([order | {"if_absent": True}, take | {"min": 0}])]
+                    figure = _trips(f"EU order whose global stock is {state}", 3.5)
+                    readings[figure] = median(times) / RTT_MS
+            return readings
+
+        return turn
 
     def pipelines(self) -> Readings:
         """The same pipeline of SETs twice."""
