@@ -36,9 +36,9 @@ fn each_write_gets_its_version_and_the_default_ttl() {
     );
     let shown: Vec<_> = cells
         .iter()
-        .map(|(key, cell)| (&key[..], &cell.body.value().unwrap()[..], cell.expires_at.is_some()))
+        .map(|(key, cell)| (*key, &cell.body.value().unwrap()[..], cell.expires_at.is_some()))
         .collect();
-    assert_eq!(shown, [(&b"order"[..], &b"tea"[..], true), (b"stock", b"3", false)]);
+    assert_eq!(shown, [(1, &b"tea"[..], true), (2, b"3", false)]);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn the_digest_of_a_request_stays_the_same() {
         write("c", Action::Delete, ""),
     ];
     assert_eq!(
-        Transaction::new(RequestId(1), Program::Writes(writes)).unwrap().digest,
+        store::transaction(1, Program::Writes(writes)).digest(SHOP),
         0x13c01ff8fc34109af908d26dcf9993c6
     );
 }

@@ -25,7 +25,8 @@ fn programs(lines: &[&str]) -> [Program; 2] {
 
 fn compute(program: &Program, cells: Vec<Cell>, limits: &Limits) -> (Results, Vec<(Bytes, Cell)>) {
     let computed = program.compute(cells, WallTime::from_micros(100), limits, &NoScripts);
-    (computed.results, computed.cells)
+    let named = |(index, cell): (usize, _)| (program.keys()[index].0.clone(), cell);
+    (computed.results, computed.cells.into_iter().map(named).collect())
 }
 
 fn needs_value(program: &Program) -> bool {

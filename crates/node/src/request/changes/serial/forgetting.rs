@@ -76,9 +76,7 @@ impl KeyChanges {
                 self.env.sleep_until(due).await;
             }
             let permit = running.clone().acquire_owned().await;
-            let keyspace = self.cluster.view().in_use.by_id(keyspace).cloned();
-            let target = keyspace.map(|found| self.locate_in(&found, decision_key(lock.id())));
-            let Some(Ok(target)) = target else { continue };
+            let Ok(target) = self.locate_by_id(keyspace, decision_key(lock.id())) else { continue };
             let step = Arc::new(Step::Forget(lock.attempt));
             let arrival = Arrival { at: self.env.mono(), trace: None };
             let deadline = arrival.at.after(FORGET_TIMEOUT);

@@ -21,7 +21,7 @@ use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::{ChangeError, MayVote};
 use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
-use crate::request::changes::{AskDriver, DriveTransaction, StorePart, NoteReader};
+use crate::request::changes::{AskDriver, DriveTransaction, NoteReader, StorePart};
 use crate::request::console_logins::UseToken;
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
