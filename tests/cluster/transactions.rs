@@ -60,6 +60,7 @@ async fn an_order_takes_its_stock_once_or_not_at_all() {
     assert_eq!(restored.json()["may_be_torn"], json!([]));
     assert_eq!(run(&cli, "get stock/tea -k copy -o raw").await.text(), "3");
     assert_eq!(run(&cli, "scan -k copy -o json").await.text().lines().count(), 2);
+    run(&backups, "backup restore -k s --as whole --whole").await.expect_code(0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,8 +8,8 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::time::WallTime;
 
 use crate::error::{Error, ErrorKind};
-use crate::format::Manifest;
 use crate::format::changes::{Changes, Feed, Link, VERSION};
+use crate::format::{Manifest, Point};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::repository::{Folder, Repository};
 use crate::timestamp::format_time;
@@ -28,7 +28,7 @@ pub(crate) struct Base {
     /// The time of its anchor. It needs the objects after that one.
     pub(crate) anchor: WallTime,
     pub(crate) finished: WallTime,
-    keyspaces: BTreeSet<KeyspaceId>,
+    keyspaces: BTreeMap<KeyspaceId, Option<Point>>,
 }
 
 impl Repository {
@@ -113,8 +113,17 @@ impl Base {
             id: manifest.id.clone(),
             anchor,
             finished: manifest.finished.max(anchor),
-            keyspaces: manifest.keyspaces.iter().map(|keyspace| keyspace.definition.id).collect(),
+            keyspaces: manifest
+                .keyspaces
+                .iter()
+                .map(|own| (own.definition.id, own.point.clone()))
+                .collect(),
         })
+    }
+
+    /// The whole point at which it has `keyspace`.
+    pub(crate) fn point(&self, keyspace: KeyspaceId) -> Option<&Point> {
+        self.keyspaces.get(&keyspace)?.as_ref()
     }
 
     /// Whether this backup and the later pages of `feed` together have all keys.
@@ -122,7 +131,7 @@ impl Base {
         let was_followed = feed.from_start
             || feed.ready.is_some_and(|ready| ready < self.anchor)
             || seeded_bug(Mutant::GapIgnored);
-        self.predates(feed) || (was_followed && self.keyspaces.contains(&feed.keyspace))
+        self.predates(feed) || (was_followed && self.keyspaces.contains_key(&feed.keyspace))
     }
 
     /// Whether the later pages of `feed` have all keys by themselves.

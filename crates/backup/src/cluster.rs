@@ -12,9 +12,9 @@ use atoll_protocol::feed::{FeedPage, ReadFeed};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Database, KeyspaceSettings};
+use atoll_protocol::topology::{ClusterVersion, Database, KeyspaceSettings};
 use atoll_protocol::wire::methods::{
-    ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings, GetResidency, RecordsUse,
+    ClusterIdentity, GetClusterIdentity, GetKeyspaceSettings, GetResidency, GetUpgrade, RecordsUse,
     ResidencyReport,
 };
 use atoll_protocol::wire::{
@@ -35,7 +35,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// How long a refusal is retried that may come from a node with stale definitions.
-const STALE_FOR: Duration = Duration::from_secs(3);
+pub(crate) const STALE_FOR: Duration = Duration::from_secs(3);
 
 /// The least time between two notices about retries.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
@@ -100,7 +100,7 @@ pub struct Cluster {
     pub(crate) level: Level,
     /// No level was chosen, so backups scan at `EACH_QUORUM`.
     pub(crate) has_default_level: bool,
-    retry_for: Duration,
+    pub(crate) retry_for: Duration,
     last_success: Mutex<MonoTime>,
     next_notice: Mutex<MonoTime>,
     /// A node has reported a typed value, so reads ask for tagged values.
@@ -175,14 +175,23 @@ impl Cluster {
         }
     }
 
-    /// The dropped keyspaces that are not erased yet.
-    pub(crate) async fn dropped_keyspaces(&self) -> Result<Vec<KeyspaceReport>, Error> {
+    /// The keyspaces that this client may see, with the dropped ones that are not erased yet.
+    pub(crate) async fn keyspaces(&self) -> Result<Vec<KeyspaceReport>, Error> {
         match self.send(Request::Keyspaces, Bytes::new()).await? {
-            (Reply::Keyspaces(reports), _) => {
-                Ok(reports.into_iter().filter(|report| report.dropped_until.is_some()).collect())
-            }
+            (Reply::Keyspaces(reports), _) => Ok(reports),
             _ => Err(Error::bad_reply()),
         }
+    }
+
+    /// The dropped keyspaces that are not erased yet.
+    pub(crate) async fn dropped_keyspaces(&self) -> Result<Vec<KeyspaceReport>, Error> {
+        let reports = self.keyspaces().await?.into_iter();
+        Ok(reports.filter(|report| report.dropped_until.is_some()).collect())
+    }
+
+    /// Whether feeds can deliver the parts of transactions.
+    pub(crate) async fn has_readers(&self) -> Result<bool, Error> {
+        Ok(self.call(&GetUpgrade::default()).await?.version >= ClusterVersion::V8)
     }
 
     /// The Redis databases.
@@ -246,14 +255,30 @@ impl Cluster {
         request: Request,
         payload: Bytes,
     ) -> Result<(Reply, Bytes), SendError> {
-        let (mut began, mut pause) = (self.host.mono(), PAUSE_MIN);
-        loop {
-            let error = match self.attempt(&request, payload.clone()).await {
-                Ok((Reply::Failed(failure), _)) => SendError::Failed(failure),
-                Ok((Reply::Changed(Err(rejection)), _)) => match rejection.reason {
+        let stale_for =
+            if matches!(request, Request::Catalog { .. }) { Duration::ZERO } else { STALE_FOR };
+        let attempt = || async {
+            match self.attempt(&request, payload.clone()).await? {
+                (Reply::Failed(failure), _) => Err(SendError::Failed(failure)),
+                (Reply::Changed(Err(rejection)), _) => Err(match rejection.reason {
                     Reason::Overtaken | Reason::Undecided => SendError::Transient(rejection.detail),
                     _ => SendError::Failed(Invalid::Keyspace { detail: rejection.detail }.into()),
-                },
+                }),
+                reply => Ok(reply),
+            }
+        };
+        self.retry(stale_for, attempt).await
+    }
+
+    /// Repeats `attempt` while that may help. A refusal that may come from a node with stale definitions is retried for `stale_for`.
+    pub(crate) async fn retry<T, F: Future<Output = Result<T, SendError>>>(
+        &self,
+        stale_for: Duration,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, SendError> {
+        let (mut began, mut pause) = (self.host.mono(), PAUSE_MIN);
+        loop {
+            let error = match attempt().await {
                 Ok(reply) => {
                     *self.last_success.lock() = self.host.mono();
                     return Ok(reply);
@@ -270,7 +295,10 @@ impl Cluster {
             let retry_for = match &error {
                 SendError::Failed(Failure::Invalid(
                     Invalid::UnknownKeyspace { .. } | Invalid::TooLarge { .. },
-                )) if !matches!(request, Request::Catalog { .. }) => STALE_FOR,
+                )) => stale_for,
+                SendError::Failed(failure) if failure.code() == Some(ErrorCode::Unsupported) => {
+                    stale_for
+                }
                 SendError::Failed(failure) if failure.is_retryable() => self.retry_for,
                 SendError::Transient(_) => self.retry_for,
                 SendError::Failed(_) | SendError::Permanent(_) => Duration::ZERO,

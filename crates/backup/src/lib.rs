@@ -1,7 +1,8 @@
 //! Incremental, encrypted backups of an Atoll cluster. `docs/operate/backups.md` is the manual, and `docs/internals/formats.md` has the format.
 //!
 //! A backup is a scan by a client. It compares record digests with those of the previous backup, and stores what differs. A restore
-//! sends ordinary puts to a closed keyspace. Nodes keep no state for either, and never see the key or the store's credentials.
+//! sends ordinary puts to a closed keyspace. Nodes never see the key or the store's credentials. Serial keyspaces are saved at a *whole
+//! point*, where no transaction is torn.
 //!
 //! A [`Follower`] also records the change feeds, from which [`restore_at`] restores any time between backups.
 //!
@@ -25,6 +26,9 @@ mod chain;
 mod choice;
 mod diff;
 mod salvage;
+mod feed;
+mod whole;
+mod sorter;
 mod runs;
 mod history;
 mod clock;
@@ -54,10 +58,10 @@ pub use host::{Compression, Event, Host};
 pub use prune::{PruneMode, PruneOptions, PruneReport, Retention, prune, remove};
 pub use repository::Repository;
 pub use restore::{
-    OnDamage, OnExisting, RestoreOptions, RestoreReport, RestoredCounts, Scratch, restore,
-    restore_at,
+    OnDamage, OnExisting, RestoreOptions, RestoreReport, RestoredCounts, restore, restore_at,
 };
+pub use sorter::Scratch;
 pub use store::{Listed, Location, MemoryStore, Store};
-pub use timeline::{KeyspacePoint, RestorePoint, Window};
+pub use timeline::{KeyspacePoint, RestorePoint, Tear, Window};
 pub use timestamp::{RestoreTime, format_time};
 pub use verify::{Problem, VerifyReport, compare, verify};

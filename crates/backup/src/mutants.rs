@@ -63,10 +63,80 @@ atoll_seeded_bug::mutants! {
     PruneTrustsOwnClock = "prune-trusts-own-clock", "backups Atoll 2026-12", "P1", Tests("atoll_backup", "wrong_clock"),
         "pruning deletes recent changes";
 
-    /// The end of a quiet pass is a whole mark, whatever the next pass finds (`follow/log`).
+    /// A whole point has an empty patch (`whole/patch`).
+    /// Circumstance: a transaction commits during a pass.
+    NoPatch = "no-patch", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// The groups of pass p + 1 are not considered (`whole/patch`).
     /// Circumstance: a transaction commits during a pass, behind its decision key.
-    WholeAfterOneQuietPass = "whole-after-one-quiet-pass", "backups Atoll 2027-01", "P12", Tests("atoll_backup", "whole"),
-        "a restore to a whole mark tears a transaction";
+    NextPassIgnored = "next-pass-ignored", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// A raised key makes no further group visible (`whole/patch`).
+    /// Circumstance: a transaction follows another one on the same key.
+    RaisedOnlyOnce = "raised-only-once", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// Only the written keys of a group are raised (`whole/patch`).
+    /// Circumstance: a transaction checks a key that was just written.
+    ReadsNotRaised = "reads-not-raised", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore has a transaction without a write that it read";
+
+    /// Every new group is raised (`whole/patch`).
+    /// Circumstance: a transaction commits during pass p + 1.
+    AllGroupsRaised = "all-groups-raised", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// The versions of pass p − 1 are not considered (`whole/patch`).
+    /// Circumstance: a key is delivered one pass before its group.
+    OnePassOfVersions = "one-pass-of-versions", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore brings back an old value";
+
+    /// A key has its last delivered version, not the highest (`whole/patch`).
+    /// Circumstance: a deletion is purged between two passes.
+    PurgeLowersVersion = "purge-lowers-version", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore brings back an old value";
+
+    /// A point is kept although a cell of its patch is missing (`whole/patch`).
+    /// Circumstance: a part has no room for a value that it read.
+    MissingCellIgnored = "missing-cell-ignored", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore has a transaction without a write that it read";
+
+    /// Only an unknown part of pass p skips the point (`whole/patch`).
+    /// Circumstance: a part is done before pass p + 1 reaches it.
+    LaterUnknownIgnored = "later-unknown-ignored", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// A new part that is done does not skip a point (`whole`).
+    /// Circumstance: a node has forgotten the reader.
+    DonePartIgnored = "done-part-ignored", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// A new part that does not name the reader does not skip a point (`whole`).
+    /// Circumstance: the follower has just started.
+    UnnamedPartIgnored = "unnamed-part-ignored", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// A part is new each time that it is delivered (`whole`).
+    /// Circumstance: a feed repeats an old part.
+    RepeatsAreNew = "repeats-are-new", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore brings back an old value";
+
+    /// A reader keeps its ID after a page without parts (`whole`).
+    /// Circumstance: a new feed repeats a part from before its start.
+    ReaderKeptAfterGap = "reader-kept-after-gap", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore brings back an old value";
+
+    /// Keyspaces that share transactions are not linked (`whole`).
+    /// Circumstance: a transaction uses two keyspaces.
+    KeyspacesApart = "keyspaces-apart", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
+
+    /// A point is applied to a backup that finished after its pass began (`timeline/whole`).
+    /// Circumstance: a restore to a time just after a backup.
+    PointDuringScan = "point-during-scan", "backups Atoll design", "P12", Tests("atoll_backup", "whole"),
+        "a restore tears a transaction";
 
     /// A default backup scans at `QUORUM` (`coverage`).
     /// Circumstance: a write at `LOCAL_QUORUM` that has not left its datacenter.

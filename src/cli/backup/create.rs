@@ -257,7 +257,7 @@ impl Runner<'_> {
         }
         pruned.transpose()?;
         console.flush()?;
-        check_complete(manifest).and(check_covered(manifest))
+        check_complete(manifest).and(check_covered(manifest)).and(check_whole(manifest))
     }
 
     async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
@@ -298,5 +298,20 @@ fn check_covered(manifest: &Manifest) -> Result<(), Error> {
         names.join(", ")
     );
     let fix = "check `atoll status`, and back up again when every datacenter has its quorum. To accept such backups, add --level QUORUM";
+    Err(atoll_backup::Error::new(ErrorKind::Unavailable, cause, fix).into())
+}
+
+fn check_whole(manifest: &Manifest) -> Result<(), Error> {
+    let torn = manifest.keyspaces.iter().filter(|keyspace| keyspace.is_torn);
+    let names: Vec<_> = torn.map(|keyspace| format!("`{}`", keyspace.definition.name)).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let cause = format!(
+        "backup {} is saved, but transactions may be torn in {}",
+        manifest.id,
+        names.join(", ")
+    );
+    let fix = "see the warnings and `atoll status`, and back up again; a longer --timeout waits longer for a whole point";
     Err(atoll_backup::Error::new(ErrorKind::Unavailable, cause, fix).into())
 }

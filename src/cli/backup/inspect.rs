@@ -54,6 +54,7 @@ pub(super) struct Summary {
     status: &'static str,
     missing: Vec<MissingKeyspace>,
     uncovered: BTreeSet<Name>,
+    may_be_torn: Vec<Name>,
     keyspaces: Vec<serde_json::Value>,
     keys: u64,
     passwords: usize,
@@ -75,6 +76,7 @@ impl Summary {
             .keyspaces
             .iter()
             .map(|keyspace| json!({"name": keyspace.definition.name, "keys": keyspace.keys(), "bytes": keyspace.bytes()}));
+        let torn = manifest.keyspaces.iter().filter(|keyspace| keyspace.is_torn);
         Self {
             id: manifest.id.clone(),
             cluster: manifest.cluster.clone(),
@@ -85,6 +87,7 @@ impl Summary {
             status: if manifest.partial.is_some() { "partial" } else { "complete" },
             missing: manifest.missing().to_vec(),
             uncovered: manifest.uncovered.clone(),
+            may_be_torn: torn.map(|keyspace| keyspace.definition.name.clone()).collect(),
             keyspaces: keyspaces.collect(),
             keys: manifest.keys(),
             passwords: manifest.passwords.len(),

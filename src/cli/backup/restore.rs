@@ -7,7 +7,7 @@ use atoll_admin::plan::syntax::parse_replicas;
 use atoll_backup::{
     Choice, ErrorKind, Event, Host, KeyspacePoint, KeyspaceSource, OnDamage, OnExisting,
     Repository, RestoreOptions, RestorePoint, RestoreReport, RestoreTime, RestoredCounts, Scratch,
-    format_time,
+    Tear, format_time,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -35,9 +35,12 @@ pub(super) struct RestoreArgs {
     /// Restore to this time, such as 2027-01-31T18:00:00Z, or each keyspace to its `latest` point. Needs the changes of `create --follow`
     #[arg(long, value_name = "TIME")]
     at: Option<RestoreTime>,
-    /// Stop each serial keyspace at the last point before that time at which no transaction is torn [default time: latest]
+    /// In changes that release 0.1.4 recorded, stop where no transaction is torn. Later recordings always do [default time: latest]
     #[arg(long, conflicts_with_all = ["prefix", "only_missing", "salvage"])]
     whole: bool,
+    /// Also apply the changes after the last point at which no transaction is torn, and accept a backup without such a point
+    #[arg(long, conflicts_with = "whole")]
+    allow_torn: bool,
     /// Restore only this keyspace; can be repeated [default: all; in a new cluster, with passwords]
     #[arg(short, long = "keyspace", value_name = "NAME", value_delimiter = ',')]
     keyspaces: Vec<Name>,
@@ -83,7 +86,7 @@ struct Restored<'a> {
     times: BTreeMap<&'a Name, String>,
     uncovered: BTreeMap<&'a Name, BTreeMap<&'a Name, Option<String>>>,
     left_out: &'a BTreeMap<Name, String>,
-    /// The serial keyspaces that were not restored to a whole mark.
+    /// The serial keyspaces that may have a part of a transaction.
     may_be_torn: Vec<&'a Name>,
 }
 
@@ -108,33 +111,27 @@ impl RestoreArgs {
 
     async fn choose(&self, repository: &Repository) -> Result<RestorePoint, atoll_backup::Error> {
         let (backup, keyspaces) = (self.backup.as_deref(), &self.keyspaces);
-        match self.at {
-            time if self.whole => {
-                repository
-                    .choose_whole(time.unwrap_or(RestoreTime::Latest), backup, keyspaces)
-                    .await
-            }
-            Some(time) => repository.choose_at(time, backup, keyspaces).await,
-            // The latest point has the deletion that --only-missing is to undo.
-            None if backup.is_some() || self.only_missing => {
+        // The latest point has the deletion that --only-missing is to undo.
+        let is_backup_only = self.at.is_none() && (backup.is_some() || self.only_missing);
+        let default = async || match self.at {
+            _ if is_backup_only => {
                 repository.choose(backup, keyspaces).await.map(RestorePoint::from)
             }
+            time if self.allow_torn => repository.choose_torn(time, backup, keyspaces).await,
+            Some(time) => repository.choose_at(time, backup, keyspaces).await,
             None => repository.choose_newest(keyspaces).await,
+        };
+        if !self.whole {
+            return default().await;
         }
-    }
-
-    /// The serial keyspaces of `choice` that this restore writes without a whole mark.
-    fn may_be_torn<'a>(&self, choice: &'a Choice, report: &RestoreReport) -> Vec<&'a Name> {
-        let definitions = choice.manifest.keyspaces.iter().map(|keyspace| &keyspace.definition);
-        let serial = definitions
-            .filter(|keyspace| keyspace.id.is_serial() && !self.whole)
-            .map(|keyspace| &keyspace.name);
-        serial
-            .filter(|name| {
-                (self.keyspaces.is_empty() || self.keyspaces.contains(name))
-                    && !report.skipped.contains(name)
-            })
-            .collect()
+        let time = self.at.unwrap_or(RestoreTime::Latest);
+        match repository.choose_whole(time, backup, keyspaces).await {
+            // A backup can be whole without any recorded changes.
+            Err(error) if error.kind == ErrorKind::NotFound && self.at.is_none() => {
+                default().await.ok().filter(|point| point.may_be_torn().is_empty()).ok_or(error)
+            }
+            result => result,
+        }
     }
 }
 
@@ -156,10 +153,16 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         })
         .await?;
     terminal.warn(&report.warnings);
-    let may_be_torn = args.may_be_torn(choice, &report);
-    for name in &may_be_torn {
-        terminal.report(Event::Notice(&format!("keyspace `{name}`: if it uses transactions, some may be restored only in part; --whole avoids that")));
+    let mut tears = point.may_be_torn();
+    tears.retain(|(name, _)| !report.skipped.contains(name));
+    for (name, tear) in &tears {
+        terminal.report(Event::Notice(&describe_tear(name, *tear)));
     }
+    for (name, other) in point.left_behind() {
+        terminal.report(Event::Notice(&format!("keyspace `{name}` has shared transactions with `{other}`, which is not restored with it")));
+    }
+    let may_be_torn = tears.iter().map(|(name, _)| *name).collect();
+    tears.retain(|(_, tear)| *tear != Tear::NotRecorded && !args.allow_torn);
     let restored = Restored {
         report: &report,
         sources: &choice.sources,
@@ -179,7 +182,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
     };
     let printed =
         if args.repository.is_json() { console.json(&restored) } else { print(&report, console) };
-    check_complete(&restored).and(printed)
+    check_complete(&restored).and(check_whole(&tears)).and(printed)
 }
 
 fn announce(
@@ -214,13 +217,26 @@ fn describe_mark(point: &KeyspacePoint, requested: Option<WallTime>) -> String {
     let mut text = format!(", and all writes acknowledged before {}", format_time(point.mark));
     if let Some(requested) = requested.filter(|_| point.is_whole) {
         let age = requested.as_micros().saturating_sub(point.time.as_micros()) / 1_000_000;
-        text += &format!("; no transaction is torn at this whole mark, which is {age} s older");
+        text += &format!("; no transaction is torn at this whole point, which is {age} s older");
     }
     for (dc, mark) in uncovered(point) {
         let after = mark.map(|mark| format!(" after {mark}")).unwrap_or_default();
         text += &format!("; writes at LOCAL_QUORUM in datacenter `{dc}`{after} may be missing");
     }
     text
+}
+
+fn describe_tear(name: &Name, tear: Tear) -> String {
+    let reason = match tear {
+        Tear::NotRecorded => {
+            "it was saved by an earlier release, or before the upgrade was finalized; --whole can avoid that with the changes of release 0.1.4"
+        }
+        Tear::NoCommonPoint => "it has no common point with a keyspace that shares them",
+        _ => "it is not restored to a whole point",
+    };
+    format!(
+        "keyspace `{name}`: if it uses transactions, some may be restored only in part, because {reason}"
+    )
 }
 
 /// The last mark of each uncovered datacenter, if it has one.
@@ -256,6 +272,17 @@ fn check_complete(
         "check the keys and keyspaces that are named above",
     )
     .into())
+}
+
+fn check_whole(tears: &[(&Name, Tear)]) -> Result<(), Error> {
+    if tears.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<_> = tears.iter().map(|(name, _)| format!("`{name}`")).collect();
+    let cause =
+        format!("the restore is finished, but transactions may be torn in {}", names.join(", "));
+    let fix = "check the data, or restore another backup or time; to accept this, add --allow-torn";
+    Err(atoll_backup::Error::new(ErrorKind::Damaged, cause, fix).into())
 }
 
 fn print(report: &RestoreReport, console: &mut Console) -> Result<(), Error> {

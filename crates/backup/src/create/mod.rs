@@ -3,12 +3,15 @@
 //! 1. Write a lock, which keeps `prune` from deleting data (`lock.rs`).
 //! 2. Take each keyspace's segments from the newest backup or checkpoint that has it (`plan.rs`).
 //! 3. Bring each segment up to date (`segment.rs`), and save a checkpoint from time to time.
-//! 4. Leave out the keyspaces that could not be read, and name the datacenters that lacked a quorum (`scope.rs`).
-//! 5. Check that the lock and all objects still exist, and write the manifest.
+//! 4. Bring the serial keyspaces to a point where no transaction is torn (`catch_up.rs`).
+//! 5. Leave out the keyspaces that could not be read, and name the datacenters that lacked a quorum (`scope.rs`).
+//! 6. Check that the lock and all objects still exist, and write the manifest.
 //!
 //! A checkpoint is only a base to compare with. So a resumed backup uploads no finished segment again, and yet has every write that
 //! was acknowledged before it was resumed.
 
+mod catch_up;
+mod append;
 mod segment;
 mod plan;
 mod scope;
@@ -17,10 +20,11 @@ mod lock;
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::units::{Precision, format_timestamp};
+use futures_util::TryFutureExt;
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
@@ -33,6 +37,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::rate::RateLimiter;
 use crate::reader::Reader;
 use crate::repository::{Folder, Repository};
+use crate::whole::Points;
+use catch_up::CatchUp;
 use lock::Lock;
 pub(crate) use scope::describe;
 
@@ -90,6 +96,8 @@ struct State {
     waiting: Vec<(usize, usize)>,
     /// The first error of each keyspace that cannot be read, by its index.
     failed: BTreeMap<usize, Error>,
+    /// The sets of keyspaces that earlier backups have found linked.
+    links: Vec<Vec<KeyspaceId>>,
     /// Checkpoints that the next checkpoint or the manifest makes obsolete.
     obsolete: Vec<String>,
     /// `None` while a checkpoint is being written.
@@ -109,15 +117,17 @@ pub fn create<'a>(
     options: &'a CreateOptions,
     stop: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, Result<Manifest, Error>> {
-    create_anchored(cluster, repository, options, None, stop)
+    create_anchored(cluster, repository, options, None, &Points::default, stop)
 }
 
-/// Like [`create`]. The backup gets the `anchor` if the catalog beside it is of the same cluster.
+/// Like [`create`]. The backup gets the `anchor` if the catalog beside it is of the same cluster. After the scans, `known`
+/// returns what a follower has seen of transactions.
 pub(crate) fn create_anchored<'a>(
     cluster: &'a Cluster,
     repository: &'a Repository,
     options: &'a CreateOptions,
     anchor: Option<(Anchor, Manifest)>,
+    known: &'a (dyn Fn() -> Points + Sync),
     stop: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, Result<Manifest, Error>> {
     Box::pin(async move {
@@ -143,6 +153,7 @@ pub(crate) fn create_anchored<'a>(
             manifest,
             waiting: Vec::new(),
             failed: BTreeMap::new(),
+            links: Vec::new(),
             obsolete: Vec::new(),
             next_checkpoint: Some(host.mono()),
             saved_bytes: 0,
@@ -156,7 +167,7 @@ pub(crate) fn create_anchored<'a>(
             state: Mutex::new(state),
         };
         let ended = Box::pin(async { Err(race(stopped, lock.renew_forever()).await) });
-        match race(Box::pin(job.upload(&lock)), ended).await {
+        match race(Box::pin(job.upload(&lock, known)), ended).await {
             Ok(manifest) => job.commit(manifest, &lock).await,
             Err(error) => {
                 // If either step fails, the next backup repeats more work, or the lock expires.
@@ -181,7 +192,11 @@ pub(crate) fn backup_id(started: WallTime, random: u64) -> String {
 
 impl Job<'_> {
     /// Writes everything but the manifest.
-    async fn upload(&self, lock: &Lock<'_>) -> Result<Manifest, Error> {
+    async fn upload(
+        &self,
+        lock: &Lock<'_>,
+        known: &(dyn Fn() -> Points + Sync),
+    ) -> Result<Manifest, Error> {
         let Self { repository, .. } = self;
         lock.write().await?;
         self.plan().await?;
@@ -192,10 +207,14 @@ impl Job<'_> {
         repository
             .host
             .report(Event::Begin(self.state.lock().waiting.len() as u64 * segment::UNITS));
-        try_join_all((0..WORKERS).map(|_| self.work())).await?;
+        let mut catch_up = CatchUp::new(self);
+        let scans = try_join_all((0..WORKERS).map(|_| self.work())).map_ok(drop);
+        Box::pin(catch_up.during(scans)).await?;
+        Box::pin(catch_up.finish(known())).await?;
         let mut manifest = self.manifest();
         let failed = std::mem::take(&mut self.state.lock().failed);
         scope::remove_failed(self.cluster, &mut manifest, failed).await?;
+        scope::name_links(self.cluster, &mut manifest).await;
         if let Some(coverage) = &self.coverage {
             manifest.set_uncovered(coverage.uncovered());
         }

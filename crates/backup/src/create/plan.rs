@@ -117,6 +117,9 @@ impl Job<'_> {
                     .keyspaces
                     .iter()
                     .find(|other| other.definition.id == keyspace.definition.id);
+                let points = same.iter().flat_map(|same| &same.point);
+                let linked = points.flat_map(|point| point.linked.iter().copied());
+                self.state.lock().links.push(linked.chain([keyspace.definition.id]).collect());
                 // The versions of unchanged keys are known only from the base.
                 if let Some(same) =
                     same.filter(|same| same.version_max.is_some() || keyspace.version_max.is_none())

@@ -16,7 +16,7 @@ use atoll_protocol::wire::{Catalog, KeyspaceReport};
 use crate::clock::{self, CLOCK_TOLERANCE};
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind};
-use crate::format::{KeyspaceBackup, Manifest, MissingKeyspace, Origin, PartialBackup};
+use crate::format::{KeyspaceBackup, Manifest, MissingKeyspace, Origin, PartialBackup, name_of};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The definitions of the requested keyspaces.
@@ -65,6 +65,7 @@ pub(crate) async fn describe(
         uncovered: BTreeSet::new(),
         anchor: None,
         excluded: Vec::new(),
+        has_readers: false,
     };
     if let Some(doubt) = manifest.clock_doubt(CLOCK_TOLERANCE) {
         manifest.warnings.push(format!(
@@ -83,6 +84,16 @@ pub(crate) async fn describe(
             "finish or discard it first",
         ));
     }
+    add_settings(cluster, &mut manifest).await?;
+    let declared = cluster.location.clone().map_or(RecordsUse::Undeclared, RecordsUse::Storage);
+    // Also without a rule, because a keyspace may adopt one during the backup.
+    *cluster.records_use.lock() = declared.clone();
+    obey_residency(&declared, &mut manifest)?;
+    Ok(manifest)
+}
+
+/// Adds what the catalog does not say about the keyspaces.
+async fn add_settings(cluster: &Cluster, manifest: &mut Manifest) -> Result<(), Error> {
     let databases = cluster.databases().await?;
     let settings = cluster.settings().await?;
     for keyspace in &mut manifest.keyspaces {
@@ -91,11 +102,9 @@ pub(crate) async fn describe(
         keyspace.settings = settings.get(&id).map(|all| all.extended()).unwrap_or_default();
         keyspace.version_max = id.is_serial().then_some(0);
     }
-    let declared = cluster.location.clone().map_or(RecordsUse::Undeclared, RecordsUse::Storage);
-    // Also without a rule, because a keyspace may adopt one during the backup.
-    *cluster.records_use.lock() = declared.clone();
-    obey_residency(&declared, &mut manifest)?;
-    Ok(manifest)
+    let has_serial = manifest.keyspaces.iter().any(|keyspace| keyspace.definition.id.is_serial());
+    manifest.has_readers = has_serial && cluster.has_readers().await?;
+    Ok(())
 }
 
 /// A misspelled location would leave out every keyspace with a residency rule.
@@ -166,6 +175,35 @@ pub(super) async fn remove_failed(
             BTreeSet::from_iter(manifest.names().cloned()).into_iter().collect::<Vec<_>>();
     }
     Ok(())
+}
+
+/// Names the linked keyspaces, and warns of those that the backup lacks.
+pub(super) async fn name_links(cluster: &Cluster, manifest: &mut Manifest) {
+    let mut points = manifest.keyspaces.iter().flat_map(|keyspace| &keyspace.point);
+    if points.all(|point| point.linked.is_empty()) {
+        return;
+    }
+    // Without their names, messages show their IDs.
+    let reports = cluster.keyspaces().await.unwrap_or_default();
+    let sees_all = manifest.requested().is_empty();
+    let saved: Vec<_> = manifest.keyspaces.iter().map(|keyspace| keyspace.definition.id).collect();
+    for keyspace in &mut manifest.keyspaces {
+        for id in keyspace.point.iter().flat_map(|point| &point.linked) {
+            let known =
+                reports.iter().map(|report| (report.definition.id, &report.definition.name));
+            let other = name_of(*id, known);
+            // A backup of some keyspaces may lack the right to see it.
+            let report = reports.iter().find(|report| report.definition.id == *id);
+            let exists = report.map_or(!sees_all, |report| report.dropped_until.is_none());
+            if exists && !saved.contains(id) {
+                manifest.warnings.push(format!(
+                    "keyspace `{}` has shared transactions with `{other}`, which this backup lacks; separate backups have no common point",
+                    keyspace.definition.name
+                ));
+            }
+            keyspace.linked.push(other);
+        }
+    }
 }
 
 /// A stale node and a revoked grant give the same error as a drop, so only the full catalog can tell.
@@ -251,6 +289,9 @@ impl Manifest {
                 database: None,
                 settings: Default::default(),
                 version_max: None,
+                point: None,
+                is_torn: false,
+                linked: Vec::new(),
                 borrowed_from: None,
                 segments: Vec::new(),
             });

@@ -6,7 +6,7 @@ use atoll_protocol::wire::RecordDetail;
 use super::Job;
 use crate::diff::Diff;
 use crate::error::{Error, ErrorKind};
-use crate::format::{Entry, SegmentBackup, Totals};
+use crate::format::{Entry, Run, SegmentBackup, Totals};
 use crate::host::{Event, Host};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::reader::{Pages, Reader};
@@ -60,11 +60,7 @@ impl Job<'_> {
             .await?;
         }
         let (run, written) = writer.finish().await?;
-        let added = run
-            .iter()
-            .flat_map(|run| run.keys.iter().chain(&run.values))
-            .map(|object| object.bytes)
-            .sum();
+        let added = run.as_ref().map_or(0, Run::stored_bytes);
         segment.totals =
             Totals { keys: unchanged.keys + written.keys, bytes: unchanged.bytes + written.bytes };
         segment.runs.extend(run);

@@ -5,28 +5,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::Name;
-use atoll_protocol::time::WallTime;
-use bytes::Bytes;
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::time::{MonoTime, WallTime};
 
 use crate::chain::Base;
 use crate::clock::CLOCK_STEP_MAX;
-use crate::format::Manifest;
+use crate::feed::Received;
 use crate::format::changes::{
-    Changes, End, Feed, FormerName, Header, Link, Overlap, Page, Pass, Quiet, Uncovered,
+    Changes, End, Feed, FormerMark, FormerName, Header, Link, Overlap, Page, Pass, Patch, Uncovered,
 };
-use crate::mutants::{Mutant, seeded_bug};
+use crate::format::{Entry, Manifest, Part, Point};
 use crate::timeline::Branch;
+use crate::whole::{Points, Whole};
 
-impl Quiet {
-    /// Ends the pass in progress at `time`.
-    fn end_pass(&mut self, time: WallTime) {
-        let previous = std::mem::replace(&mut self.last, self.is_open.then_some(time));
-        if self.is_open || seeded_bug(Mutant::WholeAfterOneQuietPass) {
-            self.whole = previous.or(self.whole);
-        }
-    }
-}
+/// How long a new serial keyspace needs a whole point to be restorable. Afterwards it is, as one that may be torn.
+const FIRST_POINT_WAIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Log {
     chain: String,
@@ -41,21 +34,7 @@ pub(super) struct Log {
     pub(super) bases: Vec<Base>,
     /// The chain is known to be broken before this time.
     intact_from: WallTime,
-}
-
-/// A page of a feed, with its entries encoded.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts about a page")]
-pub(super) struct Received {
-    /// When it was requested.
-    pub(super) asked: WallTime,
-    pub(super) entries: Vec<u8>,
-    pub(super) cursor: Bytes,
-    pub(super) ends_pass: bool,
-    /// Whether it is known to have met no transaction.
-    pub(super) is_quiet: bool,
-    /// The datacenters whose `LOCAL_QUORUM` writes that pass may lack.
-    pub(super) uncovered: Vec<Name>,
-    pub(super) version_max: Option<u64>,
+    pub(super) points: Points,
 }
 
 impl Log {
@@ -69,6 +48,7 @@ impl Log {
             stored: None,
             bases: Vec::new(),
             intact_from: WallTime::default(),
+            points: Points::default(),
         }
     }
 
@@ -82,7 +62,12 @@ impl Log {
             stored: Some((branch.head, branch.header)),
             bases: branch.bases,
             intact_from: WallTime::default(),
+            points: Points::default(),
         };
+        for feed in &log.header.feeds {
+            let linked = feed.points.iter().flat_map(|points| points.linked.iter().copied());
+            log.points.link(linked.chain([feed.keyspace]));
+        }
         log.begin_object();
         log.trim_bases();
         log
@@ -130,7 +115,10 @@ impl Log {
                     until: time,
                     last_pass: feed.last_pass.clone(),
                 }),
-                None => feed.end = Some(End::Dropped(time)),
+                None => {
+                    feed.end = Some(End::Dropped(time));
+                    self.points.close(feed.keyspace);
+                }
             }
         }
         for keyspace in catalog.keyspaces.iter().map(|keyspace| &keyspace.definition) {
@@ -151,7 +139,8 @@ impl Log {
                 version_max: None,
                 end: None,
                 former_names: Vec::new(),
-                quiet: Quiet::default(),
+                points: None,
+                former_mark: FormerMark::default(),
             });
         }
         self.header.catalog = Manifest { finished: self.advance(now), ..catalog };
@@ -166,12 +155,11 @@ impl Log {
         self.header.feeds.iter_mut().find(|feed| feed.id == id && feed.end.is_none())
     }
 
-    pub(super) fn add_page(&mut self, id: WallTime, page: Received, now: WallTime) {
+    pub(super) fn add_page(&mut self, id: WallTime, page: Received, now: WallTime, mono: MonoTime) {
         let time = self.advance(now);
         let Some(feed) = self.feed(id) else { return };
         feed.cursor = Some(page.cursor);
         feed.version_max = feed.version_max.max(page.version_max);
-        feed.quiet.is_open = page.is_quiet && (feed.open_pass.is_none() || feed.quiet.is_open);
         feed.open_pass.get_or_insert(page.asked);
         let mark = feed.open_pass.take_if(|_| page.ends_pass);
         let mut uncovered = Uncovered::new();
@@ -181,13 +169,69 @@ impl Log {
             uncovered.insert(dc, covered.unwrap_or_default());
         }
         if let Some(mark) = mark {
-            feed.ready.get_or_insert(time);
-            feed.quiet.end_pass(time);
+            let awaits_point = feed.from_start && page.transactions.is_some();
+            if !awaits_point || feed.id.after(FIRST_POINT_WAIT) < time {
+                feed.ready.get_or_insert(time);
+            }
             feed.last_pass = Some(Pass { mark, ended: time, uncovered: uncovered.clone() });
         }
-        let (bytes, whole) = (page.entries.len(), feed.quiet.whole);
-        self.header.pages.push(Page { feed: id, time, mark, uncovered, bytes, whole });
-        self.body.extend(page.entries);
+        let keyspace = feed.keyspace;
+        feed.points = page.transactions.is_some().then(|| feed.points.take().unwrap_or_default());
+        if let Some((versions, parts)) = page.transactions {
+            self.points.add_page(keyspace, page.entries.iter().zip(versions), parts, mono);
+            if let Some(mark) = mark {
+                self.points.end_pass(keyspace, mark);
+            }
+        } else if keyspace.is_serial() {
+            self.points.restart(keyspace);
+        }
+        let bytes = self.add_entries(&page.entries);
+        let page = Page { feed: id, time, mark, uncovered, bytes, patch: None, former_mark: None };
+        self.header.pages.push(page);
+    }
+
+    /// Ends the round of `keyspace` if it can, and stores the points that this completes. Returns whether the keyspace must wait.
+    pub(super) fn end_round(
+        &mut self,
+        keyspace: KeyspaceId,
+        now: WallTime,
+        mono: MonoTime,
+        patience: Duration,
+    ) -> bool {
+        if let Some(members) = self.points.complete_round(keyspace, mono, patience) {
+            let time = self.advance(now);
+            for whole in self.points.end_round(&members, time, mono) {
+                self.add_point(whole, now);
+            }
+        }
+        self.points.is_waiting(keyspace)
+    }
+
+    fn add_point(&mut self, Whole { keyspace, mut point, patch }: Whole, now: WallTime) {
+        let time = self.advance(now);
+        let mut live = self.header.feeds.iter_mut().filter(|feed| feed.end.is_none());
+        let Some(feed) = live.find(|feed| feed.keyspace == keyspace) else { return };
+        point.patch = Some(time);
+        feed.ready.get_or_insert(time);
+        feed.points.get_or_insert_default().add(point.clone());
+        let of = Patch { feed: feed.id, point };
+        let bytes = self.add_entries(&patch);
+        self.header.pages.push(Page {
+            feed: WallTime::default(),
+            time,
+            mark: None,
+            uncovered: Uncovered::new(),
+            bytes,
+            patch: Some(of),
+            former_mark: None,
+        });
+    }
+
+    /// Returns their encoded size.
+    fn add_entries(&mut self, entries: &[Entry]) -> usize {
+        let before = self.body.len();
+        entries.iter().for_each(|entry| entry.encode(Part::Values, &mut self.body));
+        self.body.len() - before
     }
 
     pub(super) fn add_backup(&mut self, manifest: &Manifest) {
@@ -218,6 +262,11 @@ impl Log {
     /// The next object to write, if there is anything to store.
     pub(super) fn seal(&mut self, now: WallTime) -> Option<Arc<(Link, Changes)>> {
         if self.sealed.is_none() && !self.header.pages.is_empty() {
+            for feed in &mut self.header.feeds {
+                if let Some(points) = &mut feed.points {
+                    points.linked = self.points.linked(feed.keyspace);
+                }
+            }
             let link = Link {
                 chain: self.chain.clone(),
                 time: self.advance(now),
@@ -255,8 +304,15 @@ impl Log {
             let feed = feeds
                 .iter()
                 .find(|feed| feed.keyspace == keyspace.definition.id && feed.end.is_none())?;
-            self.bases.iter().find(|base| base.finished <= link.time && base.supports(feed))?;
-            Some(oldest.min(feed.last_pass.as_ref()?.mark))
+            let base =
+                self.bases.iter().find(|base| base.finished <= link.time && base.supports(feed))?;
+            let Some(points) = &feed.points else {
+                return Some(oldest.min(feed.last_pass.as_ref()?.mark));
+            };
+            let is_common =
+                |point: &&Point| point.apart.iter().all(|id| catalog.keyspace_by_id(*id).is_none());
+            let point = points.last.iter().rfind(is_common)?;
+            (base.finished <= point.mark || base.predates(feed)).then(|| oldest.min(point.mark))
         })
     }
 

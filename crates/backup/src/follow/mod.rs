@@ -1,7 +1,9 @@
 //! Records the change feeds of a cluster between and during its backups.
 //!
-//! Four kinds of loops share a log (`log.rs`): one reads the catalog, one for each keyspace reads its feed (`page.rs`), one writes
+//! Four kinds of loops share a log (`log.rs`): one reads the catalog, one for each keyspace reads its feed, one writes
 //! objects, and one checks that they can still be restored (`audit.rs`). So an unavailable keyspace does not delay the others.
+//!
+//! Serial keyspaces also get whole points (`crate::whole`). Those that share transactions wait for each other after each pass.
 //!
 //! Invariants
 //! - An object is written only after its predecessor.
@@ -10,13 +12,13 @@
 //! Source: `docs/internals/decisions/0063-point-in-time-restore.md`.
 
 mod audit;
-mod page;
 mod log;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use atoll_protocol::feed::FeedStart;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use futures_util::future::BoxFuture;
@@ -27,6 +29,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::cluster::Cluster;
 use crate::create::{CreateOptions, backup_id, create_anchored, describe};
 use crate::error::{Error, ErrorKind};
+use crate::feed;
 use crate::format::changes::End;
 use crate::format::{Anchor, Manifest};
 use crate::host::{Event, race, timeout};
@@ -40,6 +43,9 @@ const CATALOG_INTERVALS: u32 = 2;
 
 /// The longest time between two objects, in pass intervals.
 const OBJECT_INTERVALS: u32 = 5;
+
+/// How long keyspaces wait for a page of one with which they share transactions, in pass intervals.
+const PATIENCE_INTERVALS: u32 = 5;
 
 /// Pages that are read at once. Each can exceed the buffer by its size.
 const PAGES_IN_FLIGHT: usize = 16;
@@ -144,8 +150,10 @@ impl<'a> Follower<'a> {
         let anchor = stored.map(|(link, header)| {
             (Anchor { chain: link.chain, time: link.time, keep: self.options.keep }, header.catalog)
         });
+        let known = || self.log.lock().as_ref().map(|log| log.points.fork()).unwrap_or_default();
+        let options = &self.options.backups;
         let manifest =
-            create_anchored(cluster, self.repository, &self.options.backups, anchor, stop).await?;
+            create_anchored(cluster, self.repository, options, anchor, &known, stop).await?;
         self.update(|log| log.add_backup(&manifest));
         Ok(manifest)
     }
@@ -274,35 +282,68 @@ impl<'a> Follower<'a> {
                 Ok(_) | Err(_) => {}
             }
             failures = if next.is_ok() { 0 } else { failures + 1 };
+            while self.end_round(id) {
+                let is_released = |log: &Log| {
+                    log.feeds().all(|feed| feed.id != id || !log.points.is_waiting(feed.keyspace))
+                };
+                timeout(&**host, self.options.pass_interval, self.until(is_released)).await;
+            }
             host.sleep(due.since(host.mono())).await;
         }
     }
 
     /// Adds the next page of the feed `id` to the log.
     pub(crate) async fn read_page(&self, cluster: &Cluster, id: WallTime) -> Result<Next, Error> {
+        if self.end_round(id) {
+            return Ok(Next::Pass);
+        }
         let _permit = self.pages.acquire().await;
         self.until(|log| !self.is_full(log)).await;
         let found = self.log.lock().as_mut().and_then(|log| {
             let feed = log.feed(id)?.clone();
-            Some((log.header.catalog.keyspace(&feed.name)?.definition.clone(), feed))
+            let keyspace = log.header.catalog.keyspace(&feed.name)?.definition.clone();
+            let first = if feed.from_start { FeedStart::Beginning } else { FeedStart::Now };
+            let start = feed.cursor.map_or(first, FeedStart::Cursor);
+            let reads_parts = log.header.catalog.has_readers
+                && keyspace.id.is_serial()
+                && start != FeedStart::Now;
+            let reader = reads_parts.then(|| log.points.reader(|| self.repository.host.random()));
+            Some((keyspace, start, reader))
         });
-        let Some((keyspace, feed)) = found else { return Ok(Next::End) };
-        match page::read(cluster, &keyspace, &feed).await {
+        let Some((keyspace, start, reader)) = found else { return Ok(Next::End) };
+        match feed::read(cluster, &keyspace, start, reader).await {
             Ok(page) => {
                 let next = if page.ends_pass { Next::Pass } else { Next::Page };
-                self.update(|log| log.add_page(id, page, self.now()));
+                self.update(|log| log.add_page(id, page, self.now(), self.repository.host.mono()));
+                self.end_round(id);
                 Ok(next)
             }
             Err(error) => {
-                let reason = page::gap_reason(&error).ok_or(error)?;
+                let reason = feed::gap_reason(&error).ok_or(error)?;
                 self.notify(&format!(
                     "the changes of keyspace `{}` have a gap until the next backup: {reason}",
-                    feed.name
+                    keyspace.name
                 ));
-                self.update(|log| log.feed(id).map(|feed| feed.end = Some(End::Gap)));
+                self.update(|log| {
+                    log.feed(id)?.end = Some(End::Gap);
+                    log.points.close(keyspace.id);
+                    Some(())
+                });
                 Ok(Next::End)
             }
         }
+    }
+
+    /// Ends the round of the feed `id` if it can. Returns whether that feed must wait for others.
+    fn end_round(&self, id: WallTime) -> bool {
+        let waiting = self.log.lock().as_mut().and_then(|log| {
+            let keyspace = log.feed(id)?.keyspace;
+            log.points.is_waiting(keyspace).then_some(keyspace)
+        });
+        let Some(keyspace) = waiting else { return false };
+        let (mono, patience) =
+            (self.repository.host.mono(), PATIENCE_INTERVALS * self.options.pass_interval);
+        self.update(|log| log.end_round(keyspace, self.now(), mono, patience)) == Some(true)
     }
 
     async fn write_objects(&self) -> Result<Infallible, Error> {

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, Part};
 use super::manifest::Manifest;
+use super::point::{FeedPoints, Point};
 
 /// The first byte of the content.
 pub(crate) const VERSION: u8 = 1;
@@ -78,7 +79,7 @@ pub(crate) struct Feed {
     pub(crate) cursor: Option<Bytes>,
     /// When the pass in progress began.
     pub(crate) open_pass: Option<WallTime>,
-    /// When its first pass ended.
+    /// When its first pass ended; in a new serial keyspace, when its first whole point was found.
     pub(crate) ready: Option<WallTime>,
     pub(crate) last_pass: Option<Pass>,
     /// In a serial keyspace, an upper bound for the versions so far.
@@ -87,19 +88,16 @@ pub(crate) struct Feed {
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_names: Vec<FormerName>,
-    #[serde(default, skip_serializing_if = "Quiet::is_unknown")]
-    pub(crate) quiet: Quiet,
+    /// Present while a serial keyspace is read with the parts of its transactions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) points: Option<FeedPoints>,
+    #[serde(default, rename = "quiet", skip_serializing)]
+    pub(crate) former_mark: FormerMark,
 }
 
-/// The passes of a serial keyspace that have met no transaction. If two follow each other, the end of the first is a *whole mark*: the
-/// pages up to it have all of each transaction, or nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Quiet {
-    /// Whether the pass in progress has been quiet so far.
-    pub(crate) is_open: bool,
-    /// The end of the last complete pass, if that was quiet.
-    pub(crate) last: Option<WallTime>,
-    /// The last whole mark.
+/// The last *whole mark* that release 0.1.4 has found in a pause of the transactions. It is a whole point without a patch.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct FormerMark {
     pub(crate) whole: Option<WallTime>,
 }
 
@@ -143,14 +141,26 @@ pub(crate) struct Page {
     pub(crate) uncovered: Uncovered,
     /// The encoded size of its entries.
     pub(crate) bytes: usize,
-    /// The last [whole mark](Quiet) of its feed.
+    /// Present if its entries are the patch of a point. `feed` is then zero, so that earlier releases skip it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) whole: Option<WallTime>,
+    pub(crate) patch: Option<Patch>,
+    /// The last [`FormerMark`] of its feed.
+    #[serde(default, rename = "whole", skip_serializing)]
+    pub(crate) former_mark: Option<WallTime>,
 }
 
-impl Quiet {
-    fn is_unknown(&self) -> bool {
-        *self == Self::default()
+/// What a page completes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Patch {
+    pub(crate) feed: WallTime,
+    pub(crate) point: Point,
+}
+
+impl Feed {
+    /// The mark of `pass`, or that of its last whole point, if restores stop there.
+    pub(crate) fn restorable_mark(&self, pass: &Pass) -> WallTime {
+        let Some(points) = &self.points else { return pass.mark };
+        points.last.last().map_or(self.id, |point| point.mark).min(pass.mark)
     }
 }
 

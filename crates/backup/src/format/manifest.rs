@@ -11,6 +11,7 @@ use atoll_protocol::topology::{Database, KeyspaceSettings, Right, StoredPassword
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, State};
+use super::point::Point;
 
 /// One backup. It shares objects with others, but needs no other manifest.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -51,6 +52,9 @@ pub struct Manifest {
     /// Only in a new backup: the keyspaces whose residency rule excludes its location. The stored manifest has a warning for each.
     #[serde(skip)]
     pub(crate) excluded: Vec<Name>,
+    /// Only in a new backup or catalog: whether the cluster's feeds can deliver the parts of transactions.
+    #[serde(skip)]
+    pub(crate) has_readers: bool,
 }
 
 /// What a partial backup lacks.
@@ -113,6 +117,15 @@ pub struct KeyspaceBackup {
     /// In a serial keyspace, an upper bound for all versions before the backup, if all nodes could report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version_max: Option<u64>,
+    /// The whole point at which a serial keyspace is saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) point: Option<Point>,
+    /// Whether none was found, so that it may have a part of a transaction. Earlier releases did not look for one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_torn: bool,
+    /// The names of the keyspaces that have shared transactions with it, in the order of [`Point::linked`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) linked: Vec<String>,
     /// The backup that a restore takes it from, if that can differ from the chosen one.
     #[serde(skip)]
     pub(crate) borrowed_from: Option<String>,
@@ -228,7 +241,21 @@ impl SegmentBackup {
     }
 }
 
+impl Run {
+    /// Its size in the store.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.keys.iter().chain(&self.values).map(|object| object.bytes).sum()
+    }
+}
+
 impl Totals {
+    pub(crate) fn remove(&mut self, entry: &Entry) {
+        let mut own = Self::default();
+        own.add(entry);
+        self.keys -= own.keys;
+        self.bytes -= own.bytes;
+    }
+
     pub(crate) fn add(&mut self, entry: &Entry) {
         self.keys += u64::from(entry.state == State::Live);
         self.bytes += entry.size * u64::from(entry.state != State::Removed);

@@ -56,7 +56,8 @@ impl Retention {
                 continue;
             }
             kept.extend(self.select(series, |backup| {
-                backup.manifest.partial.is_none() && backup.damaged.is_empty()
+                let is_torn = backup.manifest.keyspaces.iter().any(|keyspace| keyspace.is_torn);
+                backup.manifest.partial.is_none() && backup.damaged.is_empty() && !is_torn
             }));
             for name in
                 BTreeSet::from_iter(series.iter().flat_map(|backup| backup.manifest.names()))

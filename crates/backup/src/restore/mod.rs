@@ -17,7 +17,7 @@ mod write;
 mod source;
 mod target;
 mod placement;
-mod replay;
+pub(crate) mod replay;
 
 use atoll_protocol::change::{Change, RestoreMarker, RestoreStep};
 use atoll_protocol::ids::Name;
@@ -36,10 +36,10 @@ use crate::format::{KeyspaceBackup, Manifest};
 use crate::host::Event;
 use crate::rate::RateLimiter;
 use crate::repository::{Repository, not_found};
+use crate::sorter::Scratch;
 use crate::timeline::RestorePoint;
 use access::Destination;
 use replay::Replay;
-pub use replay::Scratch;
 use target::Target;
 
 /// What is restored, and how.

@@ -56,6 +56,7 @@ pub(super) struct Fake {
     /// By how many seconds the host's clock is ahead of the cluster's.
     pub(super) lead: Mutex<i64>,
     ticks: AtomicU64,
+    mono: Mutex<Duration>,
 }
 
 /// Resolves once it has been polled `count` more times.
@@ -81,6 +82,10 @@ impl Fake {
 
     pub(super) fn skip_seconds(&self, seconds: u64) {
         self.ticks.fetch_add(seconds * 1_000_000, Ordering::Relaxed);
+    }
+
+    pub(super) fn skip_mono(&self, span: Duration) {
+        *self.mono.lock() += span;
     }
 
     pub(super) fn catalog(&self) -> Catalog {
@@ -264,7 +269,7 @@ impl Host for Fake {
     }
 
     fn mono(&self) -> MonoTime {
-        MonoTime::ZERO
+        MonoTime::ZERO.after(*self.mono.lock())
     }
 
     fn sleep(&self, span: Duration) -> BoxFuture<'static, ()> {

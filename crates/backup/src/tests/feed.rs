@@ -1,14 +1,15 @@
 //! Adds a change feed to the fake cluster. A cursor is the index of the copy that its consumer has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use atoll_protocol::feed::{CursorError, FeedPage, FeedStart, FeedState, Mark, ReadFeed};
-use atoll_protocol::ids::{Incarnation, Name};
+use atoll_protocol::feed::{CursorError, FeedPage, FeedPart, FeedStart, FeedState, Mark, ReadFeed};
+use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::record::ValueType;
-use atoll_protocol::version::{Dot, Timestamp};
-use atoll_protocol::wire::{CellMeta, KeyspaceReport, RecordsReply, Reply, Request};
+use atoll_protocol::version::{Context, Dot, Timestamp};
+use atoll_protocol::wire::methods::GetUpgrade;
+use atoll_protocol::wire::{CellMeta, KeyspaceReport, Method, RecordsReply, Reply, Request};
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -29,8 +30,18 @@ pub(super) struct WithFeed {
     pub(super) keyspaces: Mutex<Vec<Keyspace>>,
     /// The datacenters of the marks.
     pub(super) covered: Mutex<Vec<Name>>,
-    /// Whether the next pages meet no transaction.
-    pub(super) is_quiet: Mutex<bool>,
+    /// The cluster version.
+    pub(super) version: Mutex<u32>,
+    /// The next passes that readers get.
+    pub(super) script: Mutex<BTreeMap<KeyspaceId, VecDeque<Scripted>>>,
+}
+
+/// A pass of a serial keyspace.
+#[derive(Default)]
+pub(super) struct Scripted {
+    /// Keys with their versions, which are also their values and digests.
+    pub(super) states: Vec<(&'static str, u64)>,
+    pub(super) parts: Vec<FeedPart>,
 }
 
 impl WithFeed {
@@ -41,7 +52,8 @@ impl WithFeed {
             copies: Mutex::default(),
             keyspaces,
             covered: Mutex::default(),
-            is_quiet: Mutex::default(),
+            version: Mutex::new(8),
+            script: Mutex::default(),
         }
     }
 
@@ -57,7 +69,10 @@ impl WithFeed {
         self.copies.lock().len()
     }
 
-    fn page(&self, ReadFeed { keyspace, start, .. }: &ReadFeed) -> Result<FeedPage, CursorError> {
+    fn page(
+        &self,
+        ReadFeed { keyspace, start, reader, .. }: &ReadFeed,
+    ) -> Result<FeedPage, CursorError> {
         let id = self.keyspaces.lock().iter().find(|known| known.name == *keyspace).unwrap().id;
         let data =
             if id == DEFAULT_KEYSPACE_ID { self.fake.data.lock().clone() } else { Data::new() };
@@ -78,6 +93,18 @@ impl WithFeed {
             copy.extend(data.get(&key).map(|value| (key, value.clone())));
         }
         page.mark = (copy == data).then(|| Mark::new(page.now, self.covered.lock().clone()));
+        if reader.is_some() {
+            assert!(id.is_serial() && *self.version.lock() >= 8);
+            let pass = self.script.lock().entry(id).or_default().pop_front().unwrap_or_default();
+            for (key, version) in pass.states {
+                let mut state = state(&key.into(), Some(&version.to_string().into()));
+                state.digest = version;
+                state.context = Context::serial(0, Timestamp(version)).encode();
+                page.states.push(state);
+                page.versions.push(Timestamp(version));
+            }
+            page.parts = pass.parts;
+        }
         copies.push(Some(copy));
         Ok(page)
     }
@@ -89,12 +116,21 @@ impl Transport for WithFeed {
         request: Request,
         payload: Bytes,
     ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
+        let report = |definition| KeyspaceReport { definition, grants: None, dropped_until: None };
+        let reports: Vec<_> = self.keyspaces.lock().iter().cloned().map(report).collect();
         match request {
-            Request::Catalog { .. } => {
-                let report =
-                    |definition| KeyspaceReport { definition, grants: None, dropped_until: None };
+            Request::Keyspaces => Box::pin(async { Ok((Reply::Keyspaces(reports), Bytes::new())) }),
+            Request::Call(call) if call.method == GetUpgrade::NAME => {
+                let version = *self.version.lock();
+                let status = serde_json::json!({"version": version, "latest": 8, "is_founding": false, "nodes": []});
+                Box::pin(async move { Ok((Reply::Call(status.to_string()), Bytes::new())) })
+            }
+            Request::Catalog { keyspace, .. } => {
                 let mut catalog = self.fake.catalog();
-                catalog.keyspaces = self.keyspaces.lock().iter().cloned().map(report).collect();
+                catalog.keyspaces = reports;
+                catalog.keyspaces.retain(|own| {
+                    keyspace.as_ref().is_none_or(|name| *name == own.definition.name)
+                });
                 Box::pin(async { Ok((Reply::Catalog(catalog), Bytes::new())) })
             }
             Request::Records(read) if read.id != DEFAULT_KEYSPACE_ID => {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::record::Lock;
 use futures_util::FutureExt;
 use futures_util::future::join;
 
@@ -32,6 +33,12 @@ struct Lab {
     source: Arc<Fake>,
     store: MemoryStore,
     repository: Repository,
+}
+
+/// The lock of the group `id`.
+pub(crate) fn lock(id: u64) -> Lock {
+    let json = format!(r#"{{"id": {id}, "attempt": {{"time": 1, "incarnation": 1}}}}"#);
+    serde_json::from_str(&json).unwrap()
 }
 
 fn cluster(fake: &Arc<Fake>) -> Cluster {

@@ -154,6 +154,11 @@ impl Span<'_> {
         self.period().is_some_and(|period| period.contains(&time))
     }
 
+    /// The mark of its last whole point, if restores stop there, or else [its own](Self::mark).
+    pub(super) fn restorable_mark(&self) -> WallTime {
+        self.last_pass.map_or(self.from, |pass| self.feed.restorable_mark(pass))
+    }
+
     /// The mark of its last complete pass, or else its start.
     pub(super) fn mark(&self) -> WallTime {
         self.last_pass.map_or(self.from, |pass| pass.mark)

@@ -19,13 +19,17 @@ const FOLLOWER_WAIT: Duration = Duration::from_secs(7);
 
 /// Where the changes of a serial keyspace end.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stop {
+pub(super) enum Stop {
     AtTime,
-    AtWholeMark,
+    /// At its last whole point, if it has one.
+    AtPoint,
+    /// The same, or else at a whole mark of release 0.1.4.
+    AtPointOrMark,
 }
 
 impl Repository {
-    /// Chooses what restores `keyspaces`, or all, to `time`. With `backup`, the changes are applied to that backup.
+    /// Chooses what restores `keyspaces`, or all, to `time`. With `backup`, the changes are applied to that backup. Serial
+    /// keyspaces stop at their last whole points.
     ///
     /// # Errors
     /// The time is outside the [windows](Self::windows), it is unclear which cluster is meant, or the store fails.
@@ -35,20 +39,37 @@ impl Repository {
         backup: Option<&'a str>,
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
-        self.choose_point(time, backup, keyspaces, Stop::AtTime)
+        self.choose_point(time, backup, keyspaces, Stop::AtPoint)
     }
 
-    /// Like [`choose_at`](Self::choose_at), but each serial keyspace stops at its last whole mark, where no transaction is torn.
+    /// Like [`choose_at`](Self::choose_at), or without a `time` like [`choose_newest`](Self::choose_newest). But serial keyspaces also get
+    /// the changes after their last whole points.
     ///
     /// # Errors
-    /// The same; or a serial keyspace has no whole mark after a backup.
+    /// The same.
+    pub fn choose_torn<'a>(
+        &'a self,
+        time: Option<RestoreTime>,
+        backup: Option<&'a str>,
+        keyspaces: &'a [Name],
+    ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
+        match time.or(backup.map(|_| RestoreTime::Latest)) {
+            Some(time) => self.choose_point(time, backup, keyspaces, Stop::AtTime),
+            None => self.newest(keyspaces, Stop::AtTime),
+        }
+    }
+
+    /// Like [`choose_at`](Self::choose_at), but also uses the whole marks that release 0.1.4 has recorded.
+    ///
+    /// # Errors
+    /// The same; or a serial keyspace has neither a whole point nor such a mark.
     pub fn choose_whole<'a>(
         &'a self,
         time: RestoreTime,
         backup: Option<&'a str>,
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
-        self.choose_point(time, backup, keyspaces, Stop::AtWholeMark)
+        self.choose_point(time, backup, keyspaces, Stop::AtPointOrMark)
     }
 
     fn choose_point<'a>(
@@ -76,8 +97,11 @@ impl Repository {
                 // The newest changes may be those of a rebuilt cluster that is still empty.
                 timeline.history.default_choice(&[], &mut point.choice.warnings)?;
             }
-            if stop == Stop::AtWholeMark {
-                timeline.make_whole(self, &mut point).await?;
+            if stop != Stop::AtTime {
+                point.stop_at_points();
+            }
+            if stop == Stop::AtPointOrMark {
+                timeline.stop_at_former_marks(self, &mut point).await?;
             }
             point.trim_links();
             point.add_saved_keys(self).await?;

@@ -6,6 +6,7 @@
 mod choose;
 mod newest;
 mod successor;
+mod former_marks;
 mod whole;
 mod latest;
 mod at;
@@ -27,6 +28,7 @@ use crate::repository::Repository;
 pub(crate) use branch::Branch;
 use branch::Span;
 pub use point::{KeyspacePoint, RestorePoint};
+pub use whole::Tear;
 
 /// A period in which a keyspace can be restored to any time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,6 +149,12 @@ impl Window {
     fn of(span: &Span<'_>) -> Option<Self> {
         let (from, to) = span.period()?.into_inner();
         let cluster = span.branch.header.catalog.cluster.clone();
-        Some(Self { cluster, keyspace: span.name.clone(), from, to, mark: span.last_pass?.mark })
+        Some(Self {
+            cluster,
+            keyspace: span.name.clone(),
+            from,
+            to,
+            mark: span.feed.restorable_mark(span.last_pass?),
+        })
     }
 }

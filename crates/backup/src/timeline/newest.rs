@@ -13,6 +13,8 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use futures_util::future::BoxFuture;
 
+use super::choose::Stop;
+use super::whole::LEFT_OUT_MAX;
 use super::{RestorePoint, Span, Timeline};
 use crate::choice::{CHOOSE, Choice, KeyspaceSource};
 use crate::error::{Error, ErrorKind};
@@ -34,6 +36,14 @@ impl Repository {
         &'a self,
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
+        self.newest(keyspaces, Stop::AtPoint)
+    }
+
+    pub(super) fn newest<'a>(
+        &'a self,
+        keyspaces: &'a [Name],
+        stop: Stop,
+    ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
         Box::pin(async move {
             let saved = self.choose(None, keyspaces).await;
             let timeline = Timeline::read(self).await?;
@@ -42,7 +52,8 @@ impl Repository {
             }
             let is_newer = |name: &Name, span: &Span<'_>| {
                 let newest = timeline.newest_backup(&span.branch.header.catalog, name, keyspaces);
-                newest.is_none_or(|backup| !span.branch.precedes(span.mark(), backup))
+                let mark = if stop == Stop::AtTime { span.mark() } else { span.restorable_mark() };
+                newest.is_none_or(|backup| !span.branch.precedes(mark, backup))
             };
             let recorded = timeline.latest_of(self, keyspaces, &is_newer).await?;
             let mut point =
@@ -64,6 +75,9 @@ impl Repository {
                 )));
             }
             point.choice.unavailable.retain(|name| restored.keyspace(name).is_none());
+            if stop != Stop::AtTime {
+                point.stop_at_points();
+            }
             point.trim_links();
             point.add_saved_keys(self).await?;
             Ok(point)
@@ -149,6 +163,10 @@ impl Timeline {
         let end = backup.on_cluster_clock(backup.finished);
         let spans = self.spans().into_iter().filter(|span| {
             let catalog = &span.branch.header.catalog;
+            // Any restore of a serial keyspace leaves out the changes after its last whole point.
+            let awaits_point = span.feed.points.is_some()
+                && catalog.on_cluster_clock(span.restorable_mark()) <= end;
+            let end = if awaits_point { end.after(LEFT_OUT_MAX) } else { end };
             span.name == name
                 && catalog.is_of_cluster_of(backup)
                 && catalog.on_cluster_clock(span.mark()) > end

@@ -9,11 +9,12 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::time::WallTime;
 
 use super::Branch;
+use super::whole::Candidate;
 use crate::choice::{Choice, KeyspaceSource};
 use crate::clock::{CLOCK_STEP_MAX, CLOCK_TOLERANCE};
 use crate::error::Error;
-use crate::format::changes::{Feed, Header, Link, Pass};
-use crate::format::{KeyspaceBackup, Manifest};
+use crate::format::changes::{Feed, Header, Link, Page, Pass};
+use crate::format::{KeyspaceBackup, Manifest, Point};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::repository::Repository;
 use crate::timestamp::format_time;
@@ -51,7 +52,7 @@ pub struct KeyspacePoint {
     pub time: WallTime,
     /// The datacenters whose `LOCAL_QUORUM` writes the mark does not cover, each with the last mark that did, or zero.
     pub uncovered: BTreeMap<Name, WallTime>,
-    /// Whether it stops at a whole mark, so that no transaction is torn.
+    /// Whether it stops at a whole point, so that no transaction is torn.
     pub is_whole: bool,
     /// Its key in [`RestorePoint::links`].
     pub(crate) branch: String,
@@ -59,6 +60,10 @@ pub struct KeyspacePoint {
     pub(crate) feed: WallTime,
     /// The times of the pages to apply.
     pub(crate) pages: std::ops::RangeInclusive<WallTime>,
+    /// The time of the page with the patch of its whole point.
+    pub(super) patch: Option<WallTime>,
+    /// The whole points at which it could stop, newest first.
+    pub(super) candidates: Vec<Candidate>,
 }
 
 /// A time on one branch.
@@ -121,22 +126,48 @@ impl<'a> Position<'a> {
         Some((pass?, end))
     }
 
-    /// The last whole mark of the feed `id` up to this time.
-    pub(super) fn whole_mark(&self, id: WallTime) -> Option<WallTime> {
-        let earlier =
-            self.before.feeds.iter().filter(|feed| feed.id == id).map(|feed| feed.quiet.whole);
+    /// The last points of `feed`, some of which may be after this time. `None` if it was not recorded with points.
+    pub(super) fn recorded_points<'b>(&'b self, feed: &'b Feed) -> Option<Vec<&'b Point>> {
+        let state = |header: &'b Header| header.feeds.iter().find(|own| own.id == feed.id);
+        let earlier = state(&self.before).and_then(|earlier| earlier.points.as_ref());
+        earlier.or_else(|| state(self.after.as_ref()?)?.points.as_ref())?;
+        // The last point of a feed that has ended can be in any later object.
+        let last = feed.points.as_ref().filter(|_| feed.end.is_some());
+        let patches = self.after.iter().flat_map(|after| &after.pages).flat_map(|page| &page.patch);
+        let later = patches.filter(|patch| patch.feed == feed.id).map(|patch| &patch.point);
+        Some(earlier.into_iter().chain(last).flat_map(|points| &points.last).chain(later).collect())
+    }
+
+    /// The last whole mark that release 0.1.4 has recorded for the feed `id` up to this time.
+    pub(super) fn former_mark(&self, id: WallTime) -> Option<WallTime> {
+        let earlier = self
+            .before
+            .feeds
+            .iter()
+            .filter(|feed| feed.id == id)
+            .map(|feed| feed.former_mark.whole);
         let pages = self.after.iter().flat_map(|after| &after.pages).filter(|page| page.feed == id);
         earlier
-            .chain(pages.map(|page| page.whole))
+            .chain(pages.map(|page| page.former_mark))
             .flatten()
             .filter(|mark| *mark <= self.time)
             .max()
     }
 
     /// Lowers a mark from a clock that was set back later.
-    fn correct(&self, mark: WallTime) -> WallTime {
+    pub(super) fn correct(&self, mark: WallTime) -> WallTime {
         let steps = self.branch.overlaps.iter().filter(|step| step.is_confirmed && mark <= step.to);
         steps.map(|step| self.catalog().earliest(mark).min(step.from)).min().unwrap_or(mark)
+    }
+}
+
+impl KeyspacePoint {
+    /// Whether the restore applies `page` of its branch. The patch follows all other pages.
+    pub(crate) fn applies(&self, page: &Page) -> bool {
+        match &page.patch {
+            Some(patch) => patch.feed == self.feed && self.patch == Some(page.time),
+            None => page.feed == self.feed && self.pages.contains(&page.time),
+        }
     }
 }
 
@@ -184,11 +215,12 @@ impl RestorePoint {
             self.time = time;
             self.resume = Some(format!("--at {}", format_time(time)));
         }
-        let name = keyspace.definition.name.clone();
+        let (name, candidates) = (keyspace.definition.name.clone(), position.candidates(feed));
         self.choice.manifest.keyspaces.push(KeyspaceBackup {
             // From the end of the feed, so that versions issued after the time are not issued again.
             version_max: feed.version_max.max(keyspace.version_max),
             borrowed_from: (!base.predates(feed)).then(|| base.id.clone()),
+            is_torn: candidates.is_some(),
             ..keyspace
         });
         self.choice.sources.push(KeyspaceSource {
@@ -212,6 +244,8 @@ impl RestorePoint {
             id: feed.keyspace,
             feed: feed.id,
             pages: base.anchor..=end,
+            patch: None,
+            candidates: candidates.unwrap_or_default(),
         });
         Some(())
     }
@@ -220,11 +254,13 @@ impl RestorePoint {
     pub(super) fn trim_links(&mut self) {
         for (branch, links) in &mut self.links {
             let own = self.keyspaces.iter().filter(|keyspace| keyspace.branch == *branch);
-            let ranges: Vec<_> = own.map(|keyspace| &keyspace.pages).collect();
+            let ranges: Vec<_> = own
+                .map(|keyspace| {
+                    (*keyspace.pages.start(), keyspace.patch.unwrap_or(*keyspace.pages.end()))
+                })
+                .collect();
             links.retain(|link| {
-                ranges
-                    .iter()
-                    .any(|pages| link.time > *pages.start() && link.previous < *pages.end())
+                ranges.iter().any(|(start, end)| link.time > *start && link.previous < *end)
             });
         }
     }

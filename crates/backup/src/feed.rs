@@ -1,34 +1,60 @@
 //! Reads one page of a keyspace's feed, and converts its states to the entries of a backup.
 
-use atoll_protocol::feed::{FeedPage, FeedStart, FeedState, ReadFeed};
+use atoll_protocol::feed::{FeedPage, FeedPart, FeedStart, FeedState, PartKeys, ReadFeed};
+use atoll_protocol::ids::{Name, ReaderId};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::version::Context;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
+use bytes::Bytes;
 
-use super::log::Received;
 use crate::cluster::{Cluster, SendError};
 use crate::error::Error;
-use crate::format::changes::Feed;
-use crate::format::{Entry, Part};
+use crate::format::Entry;
 use crate::rate::RateLimiter;
 use crate::reader::Reader;
 use crate::record::{Record, Value, Values};
 
-/// Makes one attempt to read the next page of `feed`.
-pub(super) async fn read(
+/// A page of a feed.
+pub(crate) struct Received {
+    /// When it was requested.
+    pub(crate) asked: WallTime,
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) cursor: Bytes,
+    pub(crate) ends_pass: bool,
+    /// The datacenters whose `LOCAL_QUORUM` writes that pass may lack.
+    pub(crate) uncovered: Vec<Name>,
+    pub(crate) version_max: Option<u64>,
+    /// For a reader: the version of each entry, and the parts of transactions.
+    pub(crate) transactions: Option<(Vec<Timestamp>, Vec<FeedPart>)>,
+}
+
+/// Makes one attempt to read the page of `keyspace` at `start`.
+pub(crate) async fn read(
     cluster: &Cluster,
     keyspace: &Keyspace,
-    feed: &Feed,
+    start: FeedStart,
+    reader: Option<ReaderId>,
 ) -> Result<Received, SendError> {
     let asked = cluster.host.wall();
-    let page = request(cluster, feed).await?;
+    let mut request = ReadFeed::new(keyspace.name.clone(), start);
+    request.reader = reader;
+    let page = send(cluster, request).await?;
     if page.keyspace != keyspace.id {
         return Err(SendError::Transient("another keyspace has taken its name".to_owned()));
     }
+    if reader.is_some() && page.versions.len() != page.states.len() {
+        return Err(Error::bad_reply().into());
+    }
     let mut version_max = keyspace.id.is_serial().then_some(page.now.as_micros());
-    let mut entries = Vec::new();
+    for part in &page.parts {
+        if let PartKeys::Known { written, .. } = &part.keys {
+            version_max = version_max.max(written.iter().map(|(_, cell)| cell.timestamp.0).max());
+        }
+    }
+    let mut entries = Vec::with_capacity(page.states.len());
     for state in page.states {
         if let Some(highest) = &mut version_max {
             let version = Context::decode_any(&state.context).map_err(|_| Error::bad_reply())?;
@@ -40,7 +66,7 @@ pub(super) async fn read(
         } else {
             record(state)
         };
-        Entry::from(record.ok_or_else(Error::bad_reply)?).encode(Part::Values, &mut entries);
+        entries.push(record.ok_or_else(Error::bad_reply)?.into());
     }
     // A serial keyspace has no writes at `LOCAL_QUORUM`.
     let factors = keyspace
@@ -54,14 +80,14 @@ pub(super) async fn read(
         entries,
         cursor: page.cursor,
         ends_pass: page.mark.is_some(),
-        is_quiet: false,
         uncovered,
         version_max,
+        transactions: reader.map(|_| (page.versions, page.parts)),
     })
 }
 
 /// Why the cursor cannot be continued, if that is what `error` says.
-pub(super) fn gap_reason(error: &SendError) -> Option<&'static str> {
+pub(crate) fn gap_reason(error: &SendError) -> Option<&'static str> {
     let SendError::Failed(failure) = error else { return None };
     match failure.code()? {
         ErrorCode::CursorExpired => Some(
@@ -74,10 +100,7 @@ pub(super) fn gap_reason(error: &SendError) -> Option<&'static str> {
 }
 
 /// As in a backup, a keyspace without local replicas is read at `QUORUM` instead of `LOCAL_QUORUM`.
-async fn request(cluster: &Cluster, feed: &Feed) -> Result<FeedPage, SendError> {
-    let first = if feed.from_start { FeedStart::Beginning } else { FeedStart::Now };
-    let mut request =
-        ReadFeed::new(feed.name.clone(), feed.cursor.clone().map_or(first, FeedStart::Cursor));
+async fn send(cluster: &Cluster, mut request: ReadFeed) -> Result<FeedPage, SendError> {
     request.level = Some(cluster.level);
     match cluster.transport.read_feed(&request).await {
         Err(SendError::Failed(Failure::Invalid(Invalid::Level { .. })))
