@@ -1,7 +1,7 @@
 //! The parts of a group with several keyspaces, and the order in which their outcomes are found and stored.
 //!
 //! The first part decides. A prepared part takes the outcome of the nearest earlier one whose keyspace is not erased, and is discarded
-//! if there is none. Nobody has had an answer then, and no surviving key has been written.
+//! if there is none. No client has had an answer then, and no surviving key has been written.
 //!
 //! Invariants
 //! - A part is committed only after the earlier ones, and the reply to that step is its outcome, whatever the step has asked for.

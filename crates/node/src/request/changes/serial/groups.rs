@@ -1,6 +1,6 @@
 //! Forms groups of the transactions that wait at this driver (`protocol::transaction::Schedule`), and runs an attempt for each.
 //!
-//! Invariant: a group never waits to fill. Within one datacenter, transactions wait briefly while two other groups are locking,
+//! Invariant: a group never waits to fill. Within one datacenter, transactions wait briefly while another group of their keyspace is locking,
 //! so that groups grow with the load.
 
 use std::collections::BTreeMap;
@@ -32,9 +32,6 @@ use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Target;
 use crate::telemetry::counters::Counter;
 
-/// The groups of one keyspace that lock at once, within one datacenter: one can sync while the other uses the processor.
-const LOCKING_MAX: usize = 2;
-
 /// A group that takes longer than this is not waiting for the processor, and delays no other: a few syncs.
 const LOCKING_TIME: Duration = Duration::from_millis(5);
 
@@ -51,8 +48,8 @@ pub(super) struct Groups(Mutex<Lanes>);
 #[derive(Default)]
 struct Lanes {
     schedule: Schedule<Queued>,
-    /// When the groups that count against [`LOCKING_MAX`] began, by their first keyspaces.
-    locking: BTreeMap<KeyspaceId, Vec<MonoTime>>,
+    /// When the group began that delays the next one, by their first keyspace.
+    locking: BTreeMap<KeyspaceId, MonoTime>,
     has_timer: bool,
 }
 
@@ -91,25 +88,22 @@ impl Lanes {
     fn next_groups(&mut self, now: MonoTime) -> (Vec<(Vec<Queued>, Reserved)>, Option<MonoTime>) {
         let (mut groups, ready): (_, Vec<_>) =
             (Vec::new(), self.schedule.ready_keyspaces().collect());
-        self.locking.retain(|_, locking| {
-            locking.retain(|began| now.since(*began) < LOCKING_TIME);
-            !locking.is_empty()
-        });
+        self.locking.retain(|_, began| now.since(*began) < LOCKING_TIME);
         for keyspace in ready {
-            while self.locking.get(&keyspace).map_or(0, Vec::len) < LOCKING_MAX
+            while !self.locking.contains_key(&keyspace)
                 && let Some((members, reserved)) = self.schedule.next_group(keyspace)
             {
                 let mut keyspaces =
                     members.iter().take(1).flat_map(|(first, _)| &first.sending.request.keyspaces);
                 if !keyspaces.any(|keyspace| spans_datacenters(keyspace)) {
-                    self.locking.entry(keyspace).or_default().push(now);
+                    self.locking.insert(keyspace, now);
                 }
                 groups.push((members, reserved));
             }
         }
         let is_held = self.schedule.ready_keyspaces().next().is_some()
             && !std::mem::replace(&mut self.has_timer, true);
-        let first = self.locking.values().flatten().take_while(|_| is_held).min();
+        let first = self.locking.values().take_while(|_| is_held).min();
         (groups, first.map(|began| began.after(LOCKING_TIME)))
     }
 }
@@ -126,10 +120,8 @@ impl Running {
         let Some(reserved) = self.reserved.take() else { return };
         self.node.start_groups(|lanes| {
             lanes.schedule.release(reserved);
-            if let Some(locking) = lanes.locking.get_mut(&self.keyspace.id)
-                && let Some(index) = locking.iter().position(|began| *began == self.began)
-            {
-                locking.swap_remove(index);
+            if lanes.locking.get(&self.keyspace.id) == Some(&self.began) {
+                lanes.locking.remove(&self.keyspace.id);
             }
         });
     }
