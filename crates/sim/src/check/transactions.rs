@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(crate) const SERIALIZABLE: &str = "I78/P12 transactions are strictly serializable";
 pub(crate) const ONCE: &str = "I79/P12 a request ID has one result";
 pub(crate) const UNLOCKED: &str = "I80/P12 no lock stays";
-pub(crate) const WHOLE: &str = "I81/P12 a restore to a whole mark tears no transaction";
+pub(crate) const WHOLE: &str = "I81/P12 restores have whole transactions";
 
 /// The most writes in a group. Each has two bits, so that one that applies twice shows.
 pub(crate) const WRITES_MAX: u32 = 30;
@@ -87,11 +87,13 @@ pub(crate) fn judge_copy(
     })
 }
 
-/// A write that only some of its keys have in `numbers`.
+/// A write that the restored keys in `numbers` have only in part, or without a write that it has read or checked.
 pub(crate) fn find_torn<'a>(history: &'a [Operation], numbers: &Numbers) -> Option<&'a Operation> {
     history.iter().find(|write| {
-        let has = |key: &usize| numbers.get(key).is_some_and(|number| number & write.bit != 0);
-        write.writes.iter().any(has) && !write.writes.iter().all(has)
+        let has = |key: &usize, bits: i64| numbers.get(key).map(|number| number & bits == bits);
+        let written: Vec<_> = write.writes.iter().filter_map(|key| has(key, write.bit)).collect();
+        let lacks_input = write.saw.iter().any(|(key, seen)| has(key, *seen) == Some(false));
+        written.contains(&true) && (written.contains(&false) || lacks_input)
     })
 }
 
@@ -157,6 +159,21 @@ mod tests {
             ..write(bit, &[key], Ending::Applied(9))
         };
         assert!(judge(&[skewed(1, 0), skewed(4, 1)]).is_some());
+    }
+
+    #[test]
+    fn a_whole_copy_has_what_its_transactions_checked() {
+        let order = Operation { saw: read(0, [1, 0]).saw, ..write(4, &[1], Ending::Unknown) };
+        let history = [write(1, &[0], Ending::Applied(5)), order];
+        for (numbers, is_whole) in [([0, 0], true), ([1, 0], true), ([1, 4], true), ([0, 4], false)]
+        {
+            assert_eq!(
+                find_torn(&history, &read(0, numbers).saw).is_none(),
+                is_whole,
+                "{numbers:?}"
+            );
+        }
+        assert!(find_torn(&history, &[(1, 4)].into()).is_none(), "key 0 was not restored");
     }
 
     #[test]

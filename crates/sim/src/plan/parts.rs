@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{FaultKind, Healers, Incident, Knobs, Plan, Shape};
+use super::{DataFeatures, FaultKind, Healers, Incident, Knobs, Plan, Shape};
 
 /// A capacity that no run exhausts. The simulated disk allocates memory only for written data.
 const ROOMY_DISK_BYTES: u64 = 1 << 30;
@@ -86,6 +86,14 @@ impl Plan {
             Incident::EmptiedFounder => is_alone && shape.nodes() == 1,
             Incident::Regrouping => shape.nodes() >= 3,
         }
+    }
+}
+
+impl DataFeatures {
+    /// `transaction_keyspaces`, or 0 if there are no transactions.
+    pub(crate) fn linked_keyspaces(&self) -> u32 {
+        let has_clients = self.serial_clients > 0 && self.transaction_clients > 0;
+        if has_clients { self.transaction_keyspaces } else { 0 }
     }
 }
 

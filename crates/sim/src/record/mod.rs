@@ -25,7 +25,7 @@ mod traffic;
 mod transactions;
 mod values;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use atoll_node::runtime::env::Env;
@@ -37,7 +37,7 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::version::Dot;
-use atoll_storage::Engine;
+use atoll_storage::{Engine, ScanLimit};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -340,6 +340,26 @@ impl Recorder {
             Some((node, Record::decode(bytes).ok()?))
         });
         copies.collect()
+    }
+
+    /// The keys of serial keyspaces whose record `is_wanted` at some running node.
+    pub(crate) fn find_stored(&self, is_wanted: fn(&Record) -> bool) -> Vec<StoredKey> {
+        let (engines, mut found) = (self.state.lock().engines.clone(), BTreeSet::new());
+        let limit = ScanLimit { entries_max: usize::MAX, bytes_max: 1 << 20 };
+        for (engine, disk) in engines.into_values() {
+            let mut next = Some(Vec::new());
+            while let Some(start) = next
+                && let Ok(page) = disk.observe(|| engine.scan(&start[..]..&[u8::MAX; 17], limit))
+            {
+                let wanted = page.entries.into_iter().filter(|(key, value)| {
+                    StoredKey::keyspace_in(key).is_some_and(KeyspaceId::is_serial)
+                        && Record::decode(value.clone()).is_ok_and(|record| is_wanted(&record))
+                });
+                found.extend(wanted.map(|(key, _)| key));
+                next = page.next;
+            }
+        }
+        found.into_iter().filter_map(StoredKey::parse).collect()
     }
 
     /// Reads `key` at one running node after the other.

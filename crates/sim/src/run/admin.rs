@@ -53,6 +53,7 @@ impl Admin {
             + workload.data.feeds
             + workload.data.quota_values
             + workload.data.resident_pause_ms
+            + workload.data.linked_keyspaces().saturating_sub(1)
             == 0
             && !world.plan().has_churn();
         Some((

@@ -61,7 +61,7 @@ use crate::plan::{Incident, Knobs, Plan};
 use crate::world::World;
 
 pub use crate::exec::Trace;
-pub use drills::{CompoundFailure, Drill, FailureKind, Layout};
+pub use drills::{CompoundFailure, Drill, FailureKind, Layout, Outage, Side, Stage};
 pub use large::{Growth, Measurement, run_large, run_scripted};
 
 /// The result of a run.

@@ -9,6 +9,7 @@ use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Grouping, Token};
 use atoll_protocol::topology::Placement;
 use atoll_protocol::wire::ClusterView;
@@ -19,10 +20,10 @@ use super::incidents::{begin_incident, end_incident};
 use super::recovery::{Doing, check_health};
 use crate::clients::{self, Client, Control, Draw};
 use crate::history::{Final, Key, KeyId, Outcome};
-use crate::world::World;
+use crate::world::{Search, World};
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
-use super::backups::{Backups, check_backups, read_typed, take_backups};
+use super::backups::{Backups, check_backups, read_typed, restore_transactions, take_backups};
 use super::barrier::{Barrier, check_barrier, start_barrier};
 use super::churn::retire_nodes;
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
@@ -37,7 +38,7 @@ use super::merged;
 use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::quotas::Tenant;
-use super::residency::Residents;
+use super::residency::{Residents, run_with_searches};
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
     heal_without_reads, settle_audit, settle_key_index,
@@ -45,7 +46,9 @@ use super::rest::{
 use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
-use super::serial::{Counters, Serial, check_serial, settle_doubts, start_serial};
+use super::serial::{
+    Counters, Linked, Serial, check_serial, settle_doubts, settle_transactions, start_serial,
+};
 use super::status::check_status_of_reads;
 use super::steady::{end_steady, start_steady};
 use super::steering::{resume_moves, steer_moves};
@@ -264,9 +267,10 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
     let tenant = Tenant::create(world);
     let residents = Residents::create(world);
+    let linked = Linked::create(world);
     start_pubsub(world);
     let counters = Counters::start(world);
-    let serial = start_serial(world);
+    let serial = start_serial(world, linked.clone());
     let deadline = Duration::from_millis(workload.deadline_ms);
     let (control, draw) = start_clients(world, keys);
     let ledger = create_keyspaces(world, &control, workload.keyspaces);
@@ -289,6 +293,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         .collect();
     let mut backups: Vec<_> = take_backups(world, span).into_iter().collect();
     backups.extend(typed.iter().filter_map(|name| read_typed(world, name.clone(), span)));
+    backups.extend(serial.transactions().and_then(|all| restore_transactions(world, all, span)));
     if let Some(tenant) = &tenant {
         tenant.clone().start(world, span);
     }
@@ -300,10 +305,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let load = start_load(world);
     let flood = start_flood(world);
     world.schedule_faults();
-    match &residents {
-        Some(residents) => residents.run(world, span),
-        None => _ = world.run_until(world.exec.now().after(span), |_| false),
-    }
+    run_under_faults(world, residents.as_ref(), &linked, span);
     stop_clients(world, &control);
     if let Some(flood) = flood {
         end_flood(world, &flood);
@@ -325,6 +327,20 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         feeds,
         barrier,
     }
+}
+
+/// Runs the world for `span`. If keyspaces are resident, the disks abroad are searched meanwhile.
+fn run_under_faults(
+    world: &mut World,
+    residents: Option<&Residents>,
+    linked: &Linked,
+    span: Duration,
+) {
+    residents.inspect(|residents| residents.start(world, span));
+    run_with_searches(world, span, |world| {
+        residents.inspect(|residents| residents.search(world, Search::Bytes));
+        linked.search(world, Search::Bytes);
+    });
 }
 
 /// Checks that the healed cluster recovers and that every key can be read.
@@ -375,13 +391,7 @@ fn liveness(
         counters.check(world);
     }
     check_feeds(world, feeds);
-    // Also wait for the longest disk stall, because jobs that began during a stall keep their delay after healing.
-    let stalled = healed.after(world.longest_stall()).after(SETTLE);
-    let settled = world.exec.now().after(SETTLE).max(stalled);
-    world.run_until(settled, |_| false);
-    settle_pubsub(world, healed);
-    settle_audit(world, healed);
-    settle_key_index(world, repaired);
+    settle(world, healed, repaired);
     if !world.all_up() {
         world
             .recorder
@@ -397,6 +407,18 @@ fn liveness(
     check_keyspaces(world, ledger);
     check_serial(world, serial);
     check_pubsub(world);
+}
+
+/// Waits for the background work that follows the end of the faults at `healed`, and that of the repairs at `repaired`.
+fn settle(world: &mut World, healed: MonoTime, repaired: MonoTime) {
+    // Also wait for the longest disk stall, because jobs that began during a stall keep their delay after healing.
+    let stalled = healed.after(world.longest_stall()).after(SETTLE);
+    let settled = world.exec.now().after(SETTLE).max(stalled);
+    world.run_until(settled, |_| false);
+    settle_transactions(world);
+    settle_pubsub(world, healed);
+    settle_audit(world, healed);
+    settle_key_index(world, repaired);
 }
 
 /// Creates the workload's keyspace again if its records have outlived every copy of its definition, as the manual advises.

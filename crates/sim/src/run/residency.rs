@@ -13,7 +13,7 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{self, Action};
 use atoll_protocol::topology::{ClusterVersion, KeyspaceSettings};
-use atoll_protocol::transaction::{KeyWrite, Program, Transaction};
+use atoll_protocol::transaction::{KeyWrite, Program};
 use atoll_protocol::types::RequestId;
 use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace, ResidencyState};
 use atoll_protocol::wire::{
@@ -23,11 +23,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::recovery::{Operator, await_version, perform};
+use super::serial::request_of;
 use super::visitor::PATIENCE;
 use crate::history::LossKind;
 use crate::world::{Search, World};
 
-const STAYS_HOME: &str = "I82/P13 a resident keyspace reaches no disk abroad";
+pub(super) const STAYS_HOME: &str = "I82/P13 a resident keyspace reaches no disk abroad";
 const LEAVES: &str = "I83/P13 no file abroad has a keyspace whose rule holds";
 const USABLE: &str = "I84/P13 an adoption ends, and default levels work abroad";
 
@@ -80,6 +81,7 @@ impl Residents {
             [RESIDENT, ADOPTING].into_iter().chain(residents.has_transactions.then_some(SERIAL))
         {
             let mut request = CreateKeyspace::new(name(keyspace));
+            request.serial = keyspace == SERIAL;
             if keyspace != ADOPTING {
                 request.settings = residents.rule();
             }
@@ -88,10 +90,9 @@ impl Residents {
         Some(residents)
     }
 
-    /// Runs the world for `span`, with the client and the searches.
-    pub(super) fn run(&self, world: &mut World, span: Duration) {
+    /// Starts the client for `span`.
+    pub(super) fn start(&self, world: &World, span: Duration) {
         let (residents, pause) = (self.clone(), world.plan().workload.data.resident_pause_ms);
-        let end = world.exec.now().after(span);
         Operator::start(world, world.members().len(), async move |mut client| {
             let (env, began) = (client.admin.env.clone(), client.admin.env.mono());
             client.admin.budget = RETRY_DELAY * 2;
@@ -107,10 +108,6 @@ impl Residents {
                 }
             }
         });
-        while world.exec.now() < end {
-            world.run_until(end.min(world.exec.now().after(SEARCH_INTERVAL)), |_| false);
-            self.search(world, Search::Bytes);
-        }
     }
 
     /// Completes the adoption in the healed cluster, uses the keyspaces from abroad, and creates one again.
@@ -185,15 +182,16 @@ impl Residents {
         }
     }
 
-    fn search(&self, world: &World, search: Search) {
-        if let Some(found) = world.find_abroad(self.home.0, RESIDENT_MARKER, search, |_| true) {
+    pub(super) fn search(&self, world: &World, search: Search) {
+        let [resident, adopting] = [RESIDENT_MARKER, ADOPTING_MARKER].map(str::as_bytes);
+        if let Some(found) = world.find_abroad(self.home.0, &[resident], search, |_| true) {
             world.recorder.find(STAYS_HOME, found);
         }
         // Nothing is promised for a disk that has returned to an earlier state.
         let forgettings = world.recorder.state().history.forgettings.clone();
         let is_current = |node| forgettings.iter().all(|forgot| forgot.node != node);
         if holds(world)
-            && let Some(found) = world.find_abroad(self.home.0, ADOPTING_MARKER, search, is_current)
+            && let Some(found) = world.find_abroad(self.home.0, &[adopting], search, is_current)
         {
             world.recorder.find(LEAVES, found);
         }
@@ -234,6 +232,15 @@ impl Residents {
     }
 }
 
+/// Runs the world for `span`, and calls `search` at intervals.
+pub(super) fn run_with_searches(world: &mut World, span: Duration, search: impl Fn(&World)) {
+    let end = world.exec.now().after(span);
+    while world.exec.now() < end {
+        world.run_until(end.min(world.exec.now().after(SEARCH_INTERVAL)), |_| false);
+        search(world);
+    }
+}
+
 /// Loses the home datacenter, which must be the first one and have one node, and then tries to write.
 pub(super) fn lose_home(world: &mut World) -> Option<()> {
     let residents = Residents::create(world)?;
@@ -255,9 +262,9 @@ fn holds(world: &World) -> bool {
         .any(|rule| rule.keyspace.as_str() == ADOPTING && rule.state == ResidencyState::Holds)
 }
 
-/// Creates a keyspace, and waits until all nodes know it.
-fn create(world: &mut World, mut create: CreateKeyspace) -> Option<()> {
-    (create.conflict, create.serial) = (Conflict::Lww, create.name.as_str() == SERIAL);
+/// Creates an `lww` or serial keyspace, and waits until all nodes know it.
+pub(super) fn create(world: &mut World, mut create: CreateKeyspace) -> Option<()> {
+    create.conflict = Conflict::Lww;
     let request = Request::Call(Call::new(&create));
     perform(world, async move |mut client| {
         loop {
@@ -320,7 +327,5 @@ fn transaction(id: RequestId, first: u64) -> (Request, Bytes) {
             value(SERIAL, number),
         )
     };
-    let transaction = Transaction::new(id, Program::Writes(vec![set(first), set(first + 1)]))
-        .expect("its keys differ");
-    (Request::Call(Call::new(&transaction.call(name(SERIAL)))), transaction.payload)
+    request_of(id, Program::Writes(vec![set(first), set(first + 1)]), &[name(SERIAL), name(SERIAL)])
 }

@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 41] = [
+    let changes: [(&str, Simplification); 42] = [
         ("no steady traffic", |plan| plan.knobs.steady_puts = None),
         ("no flood", |plan| plan.knobs.flood = None),
         ("no limited links", |plan| plan.knobs.wan = None),
@@ -43,6 +43,9 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no counters", |plan| plan.workload.data.counter_clients = 0),
         ("no pipelines", |plan| plan.workload.data.pipeline_clients = 0),
         ("no Redis clients", |plan| plan.workload.data.redis_clients = 0),
+        ("transactions in one keyspace", |plan| {
+            plan.workload.data.transaction_keyspaces = plan.workload.data.linked_keyspaces().min(1)
+        }),
         ("no transactions", |plan| plan.workload.data.transaction_clients = 0),
         ("no serial clients", |plan| plan.workload.data.serial_clients = 0),
         ("no readers of other keyspaces", |plan| plan.workload.data.reads_all_keyspaces = false),

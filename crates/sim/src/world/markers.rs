@@ -1,4 +1,4 @@
-//! Searches the disks of nodes for a marker.
+//! Searches the disks of nodes for markers.
 
 use std::ops::ControlFlow;
 
@@ -19,11 +19,11 @@ pub(crate) enum Search {
 }
 
 impl World {
-    /// A file with `marker` on a member outside `home`, running or not, that `is_searched` selects.
+    /// A file with one of `markers` on a member outside `home`, running or not, that `is_searched` selects.
     pub(crate) fn find_abroad(
         &self,
         home: DcIndex,
-        marker: &str,
+        markers: &[&[u8]],
         search: Search,
         is_searched: impl Fn(NodeIndex) -> bool,
     ) -> Option<String> {
@@ -33,18 +33,24 @@ impl World {
         });
         abroad.find_map(|member| {
             let disk = &member.disk;
-            let file = disk.observe(|| {
-                disk.names()
-                    .into_iter()
-                    .find(|file| contains(disk, file, marker.as_bytes(), search))
-            })?;
-            Some(format!("`{marker}` is in the file {file} of n{}", member.own.0.0))
+            let find = |file: String| Some((find_in(disk, &file, markers, search)?, file));
+            let (marker, file) = disk.observe(|| disk.names().into_iter().find_map(find))?;
+            Some(format!(
+                "`{}` is in the file {file} of n{}",
+                marker.escape_ascii(),
+                member.own.0.0
+            ))
         })
     }
 }
 
-fn contains(disk: &SimDisk, name: &str, marker: &[u8], search: Search) -> bool {
-    let Ok(file) = disk.open(name, OpenHow::Read) else { return false };
+fn find_in<'a>(
+    disk: &SimDisk,
+    name: &str,
+    markers: &[&'a [u8]],
+    search: Search,
+) -> Option<&'a [u8]> {
+    let file = disk.open(name, OpenHow::Read).ok()?;
     let mut bytes = vec![0; file.len().ok().and_then(|length| length.try_into().ok()).unwrap_or(0)];
     let mut filled = 0;
     while let Some(Ok(read @ 1..)) =
@@ -52,13 +58,19 @@ fn contains(disk: &SimDisk, name: &str, marker: &[u8], search: Search) -> bool {
     {
         filled += read;
     }
-    let mut is_found = memmem::find(&bytes, marker).is_some();
+    let find =
+        |bytes: &[u8]| markers.iter().copied().find(|marker| memmem::find(bytes, marker).is_some());
+    let mut found = find(&bytes);
     if search == Search::Decoded {
         // Other files than the engine's have no dump.
         let _ = dump_file(disk, name, &mut |item: Item| {
-            is_found |= item.fields.iter().any(|(_, field)| matches!(field, Field::Key(key) if memmem::find(key, marker).is_some()));
+            for (_, field) in &item.fields {
+                if let Field::Key(key) = field {
+                    found = found.or_else(|| find(key));
+                }
+            }
             ControlFlow::Continue(())
         });
     }
-    is_found
+    found
 }

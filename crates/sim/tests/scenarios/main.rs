@@ -14,6 +14,7 @@
 //! survives a crash. The checkers verify every run; tests add scenario-specific assertions, such as which node should have
 //! answered.
 
+mod across;
 mod barrier;
 mod clocks;
 mod clusters;

@@ -6,13 +6,13 @@ use atoll_sim::run::Drill;
 use crate::builder::Scenario;
 use crate::trouble::kill;
 
-fn transacting(scenario: Scenario) -> Scenario {
+pub(crate) fn transacting(scenario: Scenario) -> Scenario {
     scenario.adjusted(|plan| {
         (plan.workload.data.serial_clients, plan.workload.data.transaction_clients) = (1, 4)
     })
 }
 
-fn regions(rtt_ms: u64) -> Scenario {
+pub(crate) fn regions(rtt_ms: u64) -> Scenario {
     Scenario::dcs(&[1, 1, 1]).replicas(1).adjusted(|plan| plan.shape.rtt_ms = rtt_ms).seeds(1..=4)
 }
 
@@ -149,16 +149,17 @@ fn an_old_node_gets_no_claims_and_no_questions() {
 
 #[test]
 #[ignore = "slow"]
-fn a_whole_mark_tears_no_transaction_of_a_dead_driver() {
+fn restores_tear_no_transaction_of_a_dead_driver() {
     let scenario = transacting(Scenario::nodes(3)).seeds(1..=4).lasting(40_000).adjusted(|plan| {
         let data = &mut plan.workload.data;
         (data.backups, data.feeds, data.reads_all_keyspaces) = (2, 2, true);
+        data.transaction_keyspaces = 1;
     });
     scenario
         .during(12_250..14_000, kill(0))
         .during(32_250..34_000, kill(1))
         .run()
-        .all_had(&["whole mark restored"]);
+        .all_had(&["whole backup restored", "whole point restored"]);
 }
 
 /// I86 and I87, with the gateway's own pipeline code.

@@ -260,6 +260,8 @@ impl Check {
         self.range("workload.data.feeds", workload.data.feeds, 0..=16);
         self.range("workload.data.publish_burst", workload.data.publish_burst, 0..=100);
         self.range("workload.data.serial_clients", workload.data.serial_clients, 0..=CLIENTS_MAX);
+        let linked = workload.data.transaction_keyspaces;
+        self.range("workload.data.transaction_keyspaces", linked, 0..=3);
         self.range("workload.sessions", workload.sessions, 0..=CLIENTS_MAX);
         self.range("workload.operations", workload.operations, 1..=OPERATIONS_MAX);
         self.range("workload.deadline_ms", workload.deadline_ms, 1..=SAFETY_MS_MAX);

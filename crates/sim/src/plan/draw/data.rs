@@ -47,6 +47,10 @@ impl Plan {
         let (serial, redis) = (self.count(chosen, SERIAL, 2..=6), self.count(chosen, REDIS, 2..=6));
         self.workload.data.serial_clients = serial;
         self.workload.data.transaction_clients = serial.min(4);
+        if serial > 0 {
+            let mut prng = Prng::stream(self.seed, "plan/transaction-keyspaces");
+            self.workload.data.transaction_keyspaces = small(&mut prng, 1, 3);
+        }
         // One client of a serial keyspace stays native.
         self.workload.data.redis_clients = if serial > 0 { redis.min(serial - 1) } else { redis };
         if serial > 0 && redis > 0 {

@@ -45,21 +45,23 @@ const WINDOWS_MAX: usize = 3;
 const OUTAGE: Duration = Duration::from_secs(6);
 
 /// The keyspace's `keep_deletions` setting. It is longer than any outage of the follower.
-const KEEP_DELETIONS: Duration = Duration::from_secs(300);
+pub(super) const KEEP_DELETIONS: Duration = Duration::from_secs(300);
 
 pub(super) struct Journal<'a> {
     operator: &'a Operator,
     store: MemoryStore,
-    repository: Repository,
+    pub(super) repository: Repository,
     writer: Writer,
-    options: FollowOptions,
+    pub(super) options: FollowOptions,
 }
 
 impl<'a> Journal<'a> {
-    pub(super) fn new(operator: &'a Operator, keyspace: Name, span: Duration) -> Self {
+    /// Records `keyspaces`. Its own application writes to the first.
+    pub(super) fn new(operator: &'a Operator, keyspaces: Vec<Name>, span: Duration) -> Self {
+        let keyspace = keyspaces.first().expect("there is one").clone();
         let machine = operator.machine.clone();
         let mut options = FollowOptions::new(CreateOptions {
-            keyspaces: vec![keyspace.clone()],
+            keyspaces,
             segment_bytes: 200,
             object_bytes: 300,
             ..CreateOptions::default()
@@ -79,6 +81,12 @@ impl<'a> Journal<'a> {
             writer: Writer { machine, keyspace, written: Mutex::default() },
             options,
         }
+    }
+
+    /// Uses the default interval of passes, on which the patience for a linked keyspace depends.
+    pub(super) fn at_default_pace(mut self) -> Self {
+        self.options.pass_interval = FollowOptions::new(CreateOptions::default()).pass_interval;
+        self
     }
 
     pub(super) async fn run(self, span: Duration) -> Result<(), Error> {
@@ -129,9 +137,8 @@ impl<'a> Journal<'a> {
         Ok(())
     }
 
-    /// Follows a keyspace of other writers while the faults last, with restarts. Then restores it to some whole marks, and returns
-    /// the names of these copies.
-    pub(super) async fn restore_whole(self, span: Duration) -> Vec<Name> {
+    /// Follows the keyspaces while the faults last, with restarts at random times.
+    pub(super) async fn follow_with_kills(&self, span: Duration) {
         let machine = &self.operator.machine;
         while machine.has_faults() {
             let follower = Follower::new(&self.repository, self.options.clone());
@@ -142,31 +149,6 @@ impl<'a> Journal<'a> {
                     Box::pin(self.follow(&follower, span)),
                 )
                 .await;
-        }
-        let mut copies = Vec::new();
-        let Some(window) = self.repository.windows().await.unwrap_or_default().pop() else {
-            return copies;
-        };
-        for time in [self.within(&window), RestoreTime::Latest] {
-            if let Ok(point) = self.repository.choose_whole(time, None, &[]).await {
-                let name = Name::new(&format!("whole-{}", copies.len())).expect("a legal name");
-                self.restore_point(&point, &name).await;
-                copies.push(name);
-            }
-        }
-        copies
-    }
-
-    /// Repeats the restore until the keyspace `name` exists.
-    async fn restore_point(&self, point: &RestorePoint, name: &Name) {
-        let operator = self.operator;
-        let options = RestoreOptions { rename: Some(name.clone()), ..RestoreOptions::default() };
-        let restore = || {
-            let scratch = Scratch::new(Arc::new(MemoryStore::new(operator.machine.clone())), 1_000);
-            atoll_backup::restore_at(&operator.cluster, &self.repository, point, &options, scratch)
-        };
-        while operator.run(restore()).await.is_none() && operator.look(name).await.is_none() {
-            operator.pause().await;
         }
     }
 
@@ -205,23 +187,8 @@ impl<'a> Journal<'a> {
         Ok(())
     }
 
-    /// Sets the keyspace's `keep_deletions` to `span`. Returns false if a node does not support change feeds.
     async fn keep_deletions(&self, span: Duration) -> bool {
-        let mut settings = KeyspaceSettings::default();
-        settings.keep_deletions = Some(span);
-        let request =
-            Request::Call(Call::new(&AlterKeyspace::new(self.writer.keyspace.clone(), settings)));
-        loop {
-            match self.operator.machine.ask(&request, Bytes::new()).await {
-                Some((Reply::Call(_), _)) => return true,
-                Some((Reply::Failed(Failure::Invalid(reason)), _))
-                    if !matches!(reason, Invalid::UnknownKeyspace { .. }) =>
-                {
-                    return false;
-                }
-                _ => self.operator.pause().await,
-            }
-        }
+        self.operator.keep_deletions(&self.writer.keyspace, span).await
     }
 
     async fn write(&self, span: Duration) {
@@ -255,7 +222,7 @@ impl<'a> Journal<'a> {
     }
 
     /// Does what `atoll backup create --every --follow --keep-last 1` does, and never ends.
-    async fn follow(&self, follower: &Follower<'_>, every: Duration) {
+    pub(super) async fn follow(&self, follower: &Follower<'_>, every: Duration) {
         let Operator { machine, cluster, .. } = self.operator;
         let record = async {
             loop {
@@ -286,7 +253,7 @@ impl<'a> Journal<'a> {
         select(Box::pin(record), Box::pin(back_up)).await.factor_first().0
     }
 
-    fn within(&self, window: &Window) -> RestoreTime {
+    pub(super) fn within(&self, window: &Window) -> RestoreTime {
         let offset =
             self.operator.machine.below(window.to.as_micros() - window.from.as_micros() + 1);
         RestoreTime::At(window.from.after(Duration::from_micros(offset)))
@@ -298,7 +265,7 @@ impl<'a> Journal<'a> {
         let operator = self.operator;
         let point = self.repository.choose_at(time, None, &[]).await?;
         let name = Name::new(name).expect("a legal name");
-        self.restore_point(&point, &name).await;
+        operator.restore_point(&self.repository, &point, None, &name).await;
         let mark = point.keyspaces.first().map(|keyspace| keyspace.mark);
         let during = mark.unwrap_or(point.time)..point.time;
         operator
@@ -306,5 +273,44 @@ impl<'a> Journal<'a> {
             .await;
         operator.recorder.reach("time restored");
         Ok(mark)
+    }
+}
+
+impl Operator {
+    /// Repeats the restore of `keyspace`, or of the only one, until the keyspace `name` exists.
+    pub(super) async fn restore_point(
+        &self,
+        repository: &Repository,
+        point: &RestorePoint,
+        keyspace: Option<&Name>,
+        name: &Name,
+    ) {
+        let (keyspaces, rename) = (keyspace.into_iter().cloned().collect(), Some(name.clone()));
+        let options = RestoreOptions { keyspaces, rename, ..RestoreOptions::default() };
+        let restore = || {
+            let scratch = Scratch::new(Arc::new(MemoryStore::new(self.machine.clone())), 1_000);
+            atoll_backup::restore_at(&self.cluster, repository, point, &options, scratch)
+        };
+        while self.run(restore()).await.is_none() && self.look(name).await.is_none() {
+            self.pause().await;
+        }
+    }
+
+    /// Sets `keep_deletions` of `keyspace` to `span`. Returns false if a node does not support change feeds.
+    pub(super) async fn keep_deletions(&self, keyspace: &Name, span: Duration) -> bool {
+        let mut settings = KeyspaceSettings::default();
+        settings.keep_deletions = Some(span);
+        let request = Request::Call(Call::new(&AlterKeyspace::new(keyspace.clone(), settings)));
+        loop {
+            match self.machine.ask(&request, Bytes::new()).await {
+                Some((Reply::Call(_), _)) => return true,
+                Some((Reply::Failed(Failure::Invalid(reason)), _))
+                    if !matches!(reason, Invalid::UnknownKeyspace { .. }) =>
+                {
+                    return false;
+                }
+                _ => self.pause().await,
+            }
+        }
     }
 }

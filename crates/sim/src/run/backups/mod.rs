@@ -6,6 +6,7 @@
 //!
 //! A second repository tests partial backups and retention (`schedule.rs`). In runs with feeds, a third has a change log (`follow.rs`).
 
+mod whole;
 mod typed;
 mod follow;
 mod schedule;
@@ -46,6 +47,7 @@ use schedule::Schedule;
 use writer::{LONG_TTL, Writer};
 
 pub(super) use typed::read_typed;
+pub(super) use whole::restore_transactions;
 
 /// The pause before a failed step is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -102,7 +104,9 @@ pub(super) fn take_backups(world: &World, span: Duration) -> Option<Arc<Operator
             let Some(schedule) = Schedule::new(&running) else { return };
             let journal = async {
                 match Name::new("journal").ok().filter(|_| has_feeds) {
-                    Some(name) => Box::pin(Journal::new(&running, name, span).run(span)).await,
+                    Some(name) => {
+                        Box::pin(Journal::new(&running, vec![name], span).run(span)).await
+                    }
                     None => Ok(()),
                 }
             };
@@ -132,6 +136,15 @@ pub(super) fn check_backups(world: &mut World, backups: &Backups) {
 
 impl Operator {
     fn new(world: &World) -> Option<(Arc<Self>, Owner)> {
+        Self::with_timeout(world, RETRY_FOR, None)
+    }
+
+    /// An operator whose commands have this `--timeout` and `--location`.
+    fn with_timeout(
+        world: &World,
+        timeout: Duration,
+        location: Option<Name>,
+    ) -> Option<(Arc<Self>, Owner)> {
         let (admin, owner) = Admin::new(world)?;
         let (machine, name) =
             (Machine::new(admin, world.members().len()), Name::new("archive").ok()?);
@@ -142,7 +155,9 @@ impl Operator {
                 (Conflict::Siblings, DEFAULT_RECORD_BYTES_MAX),
             ),
             writer: Writer { machine: machine.clone(), keyspace: name, written: Mutex::default() },
-            cluster: Cluster::new(machine.clone(), machine.clone(), None, RETRY_FOR).ok()?,
+            cluster: Cluster::new(machine.clone(), machine.clone(), None, timeout)
+                .ok()?
+                .with_location(location),
             repository: Repository::new(
                 Arc::new(WithoutChanges(machine.store())),
                 machine.clone(),

@@ -15,16 +15,13 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::wire::{Pace, Reply, Request, ScanRequest, TypedRead, Wanted};
 use bytes::Bytes;
-use futures_util::future::{OptionFuture, join};
 
 use super::Operator;
-use super::follow::Journal;
 use crate::check::fields::Reach;
 use crate::check::snapshots::Snapshot;
 use crate::exec::Exec;
 use crate::plan::DataFeatures;
 use crate::run::admin::ATTEMPTS;
-use crate::run::serial::WHOLE_COPIES;
 use crate::world::World;
 
 /// The scans and backups that are attempted under faults.
@@ -51,13 +48,8 @@ pub(in crate::run) fn read_typed(
     }
     let (operator, owner) = Operator::new(world)?;
     let reader = Reader { operator: operator.clone(), exec: world.exec.clone(), keyspace };
-    let follows = data.transaction_clients > 0
-        && data.backups > 0
-        && data.feeds > 0
-        && reader.keyspace.as_str() == "serial";
     let work = async move {
-        let whole = OptionFuture::from(follows.then(|| Box::pin(reader.note_whole_copies(span))));
-        join(reader.read(data, span), whole).await;
+        reader.read(data, span).await;
         reader.operator.is_done.store(true, Ordering::Relaxed);
     };
     world.exec.spawn(owner, "backups", Box::pin(work));
@@ -86,31 +78,6 @@ impl Reader {
         }
     }
 
-    async fn note_whole_copies(&self, span: Duration) {
-        let journal = Journal::new(&self.operator, self.keyspace.clone(), span);
-        for copy in journal.restore_whole(span).await {
-            let values = self.scan_copy(&copy).await;
-            let snapshot = Snapshot {
-                source: "a whole mark",
-                during: 0..self.now(),
-                reach: Reach::Quorum,
-                values,
-            };
-            self.operator
-                .recorder
-                .note_snapshot(&Name::new(WHOLE_COPIES).expect("it is a name"), snapshot);
-            self.operator.recorder.reach("whole mark restored");
-        }
-    }
-
-    async fn scan_copy(&self, copy: &Name) -> BTreeMap<Bytes, Bytes> {
-        loop {
-            if let Some(values) = self.scan(copy, Level::Quorum).await {
-                return values;
-            }
-        }
-    }
-
     async fn note_scan(&self) {
         let machine = &self.operator.machine;
         let (level, reach) = if machine.has_faults() && machine.below(3) > 0 {
@@ -119,7 +86,7 @@ impl Reader {
             (Level::All, Reach::All)
         };
         let begin = self.now();
-        if let Some(values) = self.scan(&self.keyspace, level).await {
+        if let Some(values) = self.operator.scan(&self.keyspace, level).await {
             let snapshot = Snapshot { source: "a scan", during: begin..self.now(), reach, values };
             self.operator.recorder.note_snapshot(&self.keyspace, snapshot);
             self.operator.recorder.reach("typed keyspace scanned");
@@ -149,10 +116,24 @@ impl Reader {
         };
         let copy = Name::new(&format!("{}-copy", self.keyspace)).expect("it is a name");
         self.operator.restore_as(&manifest, &copy).await;
-        let values = self.scan_copy(&copy).await;
+        let values = self.operator.scan_copy(&copy).await;
         let snapshot = Snapshot { source: "a backup", during, reach: Reach::Quorum, values };
         self.operator.recorder.note_snapshot(&self.keyspace, snapshot);
         self.operator.recorder.reach("typed keyspace restored");
+    }
+
+    fn now(&self) -> u64 {
+        self.exec.now().as_nanos()
+    }
+}
+
+impl Operator {
+    pub(super) async fn scan_copy(&self, copy: &Name) -> BTreeMap<Bytes, Bytes> {
+        loop {
+            if let Some(values) = self.scan(copy, Level::Quorum).await {
+                return values;
+            }
+        }
     }
 
     /// The newest value of each key; `None` if too many pages fail.
@@ -171,10 +152,10 @@ impl Reader {
         while failures < ATTEMPTS {
             let page = Request::Typed(TypedRead::Scan(request.clone()));
             let Some((Reply::Page { items, cursor, .. }, mut values)) =
-                self.operator.machine.ask(&page, Bytes::new()).await
+                self.machine.ask(&page, Bytes::new()).await
             else {
                 failures += 1;
-                self.operator.pause().await;
+                self.pause().await;
                 continue;
             };
             for item in items {
@@ -190,9 +171,5 @@ impl Reader {
             request.cursor = cursor;
         }
         None
-    }
-
-    fn now(&self) -> u64 {
-        self.exec.now().as_nanos()
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
+mod across;
 mod clocks;
 mod compound;
 mod counters;
@@ -25,6 +26,7 @@ mod voters;
 use super::feeds::roll_back;
 use super::phases::warm_up;
 use crate::world::World;
+pub use across::{Outage, Side, Stage};
 pub use compound::{CompoundFailure, FailureKind, Layout};
 
 /// A scripted event. Each needs one datacenter with the stated number of founders (initial nodes).
@@ -120,6 +122,15 @@ pub enum Drill {
     GroupKilledAfterClaims,
     /// Like `GroupKilledAfterClaims`, but the driver dies after its decision.
     GroupKilledAfterDecision,
+    /// The region of a resident keyspace fails at this stage of a transaction that also has a global one, with the driver on this side.
+    /// Needs three datacenters of one node, like the next two.
+    ResidentRegionFails(Outage, Stage, Side),
+    /// The driver of such a transaction dies at this stage, and this keyspace is dropped and restored.
+    LinkedKeyspaceDropped(Stage, Side),
+    /// The driver of a transaction in three keyspaces dies at this stage, and the first one is erased.
+    FirstKeyspaceErased(Stage),
+    /// A client in the last of three datacenters runs transactions in a keyspace that is resident there, and a global one.
+    ResidentOrders,
     /// Two of three disks are emptied, while the third replica of a serial counter is behind. The nodes then restart, and get a fourth.
     TwoEmptiedDisks,
     /// Like `TwoEmptiedDisks`, but the nodes restart as soon as their refills have ended.
@@ -173,6 +184,18 @@ impl Drill {
             Self::DeadCommonDriver => drivers::kill_waiting_driver,
             Self::GroupKilledAfterClaims => drivers::kill_after_claims,
             Self::GroupKilledAfterDecision => drivers::kill_after_decision,
+            Self::ResidentRegionFails(outage, stage, driver) => {
+                return run_script(world, |world| {
+                    across::lose_region(world, outage, stage, driver)
+                });
+            }
+            Self::LinkedKeyspaceDropped(stage, dropped) => {
+                return run_script(world, |world| across::drop_keyspace(world, stage, dropped));
+            }
+            Self::FirstKeyspaceErased(stage) => {
+                return run_script(world, |world| across::erase_first_keyspace(world, stage));
+            }
+            Self::ResidentOrders => across::time_orders,
             Self::TwoEmptiedDisks => doubts::empty_two_disks,
             Self::RestartInDoubt => doubts::restart_in_doubt,
             Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,

@@ -7,6 +7,7 @@ use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Version};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::RequestId;
 use atoll_protocol::wire::{ClusterView, GetRequest, Reply, Request, SerialRequest};
 use bytes::Bytes;
 
@@ -88,14 +89,27 @@ impl SerialClient {
         true
     }
 
+    pub(super) fn new_id(&self) -> RequestId {
+        RequestId::from_parts(self.admin.env.wall(), self.admin.env.random_u64().into())
+    }
+
     /// A get, or a touch with `ttl`; `None` if it fails.
     pub(super) async fn read(
         &mut self,
         key: &str,
         ttl: Option<Duration>,
     ) -> Option<Option<(Version, Bytes)>> {
+        self.read_in(keyspace(), key, ttl).await
+    }
+
+    pub(super) async fn read_in(
+        &mut self,
+        keyspace: Name,
+        key: &str,
+        ttl: Option<Duration>,
+    ) -> Option<Option<(Version, Bytes)>> {
         let get = GetRequest {
-            keyspace: keyspace(),
+            keyspace,
             key: key.to_owned().into(),
             level: Level::LocalQuorum,
             at_least: None,
@@ -112,8 +126,18 @@ impl SerialClient {
 
     /// Sends `change`, and returns its result; `None` if the node reports that it was not applied.
     pub(super) async fn write(&mut self, key: &str, change: Change, value: Bytes) -> Option<Told> {
+        self.write_in(keyspace(), key, change, value).await
+    }
+
+    pub(super) async fn write_in(
+        &mut self,
+        keyspace: Name,
+        key: &str,
+        change: Change,
+        value: Bytes,
+    ) -> Option<Told> {
         let request = SerialRequest {
-            keyspace: keyspace(),
+            keyspace,
             key: key.to_owned().into(),
             level: Level::One,
             change,

@@ -8,6 +8,8 @@
 mod applications;
 mod pipelines;
 mod transactions;
+mod unfinished;
+mod linked;
 mod counters;
 mod leases;
 mod deletes;
@@ -41,10 +43,11 @@ use client::{SerialClient, keyspace};
 pub(super) use consent::{CONSENT, await_doubts};
 pub(super) use counters::Counters;
 use deletes::Deletes;
+pub(super) use linked::{Linked, request_of};
 use pipelines::Pipelines;
 use siblings::Collections;
-use transactions::Transactions;
-pub(super) use transactions::WHOLE_COPIES;
+pub(super) use transactions::{Load, Transactions};
+pub(super) use unfinished::settle_transactions;
 use workload::{Protocol, Workload};
 
 /// The workload, if the run has one.
@@ -64,10 +67,14 @@ impl Serial {
             Self::Collections(..) => Some(siblings::keyspace()),
         }
     }
+
+    pub(super) fn transactions(&self) -> Option<&Arc<Transactions>> {
+        if let Self::Keys(_, transactions, _) = self { Some(transactions) } else { None }
+    }
 }
 
 /// Creates the keyspace, and starts its clients for the length of the safety phase.
-pub(super) fn start_serial(world: &mut World) -> Serial {
+pub(super) fn start_serial(world: &mut World, linked: Linked) -> Serial {
     let DataFeatures { serial_clients, redis_clients, .. } = world.plan().workload.data;
     if serial_clients == 0 {
         return if redis_clients == 0 { Serial::None } else { start_collections(world) };
@@ -108,7 +115,7 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     }
     leases::contend(world, span);
     change_factors(world, id, span);
-    Serial::Keys(workload, Transactions::start(world, span), pipelines)
+    Serial::Keys(workload, Transactions::start(world, linked, span), pipelines)
 }
 
 /// If keys are in doubt, checks what they have answered so far, and acknowledges the loss. Their later history is not judged.

@@ -1,33 +1,33 @@
 //! Clients that run transactions, atomic reads and single operations on groups of three serial keys (`check::transactions`).
 //!
-//! They send at the same beats, so that they contend, and rest in every third period, so that whole marks arise.
+//! They send at the same beats, so that they contend, and rest in every third period, so that decisions are purged. The keys of
+//! a group may be in several keyspaces (`linked.rs`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::codec::decode_payload;
+use atoll_protocol::ids::Name;
 use atoll_protocol::record::Cell;
 use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
-use atoll_protocol::transaction::{KeyWrite, Program, Results, Transaction, transaction_of};
-use atoll_protocol::types::RequestId;
-use atoll_protocol::wire::{Call, Reply, Request};
+use atoll_protocol::transaction::{KeyWrite, Program, Results, transaction_of};
+use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::client::{SerialClient, keyspace, number};
 use super::consent::has_consented;
+use super::linked::{Linked, request_of};
 use super::run_to_end;
 use crate::check::serial::Told;
-use crate::check::snapshots::Snapshot;
+use crate::check::snapshots::{self, Snapshot};
 use crate::check::transactions::{
     Ending, Numbers, ONCE, Operation, SERIALIZABLE, WHOLE, WRITES_MAX, find_torn, judge, judge_copy,
 };
 use crate::record::Recorder;
 use crate::run::epochs::RETRY_DELAY;
-use crate::world::World;
-
-/// The name under which restores to a whole mark are recorded.
-pub(in crate::run) const WHOLE_COPIES: &str = "serial-whole";
+use crate::world::{Search, World};
 
 const KEYS: usize = 3;
 const BEATS: u32 = 36;
@@ -38,22 +38,64 @@ const PERIOD_BEATS: u32 = 6;
 /// How often a transaction without a result is sent.
 const SENDS_MAX: u32 = 4;
 
-/// The history of each group.
+/// The clients of a steady load. Two of them contend.
+const STEADY_CLIENTS: usize = 3;
+
+/// Their longest pause, which is below the interval of a follower's passes.
+const STEADY_PAUSE: Duration = Duration::from_millis(200);
+
 #[derive(Default)]
-pub(in crate::run) struct Transactions(Mutex<Vec<Vec<Operation>>>);
+pub(in crate::run) struct Transactions {
+    pub(in crate::run) linked: Linked,
+    /// The history of each group.
+    groups: Mutex<Vec<Vec<Operation>>>,
+    /// The keyspaces of each restore that must be whole together.
+    restores: Mutex<Vec<BTreeMap<Name, Snapshot>>>,
+    load: Mutex<Load>,
+}
+
+/// The state of the load under which backups must reach whole points.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::run) enum Load {
+    #[default]
+    Waiting,
+    Steady,
+    Over,
+}
 
 /// The versions and numbers of the keys of a group.
 type Found = Vec<(Option<Version>, i64)>;
 
 impl Transactions {
     /// Starts the clients for `span`.
-    pub(super) fn start(world: &World, span: Duration) -> Arc<Self> {
-        let all = Arc::new(Self::default());
+    pub(super) fn start(world: &World, linked: Linked, span: Duration) -> Arc<Self> {
+        linked.plant(world, span);
+        let all = Arc::new(Self { linked, ..Self::default() });
         for _ in 0..world.plan().workload.data.transaction_clients {
             let all = all.clone();
             SerialClient::spawn(world, |client| async move { all.drive(client, span).await });
         }
         all
+    }
+
+    /// Starts the clients that send without a pause while the load is [`Load::Steady`].
+    pub(in crate::run) fn prepare_load(self: &Arc<Self>, world: &World) {
+        for number in 0..STEADY_CLIENTS {
+            let all = self.clone();
+            let first = (BEATS / PERIOD_BEATS) as usize + number % 2;
+            SerialClient::spawn(
+                world,
+                |client| async move { all.drive_steadily(client, first).await },
+            );
+        }
+    }
+
+    pub(in crate::run) fn set_load(&self, load: Load) {
+        *self.load.lock() = load;
+    }
+
+    pub(in crate::run) fn note_restore(&self, copies: BTreeMap<Name, Snapshot>) {
+        self.restores.lock().push(copies);
     }
 
     /// Reads every key once more, and judges the histories.
@@ -69,6 +111,7 @@ impl Transactions {
                 }
             }
         });
+        self.linked.search(world, Search::Decoded);
         if !has_consented(world) {
             self.judge_histories(&world.recorder);
         }
@@ -83,7 +126,7 @@ impl Transactions {
 
     /// The keys that were used, each with its group.
     fn keys(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
-        (0..self.0.lock().len()).flat_map(|group| (0..KEYS).map(move |key| (group, key)))
+        (0..self.groups.lock().len()).flat_map(|group| (0..KEYS).map(move |key| (group, key)))
     }
 
     pub(super) fn judge_histories(&self, recorder: &Recorder) {
@@ -91,35 +134,45 @@ impl Transactions {
             let hidden = snapshot.values.keys().find(|key| transaction_of(key).is_some())?;
             Some(format!("{} shows the decision key {hidden:?}", snapshot.source))
         });
-        let whole = recorder
-            .state()
-            .snapshots
-            .get(&WHOLE_COPIES.parse().expect("it is a name"))
-            .cloned()
-            .unwrap_or_default();
-        for (group, history) in self.0.lock().iter().enumerate() {
+        for (group, history) in self.groups.lock().iter().enumerate() {
             if let Some(detail) = judge(history) {
                 return recorder.find(SERIALIZABLE, format!("group {group}: {detail}"));
             }
-            let number_in = |snapshot: &Snapshot, key| {
-                snapshot.value(&name(group, key)).map_or(0, |text| number(&text))
-            };
             for key in 0..KEYS {
-                recorder.check_snapshots(&keyspace(), &name(group, key), |snapshot| {
-                    judge_copy(history, key, number_in(snapshot, key), &snapshot.during)
-                        .map(|detail| format!("{} shows {detail}", snapshot.source))
+                let (keyspace, name) = self.linked.place(group, key);
+                recorder.check_snapshots(&keyspace, &name, |snapshot| {
+                    judge_snapshot(history, key, number_in(snapshot, &name), snapshot)
                 });
             }
-            for snapshot in &whole {
-                let numbers: Numbers =
-                    (0..KEYS).map(|key| (key, number_in(snapshot, key))).collect();
-                if let Some(torn) = find_torn(history, &numbers) {
-                    recorder.find(
-                        WHOLE,
-                        format!("group {group} has {numbers:x?}, with a part of {torn:x?}"),
-                    );
-                }
+            for copies in self.restores.lock().iter() {
+                self.judge_restore(recorder, group, history, copies);
             }
+        }
+    }
+
+    fn judge_restore(
+        &self,
+        recorder: &Recorder,
+        group: usize,
+        history: &[Operation],
+        copies: &BTreeMap<Name, Snapshot>,
+    ) {
+        let mut numbers = Numbers::new();
+        for key in 0..KEYS {
+            let (keyspace, name) = self.linked.place(group, key);
+            let Some(copy) = copies.get(&keyspace) else { continue };
+            let number = number_in(copy, &name);
+            if let Some(detail) = judge_snapshot(history, key, number, copy) {
+                recorder.find(snapshots::INVARIANT, format!("{keyspace}/{name}: {detail}"));
+            }
+            numbers.insert(key, number);
+        }
+        if let Some((torn, copy)) = find_torn(history, &numbers).zip(copies.values().next()) {
+            let Snapshot { source, during, .. } = copy;
+            let detail = format!(
+                "{source} of {during:?} has {numbers:x?} in group {group}, which tears {torn:x?}"
+            );
+            recorder.find(WHOLE, detail);
         }
     }
 
@@ -131,25 +184,52 @@ impl Transactions {
             }
             let (prng, period) = (&mut client.admin.prng, (beat / PERIOD_BEATS) as usize);
             let group = if prng.per_mille(200) { prng.index(period + 1) } else { period };
-            let mut keys: Vec<_> = (0..KEYS).collect();
-            keys.rotate_left(prng.index(KEYS));
-            let (first, choice) = (prng.index(KEYS), prng.below(10));
-            keys.truncate(2 + prng.index(2));
-            match choice {
-                0 => drop(self.get(&mut client, group, first).await),
-                1 => drop(self.add_one(&mut client, group, first).await),
-                2 | 3 => drop(self.read(&mut client, group).await),
-                4 | 5 => drop(self.update(&mut client, group, &keys).await),
-                _ => drop(self.add(&mut client, group, &keys).await),
+            self.send_any(&mut client, group).await;
+        }
+    }
+
+    /// Fills `group`, and then every second one after it.
+    async fn drive_steadily(&self, mut client: SerialClient, mut group: usize) {
+        loop {
+            client.admin.env.sleep(client.admin.env.jitter(STEADY_PAUSE)).await;
+            let load = *self.load.lock();
+            match load {
+                Load::Waiting => {}
+                Load::Steady if self.with_history(group, |history| next_bit(history).is_none()) => {
+                    group += 2
+                }
+                Load::Steady => self.send_any(&mut client, group).await,
+                Load::Over => return,
             }
         }
+    }
+
+    async fn send_any(&self, client: &mut SerialClient, group: usize) {
+        let prng = &mut client.admin.prng;
+        let mut keys: Vec<_> = (0..KEYS).collect();
+        keys.rotate_left(prng.index(KEYS));
+        let (first, choice) = (prng.index(KEYS), prng.below(10));
+        keys.truncate(2 + prng.index(2));
+        match choice {
+            0 => drop(self.get(client, group, first).await),
+            1 => drop(self.add_one(client, group, first).await),
+            2 | 3 => drop(self.read(client, group).await),
+            4 | 5 => drop(self.update(client, group, &keys).await),
+            _ => drop(self.add(client, group, &keys).await),
+        }
+    }
+
+    /// The keyspaces and the names of `keys`.
+    fn places(&self, group: usize, keys: impl Iterator<Item = usize>) -> (Vec<Name>, Vec<Bytes>) {
+        keys.map(|key| self.linked.place(group, key))
+            .map(|(keyspace, name)| (keyspace, name.into()))
+            .unzip()
     }
 
     /// Records a write of `keys`, with an unknown outcome. Returns its index and bit, unless the group is full.
     fn begin(&self, client: &SerialClient, group: usize, keys: &[usize]) -> Option<(usize, i64)> {
         self.with_history(group, |history| {
-            let count = history.iter().filter(|operation| operation.bit != 0).count();
-            let bit = (count < WRITES_MAX as usize).then(|| 1 << (2 * count))?;
+            let bit = next_bit(history)?;
             let (begin, writes) = (client.exec.now().as_nanos(), keys.to_vec());
             history.push(Operation {
                 begin,
@@ -177,7 +257,7 @@ impl Transactions {
     }
 
     fn with_history<T>(&self, group: usize, work: impl FnOnce(&mut Vec<Operation>) -> T) -> T {
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         let count = groups.len().max(group + 1);
         groups.resize_with(count, Vec::new);
         work(groups.get_mut(group).expect("it was added"))
@@ -185,7 +265,8 @@ impl Transactions {
 
     async fn get(&self, client: &mut SerialClient, group: usize, key: usize) -> Option<()> {
         let begin = client.exec.now().as_nanos();
-        let found = client.read(&name(group, key), None).await?;
+        let (keyspace, name) = self.linked.place(group, key);
+        let found = client.read_in(keyspace, &name, None).await?;
         self.note_read(
             client,
             group,
@@ -197,7 +278,8 @@ impl Transactions {
 
     async fn add_one(&self, client: &mut SerialClient, group: usize, key: usize) -> Option<()> {
         let (index, bit) = self.begin(client, group, &[key])?;
-        match client.write(&name(group, key), addition(bit), Bytes::new()).await {
+        let (keyspace, name) = self.linked.place(group, key);
+        match client.write_in(keyspace, &name, addition(bit), Bytes::new()).await {
             Some(Told::Outcome(Outcome::Sum(_, sum))) => self.end(
                 group,
                 index,
@@ -211,9 +293,9 @@ impl Transactions {
     }
 
     async fn read(&self, client: &mut SerialClient, group: usize) -> Option<Found> {
-        let (begin, keys) =
-            (client.exec.now().as_nanos(), (0..KEYS).map(|key| name(group, key).into()));
-        let transaction = client.transaction(Program::Reads(keys.collect()));
+        let (begin, (keyspaces, names)) =
+            (client.exec.now().as_nanos(), self.places(group, 0..KEYS));
+        let transaction = request_of(client.new_id(), Program::Reads(names), &keyspaces);
         let Ok(Results::Read(cells)) = client.send_transaction(&transaction).await else {
             return None;
         };
@@ -235,10 +317,9 @@ impl Transactions {
 
     async fn add(&self, client: &mut SerialClient, group: usize, keys: &[usize]) -> Option<()> {
         let (index, bit) = self.begin(client, group, keys)?;
-        let writes = keys
-            .iter()
-            .map(|key| KeyWrite::new(name(group, *key).into(), addition(bit), Bytes::new()));
-        let (ending, outcomes) = client.commit(writes.collect()).await;
+        let (keyspaces, names) = self.places(group, keys.iter().copied());
+        let writes = names.into_iter().map(|name| KeyWrite::new(name, addition(bit), Bytes::new()));
+        let (ending, outcomes) = client.commit(writes.collect(), &keyspaces).await;
         let before = |(key, outcome): (&usize, Outcome)| {
             if let Outcome::Sum(_, sum) = outcome { Some((*key, sum - bit)) } else { None }
         };
@@ -250,12 +331,15 @@ impl Transactions {
     async fn update(&self, client: &mut SerialClient, group: usize, keys: &[usize]) -> Option<()> {
         let (found, keys) = (self.read(client, group).await?, keys.get(1..)?);
         let (index, bit) = self.begin(client, group, keys)?;
-        let write = |(key, (version, number)): (usize, &(Option<Version>, i64))| {
-            let action = if keys.contains(&key) { Action::Put(None) } else { Action::Read };
-            let change = Change { condition: Precondition::unchanged(*version), action };
-            KeyWrite::new(name(group, key).into(), change, (number + bit).to_string().into())
-        };
-        let (ending, _) = client.commit(found.iter().enumerate().map(write).collect()).await;
+        let (keyspaces, names) = self.places(group, 0..KEYS);
+        let writes =
+            names.into_iter().zip(&found).enumerate().map(|(key, (name, (version, number)))| {
+                let action = if keys.contains(&key) { Action::Put(None) } else { Action::Read };
+                let change = Change { condition: Precondition::unchanged(*version), action };
+                KeyWrite::new(name, change, (number + bit).to_string().into())
+            });
+        let writes = writes.collect();
+        let (ending, _) = client.commit(writes, &keyspaces).await;
         self.end(
             group,
             index,
@@ -267,15 +351,12 @@ impl Transactions {
 }
 
 impl SerialClient {
-    fn transaction(&self, program: Program) -> Transaction {
-        let id = RequestId::from_parts(self.admin.env.wall(), self.admin.env.random_u64().into());
-        Transaction::new(id, program).expect("the program is valid")
-    }
-
-    /// Sends `transaction` once. The error tells whether it may have applied.
-    async fn send_transaction(&mut self, transaction: &Transaction) -> Result<Results, Ending> {
-        let request = Request::Call(Call::new(&transaction.call(keyspace())));
-        match self.ask(&request, transaction.payload.clone()).await {
+    /// Sends a transaction once. The error tells whether it may have applied.
+    async fn send_transaction(
+        &mut self,
+        (request, payload): &(Request, Bytes),
+    ) -> Result<Results, Ending> {
+        match self.ask(request, payload.clone()).await {
             Some((Reply::Call(_), results)) => {
                 Ok(decode_payload(&results).expect("a node encoded it"))
             }
@@ -287,8 +368,12 @@ impl SerialClient {
     }
 
     /// Sends `writes` until they have a result, and sometimes again, as if its reply had been lost.
-    async fn commit(&mut self, writes: Vec<KeyWrite>) -> (Ending, Vec<Outcome>) {
-        let transaction = self.transaction(Program::Writes(writes));
+    async fn commit(
+        &mut self,
+        writes: Vec<KeyWrite>,
+        keyspaces: &[Name],
+    ) -> (Ending, Vec<Outcome>) {
+        let transaction = request_of(self.new_id(), Program::Writes(writes), keyspaces);
         let (mut failure, mut first) = (Ending::Refused, None::<(u64, Results)>);
         for _ in 0..SENDS_MAX {
             match (self.send_transaction(&transaction).await, &first) {
@@ -304,6 +389,9 @@ impl SerialClient {
         match first {
             Some((end, Results::Committed(outcomes))) => {
                 self.recorder.reach("transaction committed");
+                if keyspaces.iter().any(|keyspace| Some(keyspace) != keyspaces.first()) {
+                    self.recorder.reach("transaction across keyspaces committed");
+                }
                 (Ending::Applied(end), outcomes)
             }
             Some(_) => {
@@ -323,8 +411,24 @@ fn check_repeated(recorder: &Recorder, first: &Results, again: &Results) {
     }
 }
 
-fn name(group: usize, key: usize) -> String {
-    format!("group-{group}-{key}")
+/// The bit of the next write, unless the group is full.
+fn next_bit(history: &[Operation]) -> Option<i64> {
+    let count = history.iter().filter(|operation| operation.bit != 0).count();
+    (count < WRITES_MAX as usize).then(|| 1 << (2 * count))
+}
+
+fn number_in(snapshot: &Snapshot, key: &str) -> i64 {
+    snapshot.value(key).map_or(0, |text| number(&text))
+}
+
+fn judge_snapshot(
+    history: &[Operation],
+    key: usize,
+    number: i64,
+    snapshot: &Snapshot,
+) -> Option<String> {
+    let detail = judge_copy(history, key, number, &snapshot.during)?;
+    Some(format!("{} shows {detail}", snapshot.source))
 }
 
 fn addition(amount: i64) -> Change {
@@ -349,7 +453,7 @@ mod tests {
             writes: vec![0, 1],
             saw: Numbers::new(),
         };
-        Transactions(Mutex::new(vec![vec![write]]))
+        Transactions { groups: Mutex::new(vec![vec![write]]), ..Transactions::default() }
     }
 
     #[test]
@@ -364,13 +468,21 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_restore_of_half_a_transaction_is_reported() {
-        let (world, all) = (started(&plan(1, 1)), with_one_write());
-        let values = [(name(0, 0).into(), [&[0; TAG_BYTES][..], b"1"].concat().into())].into();
-        let snapshot = Snapshot { source: "a restore", during: 0..1, reach: Reach::Quorum, values };
-        world.recorder.note_snapshot(&WHOLE_COPIES.parse().unwrap(), snapshot);
+    fn a_restore_of_half_a_transaction_is_reported_if_it_has_both_keyspaces() {
+        let (world, mut all) = (started(&plan(1, 1)), with_one_write());
+        all.linked.names.push("other".parse().unwrap());
+        let copy = |key, digit: &[u8]| {
+            let (keyspace, name) = all.linked.place(0, key);
+            let values = [(name.into(), [&[0; TAG_BYTES][..], digit].concat().into())].into();
+            (keyspace, Snapshot { source: "a restore", during: 0..1, reach: Reach::Quorum, values })
+        };
+        all.note_restore([copy(0, b"1")].into());
+        all.note_restore([copy(0, b"1"), copy(1, b"1")].into());
         all.judge_histories(&world.recorder);
-        assert_reported("I81/P12 a restore to a whole mark tears no transaction", &world);
+        assert_clean(&world);
+        all.note_restore([copy(0, b"1"), copy(1, b"0")].into());
+        all.judge_histories(&world.recorder);
+        assert_reported("I81/P12 restores have whole transactions", &world);
     }
 
     #[test]

@@ -210,8 +210,8 @@ fn a_counter_above_its_increments_is_reported() {
     plan.knobs.applications = true;
     (plan.workload.data.serial_clients, plan.workload.data.redis_clients) = (1, 1);
     let mut world = started(&plan);
-    serial::start_serial(&mut world);
-    serial::start_serial(&mut world);
+    serial::start_serial(&mut world, serial::Linked::default());
+    serial::start_serial(&mut world, serial::Linked::default());
     run_for(&mut world, 2);
     assert_reported("I25 a change takes effect at most once", &world);
 }
