@@ -15,7 +15,7 @@ impl Reports {
         let room = self.parts.facts.data_dir.as_deref().and_then(disk_space);
         let mut counters = self.parts.deps.counters.list();
         counters.extend(room.into_iter().flat_map(DiskSpace::counters));
-        let replica = &self.parts.deps.replica;
+        let replica = &self.replica;
         let sizes = replica.value_sizes();
         let sizes = [sizes.sorted_bytes, sizes.sorted_raw_bytes, sizes.unsorted_bytes];
         counters.extend(VALUE_SIZES.into_iter().zip(sizes).map(|(name, value)| CounterStatus {
@@ -23,7 +23,7 @@ impl Reports {
             unit: Unit::Bytes,
             value,
         }));
-        let now = self.parts.deps.env.mono();
+        let now = self.env.mono();
         for (name, value) in [
             (HAS_REQUESTS, replica.pacer().is_busy(now).into()),
             (TIMED_REQUESTS, replica.pacer().timed_requests(now).into()),

@@ -28,7 +28,7 @@ impl Reports {
     }
 
     fn report_collisions(&self) {
-        let (view, conditions) = (self.parts.deps.cluster.view(), &self.parts.deps.conditions);
+        let (view, conditions) = (self.cluster.view(), &self.parts.deps.conditions);
         match view.keyspaces.collisions().find(|(first, _)| view.keyspace(first).is_some()) {
             None => conditions.clear(ConditionKind::KeyspaceIdShared, ""),
             Some((first, second)) => {

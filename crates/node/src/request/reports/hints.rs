@@ -12,7 +12,7 @@ use crate::cluster::net::InvokeError;
 impl Reports {
     /// Runs `command` on every node.
     pub(super) async fn hints(&self, command: &HintsCommand, deadline: MonoTime) -> Reply {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         if let HintsCommand::Drop { target: Some(name) } = command
             && view.topology.node_by_name(name).is_none()
         {

@@ -27,8 +27,12 @@ use super::accounts::Accounts;
 use super::console_logins::ConsoleLogins;
 use super::parts::ServiceParts;
 use super::sizes::Sizes;
-use crate::cluster::net::variant;
+use crate::cluster::net::{Peers, variant};
+use crate::cluster::state::Cluster;
+use crate::request::coordinator::Coordinator;
+use crate::runtime::env::Env;
 use crate::runtime::join::join_all;
+use crate::store::replica::Replica;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
@@ -36,6 +40,11 @@ pub(super) use short::ShortReport;
 
 /// Reports on this node, and gathers those of others.
 pub(crate) struct Reports {
+    pub(super) env: Env,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) replica: Replica,
+    pub(super) coordinator: Coordinator,
     pub(super) parts: Arc<ServiceParts>,
     /// The number of open client connections.
     pub(super) clients: AtomicU32,
@@ -119,12 +128,12 @@ impl Reports {
 
     /// Whether the cluster has so many nodes that its reports are summarized.
     pub(super) fn is_large(&self) -> bool {
-        is_large(self.parts.deps.cluster.view().topology.node_indices().count())
+        is_large(self.cluster.view().topology.node_indices().count())
     }
 
     /// When to stop waiting for peers. A large cluster keeps a quarter of the time to assemble and send the report.
     pub(super) fn gather_deadline(&self, deadline: MonoTime) -> MonoTime {
-        let now = self.parts.deps.env.mono();
+        let now = self.env.mono();
         if self.is_large() { now.after(deadline.since(now) * 3 / 4) } else { deadline }
     }
 
@@ -133,7 +142,7 @@ impl Reports {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        if self.is_large() { self.parts.deps.env.blocking(job).await } else { job() }
+        if self.is_large() { self.env.blocking(job).await } else { job() }
     }
 
     /// Sends `request` to all peers, and awaits `own` for this node. Returns the results in topology order.
@@ -144,7 +153,7 @@ impl Reports {
         own: impl Future<Output = T>,
         read: impl Fn(PeerReply) -> Option<T> + Sync,
     ) -> Vec<NodeAnswer<T>> {
-        let peers = &self.parts.deps.peers;
+        let peers = &self.peers;
         self.ask_each(own, |node| peers.invoke(node, request, deadline).read(&read)).await
     }
 
@@ -157,7 +166,7 @@ impl Reports {
         own: impl Future<Output = T>,
         ask: impl Fn(NodeIndex) -> F + Sync,
     ) -> Vec<NodeAnswer<T>> {
-        let (view, own_index) = (self.parts.deps.cluster.view(), self.parts.deps.cluster.own());
+        let (view, own_index) = (self.cluster.view(), self.cluster.own());
         let others = view.topology.node_indices().filter(|&index| index != own_index);
         let asked = others.map(|index| {
             let ask = &ask;

@@ -17,7 +17,7 @@ impl Reports {
         &self,
         deadline: MonoTime,
     ) -> BTreeMap<Name, Vec<ReplicationLink>> {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         if view.topology.dcs().len() < 2 {
             return BTreeMap::new();
         }
@@ -34,13 +34,12 @@ impl Reports {
         node: NodeIndex,
         deadline: MonoTime,
     ) -> Option<Vec<ReplicationLink>> {
-        let deps = &self.parts.deps;
-        if node == deps.cluster.own() {
-            return Some(self.parts.coordinator.replication_links());
+        if node == self.cluster.own() {
+            return Some(self.coordinator.replication_links());
         }
-        if !deps.lives(node) {
+        if !self.parts.deps.lives(node) {
             return None;
         }
-        deps.peers.invoke(node, &OnNode(GetReplication::default()), deadline).await.ok()
+        self.peers.invoke(node, &OnNode(GetReplication::default()), deadline).await.ok()
     }
 }

@@ -48,7 +48,7 @@ impl Reports {
         full: &PeerRequest,
         deadline: MonoTime,
     ) -> Result<PeerReply, String> {
-        let peers = &self.parts.deps.peers;
+        let peers = &self.peers;
         match short {
             Some(short) => Ok(peers.invoke(node, short, deadline).await?),
             None => peers.invoke(node, full, deadline).read(Some).await,
@@ -58,7 +58,7 @@ impl Reports {
     pub(crate) async fn own_short(&self, report: ShortReport) -> PeerReply {
         match report {
             ShortReport::Status { coordinator, down } => {
-                let down = names(&self.parts.deps.cluster.view(), &down);
+                let down = names(&self.cluster.view(), &down);
                 let mut status = self.own_status();
                 shorten_status(&mut status, &coordinator, &down);
                 PeerReply::Status(status)

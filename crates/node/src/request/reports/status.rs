@@ -51,7 +51,7 @@ struct Shortening {
 impl Reports {
     /// Gathers the status of every node.
     pub(super) async fn status(&self, deadline: MonoTime) -> Reply {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let (up, down): (Vec<_>, Vec<_>) =
             view.topology.node_indices().partition(|node| self.parts.deps.lives(*node));
         let coordinator = self.parts.facts.node.clone();
@@ -86,7 +86,7 @@ impl Reports {
         deadline: MonoTime,
     ) -> Option<NodeReport> {
         let node = view.topology.node(index)?;
-        let mut state = if index == self.parts.deps.cluster.own() {
+        let mut state = if index == self.cluster.own() {
             NodeState::Up(self.own_status())
         } else {
             let short = short.map(|report| &report.request);
@@ -110,7 +110,7 @@ impl Reports {
     }
 
     fn down(&self, index: NodeIndex, error: &str) -> NodeState {
-        let state = self.parts.deps.peers.state(index);
+        let state = self.peers.state(index);
         match state.liveness {
             Liveness::Down => NodeState::Down {
                 silent_for: state.ever_connected.then_some(state.silent_for.max(state.since)),
@@ -122,19 +122,19 @@ impl Reports {
 
     /// This node's status.
     pub(crate) fn own_status(&self) -> NodeStatus {
-        let view = self.parts.deps.cluster.view();
-        let own = self.parts.deps.cluster.own();
+        let view = self.cluster.view();
+        let own = self.cluster.own();
         let facts = &self.parts.facts;
-        let statistics = self.parts.deps.replica.statistics();
-        let operations = self.parts.coordinator.operations().running();
+        let statistics = self.replica.statistics();
+        let operations = self.coordinator.operations().running();
         let count = |counter| self.parts.deps.counters.get(counter);
         let peers = view.topology.node_indices().filter(|&node| node != own);
         NodeStatus {
             version: facts.version.clone(),
             pid: facts.pid,
-            uptime: self.parts.deps.env.mono().since(facts.started),
+            uptime: self.env.mono().since(facts.started),
             epoch: view.topology.epoch(),
-            incarnation: self.parts.deps.replica.incarnation(),
+            incarnation: self.replica.incarnation(),
             data_bytes: statistics.table_bytes
                 + statistics.value_file_bytes
                 + statistics.memtable_bytes,
@@ -158,7 +158,7 @@ impl Reports {
     }
 
     fn peer_status(&self, view: &View, node: NodeIndex) -> Option<PeerStatus> {
-        let state = self.parts.deps.peers.state(node);
+        let state = self.peers.state(node);
         let path = state.path.map(|path| PathStatus {
             silent_for: state.silent_for,
             sent_packets: path.sent_packets,
@@ -171,7 +171,7 @@ impl Reports {
     }
 
     fn suspicion_statuses(&self, view: &View) -> Vec<SuspicionStatus> {
-        let (now, suspicions) = (self.parts.deps.env.mono(), self.parts.detection.suspicions());
+        let (now, suspicions) = (self.env.mono(), self.parts.detection.suspicions());
         let name = |node: NodeIndex| view.node_name(node).cloned();
         let status = |suspicion: &Suspicion| {
             let observers = suspicion.observers.iter().take(OBSERVERS_SHOWN_MAX);
@@ -193,7 +193,7 @@ impl Reports {
         deadline: MonoTime,
     ) -> Result<(Reply, Bytes), Failure> {
         check_key(&key)?;
-        let target = Target::locate(&self.parts.deps.cluster, keyspace, key)?;
+        let target = Target::locate(&self.cluster, keyspace, key)?;
         let replicas = target.replicas.nodes.iter();
         let reads = replicas.clone().map(|&(node, _)| self.read_replica(&target, node, deadline));
         let records: Vec<Result<Option<Record>, String>> = join_all(reads).await;
@@ -226,7 +226,7 @@ impl Reports {
         deadline: MonoTime,
     ) -> Result<Option<LockReport>, Failure> {
         check_key(&key)?;
-        let target = Target::locate(&self.parts.deps.cluster, keyspace, key)?;
+        let target = Target::locate(&self.cluster, keyspace, key)?;
         let replicas = target.replicas.nodes.iter().filter(|_| target.keyspace.id.is_serial());
         let reads: Vec<_> =
             replicas.map(|&(node, _)| self.read_replica(&target, node, deadline)).collect();
@@ -234,14 +234,14 @@ impl Reports {
             join_all(reads).await.into_iter().flatten().flatten().max_by_key(Record::accepted);
         Ok(latest
             .and_then(|record| record.lock())
-            .map(|lock| LockReport::new(lock, self.parts.deps.env.wall())))
+            .map(|lock| LockReport::new(lock, self.env.wall())))
     }
 
     fn read_cost(&self, node: NodeIndex) -> Duration {
-        if node == self.parts.deps.cluster.own() {
+        if node == self.cluster.own() {
             Duration::ZERO
         } else {
-            self.parts.deps.peers.read_cost(node, self.parts.deps.env.mono())
+            self.peers.read_cost(node, self.env.mono())
         }
     }
 
@@ -261,7 +261,7 @@ impl Reports {
             dc: target.view.dc_name(node.dc)?.clone(),
             rack: node.rack.clone(),
             state,
-            rtt: self.parts.deps.peers.rtt(index),
+            rtt: self.peers.rtt(index),
             local_order: 0,
         })
     }
@@ -273,8 +273,8 @@ impl Reports {
         index: NodeIndex,
         deadline: MonoTime,
     ) -> Result<Option<Record>, String> {
-        if index == self.parts.deps.cluster.own() {
-            let read = self.parts.deps.replica.read_anywhere(&target.stored, deadline).await;
+        if index == self.cluster.own() {
+            let read = self.replica.read_anywhere(&target.stored, deadline).await;
             return read.map_err(|error| error.to_string());
         }
         let request = PeerRequest::Read {
@@ -282,7 +282,7 @@ impl Reports {
             key: target.key.clone(),
             known: None,
         };
-        match self.parts.deps.peers.invoke(index, &request, deadline).await {
+        match self.peers.invoke(index, &request, deadline).await {
             Ok((PeerReply::Absent, _)) => Ok(None),
             Ok((PeerReply::Record, payload)) => {
                 Record::decode(payload).map(Some).map_err(|error| error.to_string())

@@ -13,11 +13,11 @@ use super::Reports;
 impl Reports {
     /// This node's storage statistics. They are collected on a blocking thread, because that iterates over all files.
     pub(crate) async fn own_storage(&self) -> StorageStatus {
-        let replica = self.parts.deps.replica.clone();
-        let statistics = self.parts.deps.env.blocking(move || replica.statistics()).await;
+        let replica = self.replica.clone();
+        let statistics = self.env.blocking(move || replica.statistics()).await;
         StorageStatus {
             scrub: self.parts.scrub.status(),
-            ..status_of(&statistics, self.parts.syncs.report(self.parts.deps.env.mono()))
+            ..status_of(&statistics, self.parts.syncs.report(self.env.mono()))
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::runtime::join::join_all;
 impl Reports {
     /// Asks the nodes that are up for their summaries.
     pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let nodes = view
             .topology
             .node_indices()
@@ -25,31 +25,30 @@ impl Reports {
     }
 
     async fn summary_of(&self, node: NodeIndex, deadline: MonoTime) -> SummaryAnswer {
-        let deps = &self.parts.deps;
-        if node == deps.cluster.own() {
+        if node == self.cluster.own() {
             return SummaryAnswer::Summary(self.own_summary());
         }
-        if deps.lives(node)
+        if self.parts.deps.lives(node)
             && let Ok((PeerReply::Summary(summary), _)) =
-                deps.peers.invoke(node, &PeerRequest::Summary, deadline).await
+                self.peers.invoke(node, &PeerRequest::Summary, deadline).await
         {
             return SummaryAnswer::Summary(summary);
         }
-        if deps.lives(node) {
+        if self.parts.deps.lives(node) {
             return SummaryAnswer::Silent;
         }
-        let state = deps.peers.state(node);
+        let state = self.peers.state(node);
         SummaryAnswer::Down(state.ever_connected.then_some(state.silent_for))
     }
 
     pub(crate) fn own_summary(&self) -> Box<NodeSummary> {
         let facts = &self.parts.facts;
         let [reads, writes] = self.parts.scaling.durations().reads_and_writes();
-        let stored = self.parts.deps.replica.statistics();
+        let stored = self.replica.statistics();
         Box::new(NodeSummary {
             version: facts.version.clone(),
             boot: facts.boot,
-            uptime: self.parts.deps.env.mono().since(facts.started),
+            uptime: self.env.mono().since(facts.started),
             data_bytes: stored.table_bytes + stored.value_file_bytes + stored.memtable_bytes,
             certificate_expiry: self.parts.certificates.as_ref().map(|own| own.not_after()),
             reads,
@@ -60,8 +59,7 @@ impl Reports {
     }
 
     fn dc_links(&self) -> Vec<DcLinks> {
-        let deps = &self.parts.deps;
-        let (view, lags) = (deps.cluster.view(), self.parts.coordinator.replication_lag());
+        let (view, lags) = (self.cluster.view(), self.coordinator.replication_lag());
         let links_to = |dc| {
             let lag = lags.iter().find(|(lag_dc, _)| *lag_dc == dc).map(|(_, lag)| *lag);
             let mut links = DcLinks {
@@ -72,8 +70,8 @@ impl Reports {
                 sent_bytes: 0,
             };
             let mut rtts = Vec::new();
-            for node in view.topology.nodes_in(dc).filter(|node| deps.lives(*node)) {
-                let state = deps.peers.state(node);
+            for node in view.topology.nodes_in(dc).filter(|node| self.parts.deps.lives(*node)) {
+                let state = self.peers.state(node);
                 links.reachable += 1;
                 rtts.extend(state.rtt);
                 links.sent_bytes += state.path.map_or(0, |path| path.sent_bytes);

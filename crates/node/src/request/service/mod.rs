@@ -47,6 +47,7 @@ use bytes::Bytes;
 use crate::cluster::membership::Input;
 use crate::cluster::net::{AdmittedPeer, ClientLink, Handler, Link, LinkChange, PeerLink};
 use crate::cluster::state::admit_peer;
+use crate::deps::Deps;
 use crate::runtime::env::BoxFuture;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
@@ -61,7 +62,6 @@ use client::ClientService;
 use keyspace_sync::KeyspaceSync;
 use peer::PeerService;
 use put::PutRouter;
-use reply::ReplyContext;
 
 pub use super::console_logins::{ConsoleCredential, ConsoleLogin, ConsoleLogins};
 pub use super::parts::{ProcessFacts, ServiceParts};
@@ -85,55 +85,42 @@ pub struct Service {
 impl Service {
     /// A service on `parts`. With the data directory `disk`, it keeps an audit log there.
     pub(crate) fn new(parts: ServiceParts, disk: Option<Arc<dyn Disk>>) -> Self {
-        let ServiceParts { deps, facts, .. } = &parts;
-        let audit = AuditLog::new(
-            deps.env.clone(),
-            deps.tasks.clone(),
-            facts.node.clone(),
-            facts.boot,
-            disk,
-        );
+        let Deps { env, cluster, peers, replica, tasks, .. } = parts.deps.clone();
+        let ProcessFacts { node, boot, .. } = parts.facts.clone();
+        let audit = AuditLog::new(env.clone(), tasks.clone(), node, boot, disk);
         if audit.is_stored() {
-            audit_gaps::start_watching(deps, &parts.directory);
+            audit_gaps::start_watching(&parts.deps, &parts.directory);
         }
         let parts = Arc::new(parts);
         let reports = Arc::new(Reports {
+            env: env.clone(),
+            cluster: cluster.clone(),
+            peers: peers.clone(),
+            replica,
+            coordinator: parts.coordinator.clone(),
             parts: parts.clone(),
             clients: AtomicU32::new(0),
             protocols: Protocols::default(),
-            accounts: Arc::new(Accounts::new(parts.deps.env.sizing())),
+            accounts: Arc::new(Accounts::new(env.sizing())),
             audit,
             sizes: Sizes::start(&parts),
             console: ConsoleLogins::new(parts.clone()),
         });
-        let keyspaces = Arc::new(KeyspaceSync::new(parts.clone()));
         let puts = Arc::new(PutRouter { parts: parts.clone(), sizes: reports.sizes.clone() });
-        let replies = Arc::new(ReplyContext {
-            parts: parts.clone(),
-            reports: reports.clone(),
-            keyspaces: keyspaces.clone(),
-        });
         let admin = Arc::new(AdminService {
-            console_links: reports.console.links.clone(),
+            env,
+            cluster,
+            peers,
+            tasks,
+            epochs: parts.epochs.clone(),
+            changes: parts.changes.clone(),
             parts: parts.clone(),
             reports: reports.clone(),
-            keyspaces: keyspaces.clone(),
+            keyspaces: Arc::new(KeyspaceSync::new(parts.clone())),
         });
-        let pubsub = Arc::new(PubSub::new(parts.deps.clone(), parts.facts.boot));
-        let clients = Arc::new(ClientService::new(
-            parts.clone(),
-            admin,
-            puts.clone(),
-            replies,
-            pubsub.clone(),
-        ));
-        let peers = Arc::new(PeerService::new(
-            parts.clone(),
-            reports.clone(),
-            keyspaces,
-            puts,
-            pubsub.clone(),
-        ));
+        let pubsub = Arc::new(PubSub::new(parts.deps.clone(), boot));
+        let clients = Arc::new(ClientService::new(admin.clone(), puts.clone(), pubsub.clone()));
+        let peers = Arc::new(PeerService::new(&admin, puts, pubsub.clone()));
         Self { parts, reports, clients, peers, pubsub }
     }
 

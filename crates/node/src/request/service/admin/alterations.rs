@@ -22,7 +22,6 @@ use parking_lot::Mutex;
 use super::AdminService;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
-use crate::deps::Deps;
 use crate::request::grants::{check_right, right_to};
 use crate::runtime::join::join_all;
 
@@ -46,7 +45,7 @@ impl AdminService {
         settings
             .check_extended()
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let versions: [Option<(ClusterVersion, &str)>; 3] = [
             settings.residency.is_some().then_some((ClusterVersion::V7, "a residency rule")),
             (settings.data_types == Some(true))
@@ -54,7 +53,7 @@ impl AdminService {
             (settings.quota_bytes > Some(0)).then_some((ClusterVersion::V4, "a storage quota")),
         ];
         for (version, setting) in versions.into_iter().flatten() {
-            self.parts.epochs.require_version(&view.topology, version, setting)?;
+            self.epochs.require_version(&view.topology, version, setting)?;
         }
         Ok(())
     }
@@ -102,7 +101,7 @@ impl AdminService {
                 .extend(settings.and_then(|settings| Edit::for_extended_settings(id, settings)));
             Ok(plan)
         };
-        let (Plan { actions, .. }, topology) = self.parts.changes.decide(plan, deadline).await?;
+        let (Plan { actions, .. }, topology) = self.changes.decide(plan, deadline).await?;
         self.spread(&topology, deadline).await;
         let keyspace =
             changed.into_inner().map(|defined| report(defined.as_changed(&topology), &topology));
@@ -112,23 +111,23 @@ impl AdminService {
     /// Asks the live nodes to fetch `topology`, so that the client's next request sees the change at any of them. Returns
     /// how many have answered.
     pub(super) async fn spread(&self, topology: &Topology, deadline: MonoTime) -> usize {
-        let Deps { env, peers, .. } = &self.parts.deps;
-        let until = deadline.min(env.mono().after(SPREAD_MAX));
-        let alive = topology.node_indices().filter(|&node| peers.liveness(node) == Liveness::Alive);
+        let until = deadline.min(self.env.mono().after(SPREAD_MAX));
+        let alive =
+            topology.node_indices().filter(|&node| self.peers.liveness(node) == Liveness::Alive);
         let request = PeerRequest::FetchTopology;
         let ask =
-            |node| peers.invoke(node, &request, until).planned(topology.epoch()).into_future();
+            |node| self.peers.invoke(node, &request, until).planned(topology.epoch()).into_future();
         join_all(alive.map(ask)).await.into_iter().flatten().count()
     }
 
     /// The keyspaces visible to `identity`. Dropped ones are listed only if it may restore them.
     pub(super) fn keyspaces_for(&self, identity: &Identity) -> Reply {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let topology = &view.topology;
         if self.parts.hides_all_keyspaces(topology, identity) {
             return Reply::Keyspaces(Vec::new());
         }
-        let starts_closed = self.parts.epochs.starts_closed(topology);
+        let starts_closed = self.epochs.starts_closed(topology);
         let dropped = topology.dropped_keyspaces();
         let dropped = dropped.filter_map(|(id, _)| view.keyspaces.by_id(id));
         let dropped = dropped.map(|definition| definition.as_changed(topology));

@@ -178,7 +178,7 @@ impl<M: Handler> ClientCall for M {
 impl<M: NodeHandler> Handler for M {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let reports = &context.admin.reports;
-        let (peers, part) = (&reports.parts.deps.peers, &OnNode(self.clone()));
+        let (peers, part) = (&reports.peers, &OnNode(self.clone()));
         let deadline = reports.gather_deadline(context.deadline);
         let own = self.handle_locally(reports, deadline);
         let answers = reports

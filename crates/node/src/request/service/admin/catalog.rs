@@ -19,7 +19,6 @@ use atoll_protocol::wire::{Catalog, Failure, Invalid, Reply};
 use super::alterations::report;
 use super::{AdminService, late};
 use crate::cluster::net::{CatalogRead, ClientLink};
-use crate::deps::Deps;
 use crate::request::grants::right_to;
 use crate::request::service::audited::{caller_of, outcome_of};
 use crate::request::service::reply::ReplyTo;
@@ -57,14 +56,13 @@ impl AdminService {
         level: Level,
         deadline: MonoTime,
     ) -> Result<(), Failure> {
-        let Deps { env, cluster, peers, .. } = &self.parts.deps;
-        let now = env.mono();
+        let (now, own) = (self.env.mono(), self.cluster.own());
         let mut heard = self.keyspaces.exchange_with_all(now.after(deadline.since(now) / 2)).await;
-        heard.push(cluster.own());
-        let topology = cluster.view().topology.clone();
+        heard.push(own);
+        let topology = self.cluster.view().topology.clone();
         let dc_of = |node| topology.node(node).map(|node| node.dc);
         let counts = |node: &_| {
-            !topology.is_lost(*node) && (!level.is_local() || dc_of(*node) == dc_of(cluster.own()))
+            !topology.is_lost(*node) && (!level.is_local() || dc_of(*node) == dc_of(own))
         };
         let counted: Vec<_> = topology.holders().filter(counts).collect();
         let (answered, nodes) =
@@ -74,7 +72,7 @@ impl AdminService {
                 "it reaches only {answered} of {nodes} nodes, and may not know all keyspaces"
             )));
         }
-        if peers.is_outdated(topology.epoch()) {
+        if self.peers.is_outdated(topology.epoch()) {
             return Err(self.parts.not_serving("it is fetching a newer topology"));
         }
         Ok(())
@@ -97,7 +95,7 @@ impl AdminService {
     }
 
     fn catalog(&self, only: Option<Name>, client: &Identity) -> Result<Catalog, Failure> {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let topology = &view.topology;
         let nodes = |dc| u16::try_from(topology.candidates(dc).len()).unwrap_or(u16::MAX);
         let datacenters = topology
@@ -106,7 +104,7 @@ impl AdminService {
             .map(|(index, dc)| (dc.name.clone(), nodes(index)));
         let mut catalog = Catalog {
             cluster: topology.cluster().clone(),
-            now: self.parts.deps.env.wall(),
+            now: self.env.wall(),
             datacenters: datacenters.collect(),
             keyspaces: Vec::new(),
             hides_grants: false,

@@ -26,7 +26,7 @@ const MERGED_REPORT_BYTES: usize = 10_000;
 
 impl Handler for GetPolicy {
     async fn handle(&self, context: &Context) -> Result<ClientPolicy, ChangeError> {
-        Ok(policy(context, &context.admin.parts.deps.cluster.view().topology))
+        Ok(policy(context, &context.admin.cluster.view().topology))
     }
 }
 
@@ -54,7 +54,7 @@ impl Handler for SetRateLimit {
 
 impl NodeHandler for GetTraffic {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Traffic {
-        reports.accounts.recent(reports.parts.deps.env.mono(), report_bytes_max(reports))
+        reports.accounts.recent(reports.env.mono(), report_bytes_max(reports))
     }
 
     fn merge(&self, _reports: &Reports, replies: &mut [NodeReply<Traffic>]) {
@@ -100,7 +100,7 @@ fn report_bytes_max(reports: &Reports) -> usize {
     if reports.is_large() {
         return MERGED_REPORT_BYTES;
     }
-    META_BYTES_MAX / 2 / reports.parts.deps.cluster.view().topology.node_indices().count().max(1)
+    META_BYTES_MAX / 2 / reports.cluster.view().topology.node_indices().count().max(1)
 }
 
 async fn decide(
@@ -112,7 +112,7 @@ async fn decide(
         let edit: SectionEdit = edit(view);
         Ok(Plan { edits: vec![edit.to_edit()], ..Plan::default() })
     };
-    let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;
+    let (_, topology) = admin.changes.decide(plan, *deadline).await?;
     admin.spread(&topology, *deadline).await;
     Ok(policy(context, &topology))
 }
@@ -121,11 +121,11 @@ fn policy(context: &Context, topology: &Topology) -> ClientPolicy {
     let caller: &Identity = &context.caller;
     let mut policy = ClientPolicy::default();
     policy.is_complete = caller.is_admin();
-    let starts_closed = context.admin.parts.epochs.starts_closed(topology);
+    let starts_closed = context.admin.epochs.starts_closed(topology);
     policy.default_access =
         if starts_closed { DefaultAccess::Closed } else { topology.default_access() };
     policy.closed =
-        context.admin.parts.deps.cluster.view().in_use.iter().map(|keyspace| keyspace.id).collect();
+        context.admin.cluster.view().in_use.iter().map(|keyspace| keyspace.id).collect();
     policy.closed.retain(|id| {
         topology.grants_of(*id).is_some() && right_to(topology, *id, caller).is_some()
     });

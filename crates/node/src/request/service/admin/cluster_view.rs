@@ -19,7 +19,7 @@ impl AdminService {
     pub(super) fn send_cluster(&self, reply_to: ReplyTo) {
         let (parts, client, known) =
             (self.parts.clone(), reply_to.client().clone(), reply_to.known());
-        self.parts.deps.tasks.spawn("cluster-view", async move {
+        self.tasks.spawn("cluster-view", async move {
             let (Deps { env, cluster, .. }, parts) = (&parts.deps, parts.clone());
             let job = move |documents: &Documents| answer(&parts, documents, &client, known);
             match cluster.with_documents(env, Audience::Client, job).await {

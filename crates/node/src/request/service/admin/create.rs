@@ -22,7 +22,6 @@ use super::AdminService;
 use super::creation::Creation;
 use crate::cluster::state::{ChangeError as StoreError, View};
 use crate::control::topology::ChangeError;
-use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::keyspace_sync::METADATA;
 
@@ -41,10 +40,10 @@ impl AdminService {
             return Err(Failure::from(Invalid::Keyspace { detail: detail.to_owned() }).into());
         }
         self.check_settings(&request.settings)?;
-        let env = &self.parts.deps.env;
+        let env = &self.env;
         // Give up on the voters shortly before the deadline, so that the client is told the cause.
         let until = env.mono().after(deadline.since(env.mono()) * 9 / 10);
-        let version = env.until(until, self.parts.epochs.settled_version(until)).await;
+        let version = env.until(until, self.epochs.settled_version(until)).await;
         let version = version.ok_or_else(undecided)??;
         if version < ClusterVersion::V8 || seeded_bug(Mutant::CreatedWithoutVoters) {
             return Ok(self.create_without_voters(&request, deadline).await?);
@@ -65,7 +64,7 @@ impl AdminService {
             edits.extend(Edit::for_extended_settings(creation.definition.id, &request.settings));
             Ok(Plan { edits, ..Plan::default() })
         };
-        let decided = env.until(until, self.parts.changes.decide(plan, deadline)).await;
+        let decided = env.until(until, self.changes.decide(plan, deadline)).await;
         let (_, topology) = decided.ok_or_else(undecided)??;
         tracing::info!(keyspace = %request.name, "keyspace created");
         let informed = self.spread(&topology, until).await;
@@ -77,11 +76,10 @@ impl AdminService {
         request: &CreateKeyspace,
         deadline: MonoTime,
     ) -> Result<u16, Failure> {
-        let Deps { cluster, peers, replica, .. } = &self.parts.deps;
-        let epoch = cluster.view().topology.epoch();
+        let (epoch, replica) = (self.cluster.view().topology.epoch(), &self.parts.deps.replica);
         // A node that has lost its metadata starts from the topology file.
         let may_have_forgotten = epoch == Epoch(1) && replica.standing() != ServingState::Serving;
-        if may_have_forgotten || peers.is_outdated(epoch) {
+        if may_have_forgotten || self.peers.is_outdated(epoch) {
             return Err(self.parts.not_serving("it may not know the cluster version yet"));
         }
         let (keyspace, known_by) = self.add_definition(request, deadline).await?;
@@ -89,7 +87,7 @@ impl AdminService {
             return Ok(known_by);
         };
         let plan = |_: &View| Ok(Plan { edits: vec![edit.clone()], ..Plan::default() });
-        let (_, topology) = self.parts.changes.decide(plan, deadline).await.map_err(|error| {
+        let (_, topology) = self.changes.decide(plan, deadline).await.map_err(|error| {
             let name = &request.name;
             let settings = request.settings.extended().members().into_keys().collect::<Vec<_>>().join(", ");
             let fix = if request.settings.is_merged() {
@@ -110,14 +108,13 @@ impl AdminService {
         request: &CreateKeyspace,
         deadline: MonoTime,
     ) -> Result<(KeyspaceId, u16), Failure> {
-        let Deps { env, cluster, .. } = &self.parts.deps;
-        let creation = Creation::new(request, &cluster.view(), env.wall())?;
+        let creation = Creation::new(request, &self.cluster.view(), self.env.wall())?;
         let (name, wanted) = (request.name.clone(), creation.definition.clone());
         self.open_tables(&wanted, deadline).await?;
-        let epochs = self.parts.epochs.clone();
+        let epochs = self.epochs.clone();
         let (id, own_name) = (wanted.id, wanted.own_name());
-        let (cluster, called) = (cluster.clone(), name.clone());
-        let changed = env.blocking(move || {
+        let (cluster, called) = (self.cluster.clone(), name.clone());
+        let changed = self.env.blocking(move || {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
@@ -151,13 +148,13 @@ impl AdminService {
         let informed = u16::try_from(informed).unwrap_or(u16::MAX);
         if creation.is_numbered() {
             let plan = |view: &View| Ok(Plan { edits: creation.naming(view)?, ..Plan::default() });
-            let (_, topology) = self.parts.changes.decide(plan, deadline).await?;
+            let (_, topology) = self.changes.decide(plan, deadline).await?;
             self.spread(&topology, deadline).await;
             return Ok((id, 1 + informed));
         }
         // An earlier, different definition from another node may have won the name. If so, tell the caller the name of its own
         // keyspace.
-        let stands = self.parts.deps.cluster.view().keyspace(&name).map(|keyspace| keyspace.id);
+        let stands = self.cluster.view().keyspace(&name).map(|keyspace| keyspace.id);
         if stands != Some(id) {
             let detail = format!(
                 "keyspace `{name}` was created elsewhere at the same time, with another definition, which has the name; \
@@ -170,10 +167,10 @@ impl AdminService {
 
     /// Asks the voters to open the placement tables of `wanted` (make them usable by new keyspaces) if necessary.
     async fn open_tables(&self, wanted: &Keyspace, deadline: MonoTime) -> Result<(), Failure> {
-        let now = self.parts.deps.env.mono();
+        let now = self.env.mono();
         // Use only half of the remaining time. The rest is needed to create the keyspace, or to report the failure.
         let until = now.after(deadline.since(now) / 2);
-        let opened = self.parts.epochs.open_tables(wanted, until).await.map_err(|error| {
+        let opened = self.epochs.open_tables(wanted, until).await.map_err(|error| {
             let name = &wanted.name;
             let detail = format!("keyspace `{name}` was not created, because a new replication factor above 3 needs a topology change: {error}");
             Invalid::Keyspace { detail }

@@ -118,7 +118,7 @@ impl Handler for CreateKeyspace {
 
 impl Handler for GetKeyspaceSettings {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
-        let view = context.admin.parts.deps.cluster.view();
+        let view = context.admin.cluster.view();
         let visible = view
             .in_use
             .iter()
@@ -132,7 +132,7 @@ impl Handler for GetResidency {
         &self,
         Context { admin, caller, .. }: &Context,
     ) -> Result<Self::Reply, ChangeError> {
-        let view = admin.parts.deps.cluster.view();
+        let view = admin.cluster.view();
         let topology = &view.topology;
         let mut rules = ResidencyReport::all(topology, &view.keyspaces);
         rules.retain(|rule| {
@@ -151,10 +151,10 @@ impl Handler for GetLock {
 
 impl Handler for GetKeyspaceSizes {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
-        let (deps, sizes) = (&context.admin.parts.deps, &context.admin.reports.sizes);
-        let now = deps.env.mono();
+        let (admin, sizes) = (&context.admin, &context.admin.reports.sizes);
+        let now = admin.env.mono();
         sizes.refresh(now.after(context.deadline.since(now) / 2)).await;
-        let view = deps.cluster.view();
+        let view = admin.cluster.view();
         let ids = view.in_use.iter().map(|keyspace| keyspace.id);
         let visible = ids.filter(|id| right_to(&view.topology, *id, &context.caller).is_some());
         Ok(visible.filter_map(|id| Some((id, sizes.get(&view.topology, id)?))).collect())
@@ -163,11 +163,10 @@ impl Handler for GetKeyspaceSizes {
 
 impl Handler for GetClusterIdentity {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
-        let parts = &context.admin.parts;
-        let known = parts.directory.directories().into_iter().map(|(_, directory)| directory);
+        let known = context.admin.parts.directory.directories().into_iter();
         let mut identity = ClusterIdentity::default();
-        identity.directories = known.map(|directory| directory.id.0).collect();
-        let version = parts.deps.cluster.view().topology.cluster_version();
+        identity.directories = known.map(|(_, directory)| directory.id.0).collect();
+        let version = context.admin.cluster.view().topology.cluster_version();
         identity.features = version.max(ClusterVersion::PEER_MIN).features();
         Ok(identity)
     }
@@ -194,9 +193,9 @@ impl NodeHandler for GetCertificates {
 
 impl NodeHandler for GetReplication {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
-        let mut links = reports.parts.coordinator.replication_links();
+        let mut links = reports.coordinator.replication_links();
         if reports.is_large() {
-            shorten_links(&mut links, &reports.parts.deps.cluster.view().topology);
+            shorten_links(&mut links, &reports.cluster.view().topology);
         }
         links
     }
@@ -205,9 +204,9 @@ impl NodeHandler for GetReplication {
         let parts = &reports.parts;
         // Use this node's untruncated report. The merge needs it to tell which of the nodes that did not reply are only cut off.
         if let Some(own) = replies.iter_mut().find(|reply| reply.node == parts.facts.node) {
-            own.result = Ok(parts.coordinator.replication_links());
+            own.result = Ok(reports.coordinator.replication_links());
         }
-        merge_replication(replies, &parts.facts.node, &parts.deps.cluster.view().topology);
+        merge_replication(replies, &parts.facts.node, &reports.cluster.view().topology);
     }
 }
 

@@ -30,9 +30,15 @@ use super::ServiceParts;
 use super::audited::caller_of;
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
-use crate::request::console_links::{ConsoleLinks, LINK_LIFETIME};
+use crate::cluster::net::Peers;
+use crate::cluster::state::Cluster;
+use crate::control::changes::Changes;
+use crate::control::topology::Epochs;
+use crate::request::console_links::LINK_LIFETIME;
 use crate::request::grants::{hides_keyspaces, right_to, without_names};
 use crate::request::reports::{Report, Reports};
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
 use calls::ClientCall;
 
 pub(super) use calls::{PeerCall, call_params, decode_call};
@@ -59,10 +65,15 @@ pub(super) enum AdminRequest {
 
 /// Serves administrative requests.
 pub(super) struct AdminService {
+    pub(super) env: Env,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) tasks: Tasks,
+    pub(super) epochs: Epochs,
+    pub(super) changes: Changes,
     pub(super) parts: Arc<ServiceParts>,
     pub(super) reports: Arc<Reports>,
     pub(super) keyspaces: Arc<KeyspaceSync>,
-    pub(super) console_links: Arc<ConsoleLinks>,
 }
 
 impl AdminService {
@@ -74,14 +85,14 @@ impl AdminService {
         deadline: MonoTime,
         mut to: ReplyTo,
     ) {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let action = request
             .action(&view)
             .filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view))
             .filter(|_| !matches!(request, AdminRequest::Catalog { .. }));
         let Some(action) = action else { return self.dispatch(request, deadline, to) };
         let service: Arc<Self> = self.clone();
-        self.parts.deps.tasks.spawn("audit-start", async move {
+        self.tasks.spawn("audit-start", async move {
             to.audit = Some(service.reports.audit.begin(&caller_of(&**to.link()), action).await);
             service.dispatch(request, deadline, to);
         });
@@ -112,17 +123,17 @@ impl AdminService {
     }
 
     fn add_console_link(&self, token: PasswordHash, reply_to: ReplyTo) {
-        self.console_links.add(token, reply_to.link().peer_chain(), self.parts.deps.env.mono());
+        self.reports.console.links.add(token, reply_to.link().peer_chain(), self.env.mono());
         reply_to.send(&Reply::ConsoleLink(LINK_LIFETIME), Bytes::new());
     }
 
     fn send_passwords(&self, reply_to: ReplyTo) {
-        let passwords = self.parts.deps.cluster.view().topology.passwords();
+        let passwords = self.cluster.view().topology.passwords();
         reply_to.send(&Reply::Passwords(passwords), Bytes::new());
     }
 
     fn send_databases(&self, reply_to: ReplyTo) {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let reports = view
             .topology
             .databases()
@@ -144,8 +155,7 @@ impl AdminService {
 
     /// Asks all nodes for the report that `request` names.
     fn report(self: &Arc<Self>, request: Report, deadline: MonoTime, reply_to: ReplyTo) {
-        let hides_names =
-            hides_keyspaces(&self.parts.deps.cluster.view().topology, reply_to.client());
+        let hides_names = hides_keyspaces(&self.cluster.view().topology, reply_to.client());
         let service = self.clone();
         let ask = async move {
             let mut reply = service.reports.gather(request, deadline).await;

@@ -13,7 +13,7 @@ use crate::control::topology::ChangeError;
 
 impl Handler for GetNetwork {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
-        Ok(NetworkSettings::of(&context.admin.parts.deps.cluster.view().topology))
+        Ok(NetworkSettings::of(&context.admin.cluster.view().topology))
     }
 }
 
@@ -61,7 +61,7 @@ async fn decide(
         plan.edits.push(edit.to_edit());
         Ok(plan)
     };
-    let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;
+    let (_, topology) = admin.changes.decide(plan, *deadline).await?;
     admin.spread(&topology, *deadline).await;
     Ok(NetworkSettings::of(&topology))
 }

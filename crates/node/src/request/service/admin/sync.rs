@@ -9,12 +9,10 @@ use atoll_protocol::wire::{Failure, Invalid};
 use super::calls::{Context, Handler};
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
-use crate::request::service::ServiceParts;
 
 impl Handler for StartSync {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
-        let parts: &ServiceParts = &context.admin.parts;
-        let view = parts.deps.cluster.view();
+        let view = context.admin.cluster.view();
         let mut to: BTreeSet<Name> = self.to.clone();
         if to.is_empty() {
             to.extend(
@@ -23,17 +21,17 @@ impl Handler for StartSync {
         }
         resolve(&view, &self.from, &to)?;
         // Limit the random ID to 53 bits, so that JSON clients that use floating-point numbers do not round it.
-        Ok(PollSync::new(parts.deps.env.random_u64() >> 11, self.from.clone(), to))
+        Ok(PollSync::new(context.admin.env.random_u64() >> 11, self.from.clone(), to))
     }
 }
 
 impl Handler for PollSync {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
-        let parts: &ServiceParts = &context.admin.parts;
-        let view = parts.deps.cluster.view();
+        let view = context.admin.cluster.view();
         let (source, targets): (DcIndex, Vec<DcIndex>) = resolve(&view, &self.from, &self.to)?;
+        let syncs = context.admin.parts.repair.syncs();
         let mut progress: SyncProgress =
-            parts.repair.syncs().poll(&view, self.id, source, &targets, context.deadline).await;
+            syncs.poll(&view, self.id, source, &targets, context.deadline).await;
         for keyspace in
             view.in_use.iter().filter(|keyspace| keyspace.replicas_in(&view.topology, source) > 0)
         {

@@ -28,9 +28,9 @@ const CLOCK_POLL: Duration = Duration::from_millis(50);
 
 impl AdminService {
     pub(super) fn send_topology(&self, reply_to: ReplyTo) {
-        let topology = self.parts.deps.cluster.view().topology.clone();
+        let topology = self.cluster.view().topology.clone();
         let parts = self.parts.clone();
-        self.parts.deps.tasks.spawn("client-request", async move {
+        self.tasks.spawn("client-request", async move {
             Form::WithScaling
                 .answer(&parts.deps, Ok((ChangeReport::default(), topology)), reply_to)
                 .await;
@@ -79,7 +79,7 @@ impl AdminService {
                 }
                 change => {
                     let is_observable = change.is_observable();
-                    let executed = service.parts.changes.execute(change, expected, deadline).await;
+                    let executed = service.changes.execute(change, expected, deadline).await;
                     if let Ok((_, topology)) = &executed
                         && is_observable
                     {
@@ -94,7 +94,7 @@ impl AdminService {
 
     /// The end of the retention period of a keyspace that is dropped now. A slow clock must not shorten `keep`.
     async fn retention_end(&self, keep: Duration, deadline: MonoTime) -> Result<WallTime, Failure> {
-        let env = &self.parts.deps.env;
+        let env = &self.env;
         if keep.is_zero() {
             return Ok(env.wall_bounds().map_or_else(|| env.wall(), |bounds| *bounds.start()));
         }
@@ -115,10 +115,9 @@ impl AdminService {
 
     /// Waits for `epoch` for up to half of the remaining time: the client may have planned with another node's topology.
     async fn catch_up(&self, epoch: Epoch, deadline: MonoTime) {
-        let Deps { env, cluster, .. } = &self.parts.deps;
-        let now = env.mono();
-        let reached = cluster.later_epoch(Epoch(epoch.0.saturating_sub(1)));
-        env.until(now.after(deadline.since(now) / 2), reached).await;
+        let now = self.env.mono();
+        let reached = self.cluster.later_epoch(Epoch(epoch.0.saturating_sub(1)));
+        self.env.until(now.after(deadline.since(now) / 2), reached).await;
     }
 
     /// Replaces the `lost` voters by force.
@@ -130,7 +129,7 @@ impl AdminService {
     ) {
         let service = self.clone();
         reply_to.in_turn(move |reply_to| async move {
-            let forced = service.parts.epochs.replace_voters(&lost, deadline).await;
+            let forced = service.epochs.replace_voters(&lost, deadline).await;
             if let Ok(topology) = &forced {
                 service.spread(topology, deadline).await;
             }
@@ -142,7 +141,7 @@ impl AdminService {
 
 impl Handler for CheckEdits {
     async fn handle(&self, Context { admin, caller, .. }: &Context) -> Result<(), ChangeError> {
-        let Deps { env, cluster, .. } = &admin.parts.deps;
+        let AdminService { env, cluster, .. } = &**admin;
         let (view, change) = (cluster.view(), Change::Edits(self.edits.clone()));
         let topology = view.topology.clone();
         let plan =
@@ -156,7 +155,7 @@ impl Handler for CheckEdits {
         })?;
         // Planning the moves can take seconds of CPU time, so other clients get no check of the size limits.
         if caller.is_admin() {
-            admin.parts.epochs.check(&topology, plan.edits).await?;
+            admin.epochs.check(&topology, plan.edits).await?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 5;
 impl Handler for GetUpgrade {
     async fn handle(&self, context: &Context) -> Result<UpgradeStatus, ChangeError> {
         context.admin.parts.wait_for_peers(context.deadline).await;
-        Ok(status(context, &context.admin.parts.deps.cluster.view().topology))
+        Ok(status(context, &context.admin.cluster.view().topology))
     }
 }
 
@@ -26,9 +26,9 @@ impl Handler for FinalizeUpgrade {
         admin.parts.wait_for_peers(*deadline).await;
         let closing = |view: &View| {
             let latest = status(context, &view.topology).latest;
-            admin.parts.epochs.closing_at_finalization(view, latest)
+            admin.epochs.closing_at_finalization(view, latest)
         };
-        let view = admin.parts.deps.cluster.view();
+        let view = admin.cluster.view();
         if closing(&view).is_some() {
             check_members(&status(context, &view.topology))?;
             check_topology_file(&admin.parts.deps)?;
@@ -41,20 +41,20 @@ impl Handler for FinalizeUpgrade {
             let edits = [(!status.is_finalized()).then_some(edit), closing(view)];
             Ok(Plan { edits: edits.into_iter().flatten().collect(), ..Plan::default() })
         };
-        let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;
+        let (_, topology) = admin.changes.decide(plan, *deadline).await?;
         admin.spread(&topology, *deadline).await;
         Ok(status(context, &topology))
     }
 }
 
 fn status(context: &Context, topology: &Topology) -> UpgradeStatus {
-    context.admin.parts.epochs.upgrade_status(topology)
+    context.admin.epochs.upgrade_status(topology)
 }
 
 /// Fetches the definitions of every member. A keyspace that this node does not know would be closed like a new one.
 async fn learn_all_keyspaces(context: &Context, topology: &Topology) -> Result<(), Rejection> {
     let Context { admin, deadline, .. } = context;
-    let (now, own) = (admin.parts.deps.env.mono(), admin.parts.deps.cluster.own());
+    let (now, own) = (admin.env.mono(), admin.cluster.own());
     let heard = admin.keyspaces.exchange_with_all(now.after(deadline.since(now) / 2)).await;
     let mut silent = topology.node_indices().filter(|node| *node != own && !heard.contains(node));
     let Some(node) = silent.find_map(|node| topology.node(node)) else { return Ok(()) };

@@ -113,7 +113,7 @@ impl ClientService {
             return Err(NotAdmitted::RateLimited(kind));
         }
         if self.is_on_hold(request.class)
-            || is_data && self.parts.deps.replica.standing() == ServingState::Undecided
+            || is_data && self.replica.standing() == ServingState::Undecided
         {
             return Err(NotAdmitted::Starting);
         }
@@ -132,15 +132,9 @@ impl ClientService {
             self.parts.wait_for_start(deadline).await?;
         } else if !self.parts.directory.awaits_cluster() {
             // The wait for a cluster has no time limit, so it is skipped: the client needs time for another node.
-            self.parts.deps.replica.decided(deadline).await;
+            self.replica.decided(deadline).await;
         }
-        self.check_view(
-            &self.parts.deps.cluster.view(),
-            caller,
-            request,
-            key,
-            self.parts.deps.env.mono(),
-        )
+        self.check_view(&self.cluster.view(), caller, request, key, self.env.mono())
     }
 
     /// The failure to reply with; `None` if the request only has to wait.
@@ -186,7 +180,7 @@ impl ClientService {
         let data: Option<(&Name, Right)> = match &request.permission {
             Permission::Grant(keyspace, right) => {
                 let is_scan = *right == Right::Read && request.kind.is_none();
-                if self.parts.deps.cluster.is_duplicate.load(Ordering::Relaxed) && !is_scan {
+                if self.cluster.is_duplicate.load(Ordering::Relaxed) && !is_scan {
                     return Err(self.parts.not_serving(
                         "it has founded a second cluster with this name; see `atoll status`",
                     ));
@@ -239,7 +233,7 @@ impl ClientService {
 
     /// Whether a residency rule excludes this datacenter. `atoll top` samples the keys of such a keyspace only at home.
     fn is_abroad(&self, view: &View, keyspace: &Name) -> bool {
-        let own = self.parts.deps.cluster.own_dc();
+        let own = self.cluster.own_dc();
         view.topology.has_residency()
             && view.keyspace(keyspace).is_some_and(|found| view.topology.excludes(found.id, own))
     }

@@ -99,8 +99,7 @@ impl ClientService {
         answer: Answer<Bytes>,
     ) {
         let RequestParams { local, deadline, arrival, .. } = params;
-        let located =
-            check_key(&key).and_then(|()| Target::locate(&self.parts.deps.cluster, keyspace, key));
+        let located = check_key(&key).and_then(|()| Target::locate(&self.cluster, keyspace, key));
         let target = match self.check_cap(arrival.at).and_then(|()| Ok(located?)) {
             Ok(target) => target,
             Err(failure) => return answer(Err(failure)),
@@ -109,9 +108,8 @@ impl ClientService {
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let get = Get::plain(target, level, local, deadline, arrival);
         // Consensus has already removed an expired value.
-        let now =
-            if get.is_linearizable() { WallTime::default() } else { self.parts.deps.env.wall() };
-        self.parts.coordinator.get(get, move |found| {
+        let now = if get.is_linearizable() { WallTime::default() } else { self.env.wall() };
+        self.coordinator.get(get, move |found| {
             answer(found.map(|found| match kind {
                 Kind::Serial => found.record.serial_context(binding, now).encode(),
                 Kind::Merged => found.record.context(binding).into_read().encode(),

@@ -39,8 +39,8 @@ impl ClientService {
         if let Some(slot) = &mut reply_to.slot {
             slot.ignore_latency();
         }
-        self.parts.deps.tasks.clone().spawn("bulk-request", async move {
-            let (env, arrived) = (&self.parts.deps.env, params.arrival.at);
+        self.tasks.clone().spawn("bulk-request", async move {
+            let (env, arrived) = (&self.env, params.arrival.at);
             let latest: MonoTime = arrived.after(params.deadline.since(arrived) / WAIT_DIVISOR);
             let _turn = env.until(latest, self.bulk_turn.lock()).await;
             params.arrival.at = env.mono();
@@ -52,7 +52,7 @@ impl ClientService {
                     0
                 })),
             };
-            start_in_steps(env, self.parts.deps.replica.pacer(), starts, latest).await;
+            start_in_steps(env, self.replica.pacer(), starts, latest).await;
         });
     }
 }

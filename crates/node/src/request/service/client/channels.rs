@@ -42,8 +42,8 @@ impl RedisService {
         payload: Bytes,
     ) -> Result<u64, Failure> {
         let service = &self.0;
-        let view = service.parts.deps.cluster.view();
-        let now = service.parts.deps.env.mono();
+        let view = service.cluster.view();
+        let now = service.env.mono();
         let requirements = Requirements::data(&open.keyspace.name, Right::Write, None);
         service
             .admit(&view, client, &requirements, &[], now)
@@ -77,7 +77,7 @@ impl Subscriber {
         topics: &[Topic],
     ) -> Result<(), Failure> {
         let requirements = Requirements::data(&open.keyspace.name, Right::Read, None);
-        let deadline = self.service.0.parts.deps.env.mono().after(ADMISSION_TIMEOUT);
+        let deadline = self.service.0.env.mono().after(ADMISSION_TIMEOUT);
         self.service.admit(client, &requirements, &[], deadline).await?;
         let owner = Owner {
             client: client.clone(),

@@ -32,7 +32,7 @@ impl ClientService {
     ) {
         let EditRequest { keyspace, key, level, edit, session } = request;
         let located = check_key(&key)
-            .and_then(|()| Target::locate(&self.parts.deps.cluster, &keyspace, key))
+            .and_then(|()| Target::locate(&self.cluster, &keyspace, key))
             .and_then(|target| params.check_keyspace(&target.keyspace).map(|()| target));
         let target = match located {
             Ok(target) => target,

@@ -51,7 +51,7 @@ impl ClientService {
         reply_to.slot.take_if(|_| !request.wait.is_zero());
         let service = self.clone();
         let abandoned = reply_to.connection().long_polls.begin(reply_to.request);
-        self.parts.deps.tasks.spawn("feed", async move {
+        self.tasks.spawn("feed", async move {
             let page = service.read_feed(&request, &mut reply_to, params, &abandoned).await;
             reply_to.connection().long_polls.end(reply_to.request);
             match page.and_then(|page| page.encode().map_err(internal)) {
@@ -68,7 +68,6 @@ impl ClientService {
         params: RequestParams,
         abandoned: &CancellationToken,
     ) -> Result<FeedPage, Failure> {
-        let deps = &self.parts.deps;
         let feeds = self.parts.feeds();
         let mut feed = self.check_feed(request, params)?;
         let mut cursor = open_cursor(request, &mut feed)?;
@@ -79,14 +78,11 @@ impl ClientService {
         // Nodes would forget a reader during a longer wait.
         let wait_max = if feed.reader.is_some() { READER_LIFETIME / 3 } else { WAIT_MAX };
         let until =
-            deps.replica.poll_timeout(params.arrival.at, request.wait.min(wait_max).min(spare));
+            self.replica.poll_timeout(params.arrival.at, request.wait.min(wait_max).min(spare));
         let mut pause = Duration::ZERO;
         let page = loop {
             if let Some(reader) = feed.reader {
-                self.parts
-                    .key_changes
-                    .announce_reader(feed.keyspace.id, reader, feed.deadline)
-                    .await;
+                self.key_changes.announce_reader(feed.keyspace.id, reader, feed.deadline).await;
             }
             tokio::select! {
                 biased;
@@ -104,21 +100,21 @@ impl ClientService {
             let page = self
                 .read_page(&request.keyspace, feed.level, params.deadline, reply_to, read, size)
                 .await?;
-            check_grant(&deps.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;
+            check_grant(&self.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;
             // The client's stored cursor ages during the wait, so return a new one after an eighth of the retention period.
-            let waited = deps.env.mono().since(params.arrival.at);
+            let waited = self.env.mono().since(params.arrival.at);
             let is_fresh = page.cursor.stamp().is_some_and(|stamp| waited < stamp.retention / 8);
             if !(may_wait
                 && is_fresh
                 && page.changed.is_empty()
                 && page.mark.is_some()
-                && deps.env.mono() < until)
+                && self.env.mono() < until)
             {
                 break page;
             }
             cursor = page.cursor;
             if !pause.is_zero() {
-                deps.env.sleep(pause).await;
+                self.env.sleep(pause).await;
             }
             pause = EMPTY_PASS_PAUSE;
         };
@@ -126,11 +122,10 @@ impl ClientService {
     }
 
     fn feed_reply(&self, feed: &Feed, page: ChangePage) -> Result<FeedPage, Failure> {
-        let deps = &self.parts.deps;
         let mut reply = FeedPage::new(
             feed.keyspace.id,
             page.cursor.encode().map_err(internal)?,
-            deps.env.wall(),
+            self.env.wall(),
         );
         for changed in &page.changed {
             let Changed { stored, record, .. } = changed;
@@ -146,15 +141,15 @@ impl ClientService {
             reply.states.push(state(feed, changed, reply.now)?);
         }
         if seeded_bug(Mutant::ExpiredStateOmitted) {
-            let is_live = |at: Option<WallTime>| at.is_none_or(|at| at > deps.env.wall());
+            let is_live = |at: Option<WallTime>| at.is_none_or(|at| at > self.env.wall());
             reply
                 .states
                 .retain(|state| state.values.iter().all(|(cell, _)| is_live(cell.expires_at)));
         }
         reply.mark = page.mark;
         reply.examined = page.examined;
-        deps.counters.increment(Counter::FeedPages);
-        deps.counters.add(Counter::FeedStates, reply.states.len() as u64);
+        self.counters.increment(Counter::FeedPages);
+        self.counters.add(Counter::FeedStates, reply.states.len() as u64);
         Ok(reply)
     }
 
@@ -166,7 +161,7 @@ impl ClientService {
                 "a change feed cannot be read at {level}; use LOCAL_QUORUM, QUORUM, EACH_QUORUM or ALL"
             ));
         }
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         // A cursor records its level, so a feed takes the cluster-wide one at once.
         let is_widened = view.level_from(params.local, &request.keyspace, level) != level;
         let level = if is_widened { Level::Quorum } else { level };

@@ -40,7 +40,7 @@ impl RedisService {
         mut keys: Vec<Bytes>,
         mut deadline: MonoTime,
     ) -> Result<(), Failure> {
-        let env = &self.0.parts.deps.env;
+        let env = &self.0.env;
         let timeout = deadline.since(env.mono());
         let requirements = Requirements::data(&open.keyspace.name, Right::Write, None);
         while !keys.is_empty() {

@@ -54,10 +54,10 @@ impl ClientService {
         let (asked, is_merged) = (RequestKind::Get(get.level), get.target.kind == Kind::Merged);
         let bytes_max = get.target.keyspace.record_bytes_max as usize;
         let again = (bytes_max > RECORD_BYTES_MAX_DEFAULT).then(|| {
-            let dropped_records = self.parts.coordinator.read_memory().dropped_records();
+            let dropped_records = self.coordinator.read_memory().dropped_records();
             Box::new(Repetition { service: self.clone(), read, dropped_records })
         });
-        self.parts.coordinator.get(get, move |result| {
+        self.coordinator.get(get, move |result| {
             let bytes = match &result {
                 Ok(found) => found.record.encoded_len(),
                 Err(_) => bytes_max,
@@ -91,7 +91,7 @@ impl ClientService {
         let KeyRead { ref get, touch: ttl, params, .. } = *read;
         let RequestParams { local, deadline, arrival, .. } = params;
         check_key(&get.key)?;
-        let target = Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key.clone())?;
+        let target = Target::locate(&self.cluster, &get.keyspace, get.key.clone())?;
         let at_least = check_session(&target, get.at_least.as_ref())?;
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         Ok(Get {
@@ -103,9 +103,9 @@ impl ClientService {
 
     #[cold]
     fn get_later(self: Arc<Self>, read: KeyRead, kind: ReadKind, mut reply_to: ReplyTo) {
-        self.parts.deps.tasks.clone().spawn("waiting-get", async move {
+        self.tasks.clone().spawn("waiting-get", async move {
             let RequestParams { deadline, arrival, .. } = read.params;
-            match reply_to.reader().reserve(&self.parts.deps.env, kind, deadline).await {
+            match reply_to.reader().reserve(&self.env, kind, deadline).await {
                 Ok(_) if reply_to.link().is_closed() => {}
                 Ok(memory) => {
                     reply_to.memory = Some(memory);
@@ -124,9 +124,8 @@ impl ClientService {
 impl Repetition {
     /// Whether the get may have failed because it had to drop its record, and has time for another attempt.
     fn was_dropped(&self, result: &Result<GetAnswer, Failure>) -> bool {
-        let parts = &self.service.parts;
         matches!(result, Err(Failure::Overloaded { .. }))
-            && parts.coordinator.read_memory().dropped_records() != self.dropped_records
-            && parts.deps.env.mono() < self.read.params.deadline
+            && self.service.coordinator.read_memory().dropped_records() != self.dropped_records
+            && self.service.env.mono() < self.read.params.deadline
     }
 }

@@ -65,7 +65,7 @@ impl ClientService {
             _ if is_step => (write, None, Priority::Continuation),
             _ => (write, None, priority),
         };
-        let own: DcIndex = self.parts.deps.cluster.own_dc();
+        let own: DcIndex = self.cluster.own_dc();
         let is_remote = needs_other_dcs(view, keyspace, level, own);
         let class = RequestClass { level, access, is_remote };
         Some(Load { class, cost, deadline, priority, then })
@@ -79,7 +79,7 @@ impl ClientService {
         uses: &'a [KeyspaceUse],
     ) -> Option<(&'a Name, Right)> {
         let right = uses.iter().map(|used| used.right).max()?;
-        let own = self.parts.deps.cluster.own_dc();
+        let own = self.cluster.own_dc();
         let is_remote = |used: &&KeyspaceUse| {
             view.keyspace(&used.keyspace)
                 .is_some_and(|found| needs_other_dcs(view, found, Level::Quorum, own))
@@ -95,7 +95,7 @@ impl ClientService {
         keyspace: &Keyspace,
         level: Level,
     ) -> ReadKind {
-        let own = self.parts.deps.cluster.own_dc();
+        let own = self.cluster.own_dc();
         if needs_other_dcs(view, keyspace, level, own) { kind.remote() } else { kind }
     }
 
@@ -108,7 +108,7 @@ impl ClientService {
             }
         };
         let counter: Counter = if class.is_remote { Counter::RemoteRequestsShed } else { counter };
-        self.parts.deps.replica.counters().increment(counter);
+        self.replica.counters().increment(counter);
         self.parts.record_latency(kind, at, Some(failure));
     }
 }

@@ -33,13 +33,20 @@ use super::admin::AdminService;
 use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
-use crate::cluster::net::ClientLink;
+use crate::cluster::net::{ClientLink, Peers};
+use crate::cluster::state::Cluster;
+use crate::deps::Deps;
 use crate::request::accounts::Accounts;
-use crate::request::changes::Preparation;
-use crate::request::coordinator::overloaded;
+use crate::request::changes::{KeyChanges, Preparation};
+use crate::request::coordinator::{Coordinator, overloaded};
 use crate::request::feed::QuorumChecks;
 use crate::request::pubsub::PubSub;
-use crate::telemetry::counters::Counter;
+use crate::request::reports::Reports;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::store::replica::Replica;
+use crate::telemetry::audit::AuditLog;
+use crate::telemetry::counters::{Counter, Counters};
 use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
@@ -55,7 +62,17 @@ pub use statistics::NodeStatistics;
 
 /// Serves clients.
 pub(super) struct ClientService {
+    env: Env,
+    cluster: Arc<Cluster>,
+    peers: Arc<Peers>,
+    replica: Replica,
+    tasks: Tasks,
+    counters: Counters,
+    coordinator: Coordinator,
+    key_changes: KeyChanges,
+    audit: AuditLog,
     parts: Arc<ServiceParts>,
+    reports: Arc<Reports>,
     accounts: Arc<Accounts>,
     admin: Arc<AdminService>,
     puts: Arc<PutRouter>,
@@ -68,16 +85,35 @@ pub(super) struct ClientService {
 }
 
 impl ClientService {
-    pub(super) fn new(
-        parts: Arc<ServiceParts>,
-        admin: Arc<AdminService>,
-        puts: Arc<PutRouter>,
-        replies: Arc<ReplyContext>,
-        pubsub: Arc<PubSub>,
-    ) -> Self {
+    pub(super) fn new(admin: Arc<AdminService>, puts: Arc<PutRouter>, pubsub: Arc<PubSub>) -> Self {
+        let (parts, reports) = (admin.parts.clone(), admin.reports.clone());
+        let Deps { env, cluster, peers, replica, tasks, counters, .. } = parts.deps.clone();
         let (stopping, feed_checks, bulk_turn) = Default::default();
-        let accounts = admin.reports.accounts.clone();
-        Self { parts, accounts, admin, puts, replies, pubsub, stopping, feed_checks, bulk_turn }
+        Self {
+            env,
+            cluster,
+            peers,
+            replica,
+            tasks,
+            counters,
+            coordinator: parts.coordinator.clone(),
+            key_changes: parts.key_changes.clone(),
+            audit: reports.audit.clone(),
+            accounts: reports.accounts.clone(),
+            replies: Arc::new(ReplyContext {
+                parts: parts.clone(),
+                reports: reports.clone(),
+                keyspaces: admin.keyspaces.clone(),
+            }),
+            parts,
+            reports,
+            admin,
+            puts,
+            pubsub,
+            stopping,
+            feed_checks,
+            bulk_turn,
+        }
     }
 
     /// Starts gets and puts on the task that received the frame, and spawns a task for other requests.
@@ -87,7 +123,7 @@ impl ClientService {
         if let Err(limit) = admitted {
             return reply_to.fail(overloaded(limit));
         }
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let ClientRequest {
             operation,
             mut requirements,
@@ -98,7 +134,7 @@ impl ClientService {
             is_step,
             traffic,
             shed,
-        } = match decode(&frame, &view, self.parts.deps.cluster.own_dc(), &mut reply_to) {
+        } = match decode(&frame, &view, self.cluster.own_dc(), &mut reply_to) {
             Ok(request) => request,
             Err(failure) => return reply_to.fail(failure),
         };
@@ -111,7 +147,7 @@ impl ClientService {
             .key_request(&view, frame.payload.len(), params.deadline, priority)
             .map(|keys| KeyRequest { is_step, ..keys });
         if let Some(shed) = shed {
-            self.parts.deps.replica.counters().add(Counter::ShedByClients, shed.get().into());
+            self.replica.counters().add(Counter::ShedByClients, shed.get().into());
         }
         let refusal = match self.admit(
             &view,
@@ -131,7 +167,7 @@ impl ClientService {
             return self.refuse(&operation, &requirements, failure, params.deadline, reply_to);
         }
         let service = self.clone();
-        self.parts.deps.tasks.spawn("early-request", async move {
+        self.tasks.spawn("early-request", async move {
             match service
                 .admit_after_start(
                     reply_to.client(),
@@ -162,7 +198,7 @@ impl ClientService {
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
-        let (pacer, now) = (self.parts.deps.replica.pacer(), params.arrival.at);
+        let (pacer, now) = (self.replica.pacer(), params.arrival.at);
         match traffic {
             Traffic::Application => pacer.note_request(now),
             Traffic::Bulk if pacer.has_clients(now) => {
@@ -215,7 +251,7 @@ impl ClientService {
         session: Option<Preparation>,
         mut reply_to: ReplyTo,
     ) {
-        let level = level_of_change(&self.parts.deps.cluster.view(), &request);
+        let level = level_of_change(&self.cluster.view(), &request);
         let asked = RequestKind::Put(level);
         self.puts.change(
             request,

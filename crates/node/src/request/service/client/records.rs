@@ -32,13 +32,13 @@ impl ClientService {
         params: RequestParams,
         mut reply_to: ReplyTo,
     ) {
-        if let Some(rule) = self.parts.deps.cluster.view().topology.residency_of(request.id)
+        if let Some(rule) = self.cluster.view().topology.residency_of(request.id)
             && let Err(failure) = declared.check(rule)
         {
             return reply_to.fail(failure);
         }
         let service = self.clone();
-        self.parts.deps.tasks.spawn("scan", async move {
+        self.tasks.spawn("scan", async move {
             let read = || service.read_records(request.clone(), form, params);
             let size = |(_, values, _): &(_, Bytes, _)| values.len();
             match service
@@ -96,7 +96,7 @@ impl ClientService {
             .map(|found| item(found, std::mem::take(&mut skip), form, &mut values))
             .collect::<Result<_, _>>()?;
         let cursor = next.map(|next| beginning.at(next.into()).encode());
-        let is_busy = self.parts.deps.replica.pacer().has_clients(self.parts.deps.env.mono());
+        let is_busy = self.replica.pacer().has_clients(self.env.mono());
         Ok((
             RecordsReply { items, cursor, is_busy },
             values.freeze(),
@@ -106,11 +106,10 @@ impl ClientService {
 
     /// An upper bound for the versions in `found`, and for those of purged keys. `None` unless the keyspace is serial.
     fn version_max(&self, keyspace: KeyspaceId, found: &[Found]) -> Option<NonZeroU64> {
-        let deps = &self.parts.deps;
         let purged =
-            keyspace.is_serial().then(|| deps.replica.frontiers().purged_until(keyspace))?;
+            keyspace.is_serial().then(|| self.replica.frontiers().purged_until(keyspace))?;
         let stored = found.iter().filter_map(|found| Some(found.record.as_ref()?.timestamp_max()));
-        NonZeroU64::new(stored.fold(purged, Ord::max).0.max(deps.env.wall().as_micros()))
+        NonZeroU64::new(stored.fold(purged, Ord::max).0.max(self.env.wall().as_micros()))
     }
 }
 

@@ -66,12 +66,12 @@ pub struct OpenDatabase {
 impl RedisService {
     /// The node's audit log, for flushes, logins and what a gateway refuses itself.
     pub fn audit(&self) -> &AuditLog {
-        &self.0.admin.reports.audit
+        &self.0.audit
     }
 
     /// The database with this number, if `client` has any right to it.
     pub fn open(&self, client: &Identity, number: u16) -> Option<OpenDatabase> {
-        let view = self.0.parts.deps.cluster.view();
+        let view = self.0.cluster.view();
         let database = view.topology.database(number)?;
         let right = right_to(&view.topology, database.keyspace, client)?;
         let keyspace = view.in_use.by_id(database.keyspace)?.clone();
@@ -81,8 +81,6 @@ impl RedisService {
     /// All databases that `client` has any right to.
     pub fn databases(&self, client: &Identity) -> Vec<OpenDatabase> {
         self.0
-            .parts
-            .deps
             .cluster
             .view()
             .topology
@@ -93,14 +91,14 @@ impl RedisService {
 
     /// Whether the pipelined commands of a database currently all take effect in order, or only those for the same key.
     pub fn pipelines(&self, open: &OpenDatabase) -> Pipelines {
-        let view = self.0.parts.deps.cluster.view();
+        let view = self.0.cluster.view();
         let settings = view.topology.extended_settings(open.keyspace.id);
         settings.and_then(|settings| settings.pipelines).unwrap_or_default()
     }
 
     /// What a write of `bytes` counts for in a [`Window`], at `level` or the database's default.
     pub fn window_bytes(&self, open: &OpenDatabase, level: Option<Level>, bytes: usize) -> usize {
-        let view = self.0.parts.deps.cluster.view();
+        let view = self.0.cluster.view();
         let default = || self.0.default_level(&view, &open.keyspace, open.database, Right::Write);
         Window::weigh(bytes, level.unwrap_or_else(default), view.topology.dcs().len())
     }
@@ -138,7 +136,7 @@ impl RedisService {
         let dump = vec![Operation::Single(Step::Dump)];
         let requirements: Requirements = requirements_of(&request, &dump, deadline);
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
-        self.0.parts.deps.replica.pacer().note_request(params.arrival.at);
+        self.0.replica.pacer().note_request(params.arrival.at);
         let result = self.0.rename(request, dump, to, RequestParams { expected, ..params }).await;
         self.release(slot, client, result.as_ref().err());
         result
@@ -170,7 +168,7 @@ impl RedisService {
         key: &Bytes,
         operation: &Operation,
     ) -> Option<Reply> {
-        let (service, parts) = (&self.0, &self.0.parts);
+        let service = &self.0;
         // Most reads need a quorum of several replicas. Rule them out before any lookup.
         let needs_one =
             matches!(level.or(open.database.modes.read_level), Some(Level::One | Level::LocalOne));
@@ -178,7 +176,7 @@ impl RedisService {
         if !needs_one && is_replicated() || operation.right() != Right::Read {
             return None;
         }
-        let (cluster, at) = (&parts.deps.cluster, parts.deps.env.mono());
+        let (cluster, at) = (&service.cluster, service.env.mono());
         let target = check_key(key)
             .and_then(|()| Target::locate(cluster, &open.keyspace.name, key.clone()))
             .ok()?;
@@ -193,14 +191,14 @@ impl RedisService {
         });
         let rules = target.rules(database.modes.if_absent);
         let get = Get::plain(target, level, cluster.own_dc(), at, Arrival { at, trace: None });
-        let reply = parts.key_changes.redis_read_alone(&get, rules, operation)?;
+        let reply = service.key_changes.redis_read_alone(&get, rules, operation)?;
         // Admission is last, so that a read that falls back to `execute` counts once against the rate limit.
         let kind = RequestKind::Get(level);
         let mut requirements = Requirements::data(&open.keyspace.name, Right::Read, Some(kind));
         requirements.is_immediate = true;
         service.admit(&get.target.view, client, &requirements, key, at).ok()?;
-        service.parts.deps.replica.pacer().note_request(at);
-        parts.record_latency(kind, at, None);
+        service.replica.pacer().note_request(at);
+        service.parts.record_latency(kind, at, None);
         Some(reply)
     }
 
@@ -224,7 +222,7 @@ impl RedisService {
             keys: Default::default(),
             segment: Default::default(),
             level: self.0.default_level(
-                &self.0.parts.deps.cluster.view(),
+                &self.0.cluster.view(),
                 &open.keyspace,
                 open.database,
                 right,
@@ -236,16 +234,16 @@ impl RedisService {
         };
         let requirements = Requirements::data(&request.keyspace, Right::Read, None);
         let (params, _slot) = self.admit(client, &requirements, &[], deadline).await?;
-        let reader = self.0.parts.coordinator.read_memory().client(&client.role);
-        let (deps, page) = (&self.0.parts.deps, ReadKind::page(open.keyspace.id));
-        let kind = self.0.read_at(page, &deps.cluster.view(), &open.keyspace, request.level);
+        let reader = self.0.coordinator.read_memory().client(&client.role);
+        let page = ReadKind::page(open.keyspace.id);
+        let kind = self.0.read_at(page, &self.0.cluster.view(), &open.keyspace, request.level);
         // The result does not show the size of the values that the scan has held.
         let kind = if needs_values { kind.at_least(RECORD_BYTES_MAX_CEILING) } else { kind };
-        let mut memory = reader.reserve(&deps.env, kind, deadline).await?;
+        let mut memory = reader.reserve(&self.0.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
-        let parts = &self.0.parts;
-        let (found, held) = parts.key_changes.redis_scan(parts.scans(), scan, options).await?;
+        let (found, held) =
+            self.0.key_changes.redis_scan(self.0.parts.scans(), scan, options).await?;
         // This only updates the estimate. From here on, the gateway's own budget applies.
         memory.settle(held);
         Ok(found)
@@ -253,22 +251,18 @@ impl RedisService {
 
     /// The node's Lua engine and script cache.
     pub fn scripts(&self) -> &Scripts {
-        self.0.parts.key_changes.scripts()
+        self.0.key_changes.scripts()
     }
 
     /// [Updates the script cache](Scripts::update_cache) of every live node, because a client's next connection may lead to any.
     pub async fn share_script(&self, id: Option<ScriptId>, source: Bytes) {
         self.scripts().update_cache(id, &source);
-        let deps = &self.0.parts.deps;
-        let (request, deadline) = (PeerRequest::Script(id), deps.env.mono().after(SHARE_TIMEOUT));
-        let others = deps
-            .cluster
-            .view()
-            .topology
-            .node_indices()
-            .filter(|node| *node != deps.cluster.own() && deps.lives(*node));
+        let (request, deadline) = (PeerRequest::Script(id), self.0.env.mono().after(SHARE_TIMEOUT));
+        let (cluster, deps) = (&self.0.cluster, &self.0.parts.deps);
+        let is_live_peer = |node: &_| *node != cluster.own() && deps.lives(*node);
+        let others = cluster.view().topology.node_indices().filter(is_live_peer);
         join_all(others.map(|node| {
-            deps.peers.invoke(node, &request, deadline).payload(source.clone()).into_future()
+            self.0.peers.invoke(node, &request, deadline).payload(source.clone()).into_future()
         }))
         .await;
     }
@@ -280,9 +274,8 @@ impl RedisService {
         key: &[u8],
         deadline: MonoTime,
     ) -> Result<(RequestParams, Option<Slot>), Failure> {
-        let deps = &self.0.parts.deps;
-        let at = deps.env.mono();
-        let admitted = self.0.admit(&deps.cluster.view(), client, request, key, at);
+        let at = self.0.env.mono();
+        let admitted = self.0.admit(&self.0.cluster.view(), client, request, key, at);
         let slot: Option<Slot> = match admitted {
             Ok(slot) => slot,
             Err(obstacle) => {
@@ -292,7 +285,7 @@ impl RedisService {
         let arrival = Arrival { at, trace: None };
         Ok((
             RequestParams {
-                local: deps.cluster.own_dc(),
+                local: self.0.cluster.own_dc(),
                 deadline,
                 arrival,
                 expected: None,
@@ -310,7 +303,7 @@ impl RedisService {
         key: &[u8],
         deadline: MonoTime,
     ) -> Result<Option<Slot>, Failure> {
-        let env = &self.0.parts.deps.env;
+        let env = &self.0.env;
         let admitted: Result<Option<Slot>, Failure> = match self.0.refusal(obstacle, env.mono()) {
             Some(failure) => Err(failure),
             None => self.0.admit_after_start(client, request, key, deadline).await,
@@ -377,9 +370,9 @@ impl ClientService {
             answer(result);
         };
         match right {
-            Right::Read => self.parts.key_changes.redis_read(call, answer),
+            Right::Read => self.key_changes.redis_read(call, answer),
             Right::Write | Right::Administer => match self.puts.sizes.check_quota(&call.target) {
-                Ok(()) => self.parts.key_changes.redis_write(call, Box::new(answer)),
+                Ok(()) => self.key_changes.redis_write(call, Box::new(answer)),
                 Err(failure) => self.redis_at_quota(call, &failure, Box::new(answer)),
             },
         }
@@ -397,7 +390,7 @@ impl ClientService {
             return Ok(vec![Reply::Error(format!("OOM {failure}"))]);
         }
         let (level, at) = (call.level, params.arrival.at);
-        let decided = answer_of(|answer| self.parts.key_changes.rename(call, to, answer));
+        let decided = answer_of(|answer| self.key_changes.rename(call, to, answer));
         let result = decided.await.unwrap_or_else(|_| Err(Failure::nothing_acked(level)));
         self.parts.record_latency(RequestKind::Put(level), at, result.as_ref().err());
         result.map(|decided| decided.replies)
@@ -424,9 +417,7 @@ impl ClientService {
         if call.operations.is_empty() {
             return answer(Ok(with_refusals(Vec::new())));
         }
-        self.parts
-            .key_changes
-            .redis_write(call, Box::new(|replies| answer(replies.map(with_refusals))));
+        self.key_changes.redis_write(call, Box::new(|replies| answer(replies.map(with_refusals))));
     }
 
     pub(super) fn check_redis(
@@ -455,7 +446,7 @@ impl ClientService {
         {
             check_key(&key)?;
         }
-        let target = Target::locate(&self.parts.deps.cluster, &name, key)?;
+        let target = Target::locate(&self.cluster, &name, key)?;
         params.check_keyspace(&target.keyspace)?;
         let database = database_of(&target.view, &target.keyspace, number)?;
         Ok(RedisCall {
@@ -483,7 +474,7 @@ impl ClientService {
             .read_level
             .filter(|_| right == Right::Read)
             .unwrap_or(view.kind(keyspace).level());
-        view.level_from(self.parts.deps.cluster.own_dc(), &keyspace.name, level)
+        view.level_from(self.cluster.own_dc(), &keyspace.name, level)
     }
 }
 

@@ -39,7 +39,7 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + Send + use<'a> {
-        let (parts, expected) = (&self.0.parts, Some(ExpectedKeyspace::of(&open.keyspace)));
+        let expected = Some(ExpectedKeyspace::of(&open.keyspace));
         let is_read = operations.iter().any(Operation::may_return_value);
         let RedisRequest { level, right, .. } = request;
         let begin =
@@ -47,13 +47,12 @@ impl RedisService {
         if !is_read {
             return Either::Left(begin(None));
         }
-        let reader = parts.coordinator.read_memory().client(&client.role);
+        let reader = self.0.coordinator.read_memory().client(&client.role);
         let kind = self.read_kind(open, level, right);
         match reader.try_reserve(kind) {
             Some(memory) => Either::Left(begin(Some(memory))),
             None => Either::Right(Box::pin(async move {
-                begin(Some(reader.reserve_in(connection, &parts.deps.env, kind, deadline).await?))
-                    .await
+                begin(Some(reader.reserve_in(connection, &self.0.env, kind, deadline).await?)).await
             })),
         }
     }
@@ -71,9 +70,9 @@ impl RedisService {
         (operation, pass): (Operation, Pass),
         deadline: MonoTime,
     ) -> Result<(Reply, Option<Stamp>), Failure> {
-        let (parts, operations) = (&self.0.parts, vec![operation]);
-        let (env, kind) = (&parts.deps.env, self.read_kind(open, request.level, Right::Read));
-        let reader = parts.coordinator.read_memory().client(&client.role);
+        let operations = vec![operation];
+        let (env, kind) = (&self.0.env, self.read_kind(open, request.level, Right::Read));
+        let reader = self.0.coordinator.read_memory().client(&client.role);
         let mut memory = match reader.try_reserve(kind) {
             Some(memory) => memory,
             None => Box::pin(reader.reserve_in(connection, env, kind, deadline)).await?,
@@ -92,9 +91,9 @@ impl RedisService {
                 .await?
                 .1;
         }
-        parts.deps.replica.pacer().note_request(arrival.at);
+        self.0.replica.pacer().note_request(arrival.at);
         let params = RequestParams {
-            local: parts.deps.cluster.own_dc(),
+            local: self.0.cluster.own_dc(),
             deadline,
             arrival,
             expected,
@@ -102,11 +101,11 @@ impl RedisService {
         };
         let call = self.0.check_redis(request, operations, params)?;
         let level = call.level;
-        let found = answer_of(|answer| parts.key_changes.stamped_redis_read(call, answer))
+        let found = answer_of(|answer| self.0.key_changes.stamped_redis_read(call, answer))
             .await
             .unwrap_or_else(|_| Err(self.0.is_stopping()));
         if is_counted {
-            parts.record_latency(RequestKind::Get(level), arrival.at, found.as_ref().err());
+            self.0.parts.record_latency(RequestKind::Get(level), arrival.at, found.as_ref().err());
             self.release(slot, client, found.as_ref().err());
         }
         let (mut replies, stamp) = found?;
@@ -121,7 +120,7 @@ impl RedisService {
     }
 
     fn read_kind(&self, open: &OpenDatabase, level: Option<Level>, right: Right) -> ReadKind {
-        let view = self.0.parts.deps.cluster.view();
+        let view = self.0.cluster.view();
         let level = level
             .unwrap_or_else(|| self.0.default_level(&view, &open.keyspace, open.database, right));
         self.0.read_at(ReadKind::key(&open.keyspace), &view, &open.keyspace, level)
@@ -136,12 +135,11 @@ impl RedisService {
         deadline: MonoTime,
         memory: Option<Reservation>,
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + Send + use<'a> {
-        let deps = &self.0.parts.deps;
         let (requirements, at) =
-            (requirements_of(&request, &operations, deadline), deps.env.mono());
+            (requirements_of(&request, &operations, deadline), self.0.env.mono());
         let start = move |request: RedisRequest, slot: Option<Slot>| {
-            deps.replica.pacer().note_request(at);
-            let (local, arrival) = (deps.cluster.own_dc(), Arrival { at, trace: None });
+            self.0.replica.pacer().note_request(at);
+            let (local, arrival) = (self.0.cluster.own_dc(), Arrival { at, trace: None });
             let params = RequestParams {
                 local,
                 deadline,
@@ -158,7 +156,7 @@ impl RedisService {
                 result
             })
         };
-        match self.0.admit(&deps.cluster.view(), client, &requirements, &request.key, at) {
+        match self.0.admit(&self.0.cluster.view(), client, &requirements, &request.key, at) {
             Ok(slot) => Either::Left(start(request, slot)),
             Err(obstacle) => Either::Right(Box::pin(async move {
                 let key: &[u8] = &request.key;
@@ -172,7 +170,7 @@ impl RedisService {
     /// Ends an admitted request.
     pub(super) fn release(&self, slot: Option<Slot>, client: &Identity, failure: Option<&Failure>) {
         if let Some(slot) = slot {
-            let now = || self.0.parts.deps.env.mono();
+            let now = || self.0.env.mono();
             self.0.accounts.release(slot, &client.role, failure, now);
         }
     }

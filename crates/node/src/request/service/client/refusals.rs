@@ -34,15 +34,14 @@ impl ClientService {
     ) {
         let describe = || {
             let action = match operation {
-                Operation::Admin(admin) => admin.action(&self.parts.deps.cluster.view()),
+                Operation::Admin(admin) => admin.action(&self.cluster.view()),
                 _ => None,
             };
             (caller_of(&**reply_to.link()), action)
         };
         // The audit log names the keyspace whose grant is missing.
-        let refused =
-            first_refused(&self.parts.deps.cluster.view(), reply_to.client(), &request.uses)
-                .map(|(used, _)| Requirements::data(&used.keyspace, used.right, request.kind));
+        let refused = first_refused(&self.cluster.view(), reply_to.client(), &request.uses)
+            .map(|(used, _)| Requirements::data(&used.keyspace, used.right, request.kind));
         self.note_refusal(
             &reply_to.client().role,
             refused.as_ref().unwrap_or(request),
@@ -50,8 +49,8 @@ impl ClientService {
             describe,
         );
         let Some(delay) = self.delay_of(&failure, deadline) else { return reply_to.fail(failure) };
-        let delayed = self.parts.deps.env.sleep(delay);
-        self.parts.deps.tasks.spawn("delayed-refusal", async move {
+        let delayed = self.env.sleep(delay);
+        self.tasks.spawn("delayed-refusal", async move {
             delayed.await;
             reply_to.fail(failure);
         });
@@ -72,7 +71,7 @@ impl ClientService {
     /// How long to delay a refusal. Leaves most of the timeout for a retry on another node.
     pub(super) fn delay_of(&self, failure: &Failure, deadline: MonoTime) -> Option<Duration> {
         matches!(failure, Failure::Overloaded { what: Limit::ClientRate | Limit::ClientShare, .. })
-            .then(|| DELAY_MAX.min(deadline.since(self.parts.deps.env.mono()) / 4))
+            .then(|| DELAY_MAX.min(deadline.since(self.env.mono()) / 4))
     }
 
     fn note_refusal(
@@ -82,8 +81,8 @@ impl ClientService {
         failure: &Failure,
         describe: impl FnOnce() -> (Caller, Option<Action>),
     ) {
-        let (accounts, audit) = (&self.accounts, &self.admin.reports.audit);
-        let now = self.parts.deps.env.mono();
+        let (accounts, audit) = (&self.accounts, &self.audit);
+        let now = self.env.mono();
         match failure {
             Failure::Overloaded { what: Limit::ClientRate, .. } => {
                 accounts.count(role, now, |counts| &mut counts.rate_limited);
@@ -99,7 +98,7 @@ impl ClientService {
                 accounts.count(role, now, |counts| &mut counts.over_share);
             }
             Failure::Invalid(Invalid::UnknownKeyspace { name })
-                if self.parts.deps.cluster.view().keyspace(name).is_none() => {}
+                if self.cluster.view().keyspace(name).is_none() => {}
             Failure::Denied { .. } | Failure::Invalid(Invalid::UnknownKeyspace { .. }) => {
                 accounts.count(role, now, |counts| &mut counts.denied);
                 let (general, reason): (Action, String) = match &request.permission {

@@ -19,21 +19,20 @@ impl ClientService {
     /// # Errors
     /// [`Failure::NotServing`] for all that a removed node cannot answer correctly.
     pub(super) fn check_membership(&self, view: &View, class: Class) -> Result<(), Failure> {
-        let deps = &self.parts.deps;
         if self.is_on_hold(class) {
             return Err(self.parts.not_serving(self.parts.directory.hold_reason()));
         }
-        if deps.cluster.is_release_too_old() && class != Class::Discovery {
+        if self.cluster.is_release_too_old() && class != Class::Discovery {
             return Err(self
                 .parts
                 .not_serving("its release is too old for the cluster; upgrade it"));
         }
-        let has_links = || view.topology.holders().any(|node| deps.peers.is_connected(node));
-        let is_served = !deps.cluster.is_removed()
+        let has_links = || view.topology.holders().any(|node| self.peers.is_connected(node));
+        let is_served = !self.cluster.is_removed()
             // A removed node still answers discovery requests, which direct the client to the current members.
             || class == Class::Discovery
             // It also serves data for the few seconds that its peer links stay open, if its topology names the new owners.
-            || (class == Class::Data && has_links() && !view.topology.has(deps.cluster.own()));
+            || (class == Class::Data && has_links() && !view.topology.has(self.cluster.own()));
         if is_served {
             return Ok(());
         }

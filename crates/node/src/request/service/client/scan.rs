@@ -37,7 +37,7 @@ impl ClientService {
         mut reply_to: ReplyTo,
     ) {
         let service = self.clone();
-        self.parts.deps.tasks.spawn("scan", async move {
+        self.tasks.spawn("scan", async move {
             let read = || service.page(request.clone(), form, order, params);
             let size = |(_, values): &(Reply, Bytes)| values.len();
             match service
@@ -67,15 +67,14 @@ impl ClientService {
         read: impl Fn() -> F,
         size: fn(&T) -> usize,
     ) -> Result<T, Failure> {
-        let deps = &self.parts.deps;
         // `read` reports an unknown keyspace.
         let kind = {
-            let view = deps.cluster.view();
+            let view = self.cluster.view();
             view.keyspace(keyspace).map_or(ReadKind::page(KeyspaceId(0)), |found| {
                 self.read_at(ReadKind::page(found.id), &view, found, level)
             })
         };
-        let (page, memory) = reply_to.reader().read(&deps.env, kind, deadline, read, size).await?;
+        let (page, memory) = reply_to.reader().read(&self.env, kind, deadline, read, size).await?;
         reply_to.memory = Some(memory);
         Ok(page)
     }
@@ -93,7 +92,7 @@ impl ClientService {
         } else {
             ScanPage::default()
         };
-        let now = self.parts.deps.env.wall();
+        let now = self.env.wall();
         let with_values = page.items.iter().filter(|found| found.record.is_some());
         let bytes: usize = with_values.map(|found| found.value_bytes as usize).sum();
         let mut values = BytesMut::with_capacity(bytes.min(PIECE_BYTES_MAX));
@@ -131,7 +130,7 @@ impl ClientService {
             wanted,
             mut pace,
         } = request;
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         let Some(keyspace) = view.keyspace(&name).cloned() else {
             return Err(Invalid::UnknownKeyspace { name }.into());
         };
@@ -168,7 +167,7 @@ impl ClientService {
         let level =
             if keyspace.id.is_serial() { atoll_protocol::serial::read_level(level) } else { level };
         if !matches!(level, Level::One | Level::LocalOne) {
-            self.parts.coordinator.check_doubts(&keyspace, None)?;
+            self.coordinator.check_doubts(&keyspace, None)?;
         }
         let scan = Scan {
             keyspace,

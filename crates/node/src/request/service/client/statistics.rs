@@ -30,15 +30,14 @@ impl RedisService {
     /// The current figures. It reads a few kernel files, but not the disk.
     pub fn statistics(&self) -> NodeStatistics {
         let facts = &self.0.parts.facts;
-        let deps = &self.0.parts.deps;
-        let memory = deps.env.memory();
-        let stored = deps.replica.statistics();
+        let memory = self.0.env.memory();
+        let stored = self.0.replica.statistics();
         NodeStatistics {
             version: facts.version.clone(),
             pid: facts.pid,
             boot: facts.boot,
-            uptime: deps.env.mono().since(facts.started),
-            cpu_time: deps.env.processor_time(),
+            uptime: self.0.env.mono().since(facts.started),
+            cpu_time: self.0.env.processor_time(),
             resident_bytes: memory.resident,
             memory_limit: memory.limit,
             data_bytes: stored.table_bytes + stored.value_file_bytes + stored.memtable_bytes,

@@ -69,7 +69,7 @@ impl ClientService {
     pub(super) fn refuse_late(self: &Arc<Self>, reply_to: ReplyTo) {
         let service = self.clone();
         self.stopping.waiting.fetch_add(1, Ordering::AcqRel);
-        self.parts.deps.tasks.spawn("refusal", async move {
+        self.tasks.spawn("refusal", async move {
             let stopping = &service.stopping;
             stopping.refusing.cancelled().await;
             reply_to.fail(service.is_stopping());

@@ -43,7 +43,7 @@ impl ClientService {
         mut reply_to: ReplyTo,
     ) {
         let service = self.clone();
-        self.parts.deps.tasks.spawn("transaction-request", async move {
+        self.tasks.spawn("transaction-request", async move {
             let result =
                 Box::pin(service.answer_transaction(&call, payload, params, &mut reply_to)).await;
             reply_to.record_latency(
@@ -66,7 +66,7 @@ impl ClientService {
         params: RequestParams,
         reply_to: &mut ReplyTo,
     ) -> Result<(String, Bytes), Failure> {
-        let reports = &self.admin.reports;
+        let reports = &self.reports;
         match call {
             TransactionCall::Single(single @ RunTransaction { keyspace, .. }) => {
                 let transaction = &Arc::new(Transaction::decode(single, payload)?);
@@ -82,7 +82,7 @@ impl ClientService {
                 let program = decode_payload(payload).map_err(|error| Invalid::Message {
                     detail: format!("the transaction cannot be decoded: {error}"),
                 })?;
-                let widest = self.widest_use(&self.parts.deps.cluster.view(), &uses);
+                let widest = self.widest_use(&self.cluster.view(), &uses);
                 let (keyspace, _) = widest.expect("an admitted call has keyspaces");
                 let start = |measurement| async move {
                     let (ids, results) =
@@ -130,19 +130,19 @@ impl RedisService {
     /// Whether the database can run commands over several keys atomically.
     pub fn has_transactions(&self, open: &OpenDatabase) -> bool {
         open.keyspace.id.is_serial()
-            && self.0.parts.deps.cluster.view().topology.cluster_version() >= ClusterVersion::V7
+            && self.0.cluster.view().topology.cluster_version() >= ClusterVersion::V7
     }
 
     /// The most commands of one run of `client`. They count against its rate limit at once, so a quarter of a second's worth.
     pub fn run_commands_max(&self, client: &Identity) -> usize {
         let Role::Client { name } = &client.role else { return usize::MAX };
-        let limit = self.0.parts.deps.cluster.view().topology.rate_limits().get(name).copied();
+        let limit = self.0.cluster.view().topology.rate_limits().get(name).copied();
         limit.map_or(usize::MAX, |limit| limit.get() as usize / 4)
     }
 
     /// How many requests a [run](Program::Run) must replace to be worth its cost; `None` if the database has no runs.
     pub fn run_requests_min(&self, open: &OpenDatabase) -> Option<usize> {
-        let cluster = &self.0.parts.deps.cluster;
+        let cluster = &self.0.cluster;
         let (view, factors) = (cluster.view(), &open.keyspace.replication_factor);
         if !open.keyspace.id.is_serial() || view.topology.cluster_version() < ClusterVersion::V8 {
             return None;
@@ -164,7 +164,7 @@ impl RedisService {
         program: Program,
         deadline: MonoTime,
     ) -> Result<types::Reply, Failure> {
-        let (service, env) = (&self.0, &self.0.parts.deps.env);
+        let (service, env) = (&self.0, &self.0.env);
         let id = RequestId::from_parts(
             env.wall(),
             u128::from(env.random_u64()) << 64 | u128::from(env.random_u64()),
@@ -182,10 +182,10 @@ impl RedisService {
             Some(KeyRequest { level, bytes, deadline, priority: Priority::Normal, is_step: false });
         let (params, mut slot) = self.admit(client, &requirements, &[], deadline).await?;
         let measurement = slot.as_mut().map(Slot::take_measurement);
-        service.parts.deps.replica.pacer().note_request(params.arrival.at);
+        service.replica.pacer().note_request(params.arrival.at);
         let params =
             RequestParams { expected: Some(ExpectedKeyspace::of(&open.keyspace)), ..params };
-        let result = run(&service.admin.reports, name, transaction, params, measurement).await;
+        let result = run(&service.reports, name, transaction, params, measurement).await;
         service.parts.record_latency(
             RequestKind::Transaction(right),
             params.arrival.at,

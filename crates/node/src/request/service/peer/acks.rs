@@ -76,7 +76,7 @@ impl PeerService {
         }
         // Do not log each write that a full disk rejects: `store/replica/refusal.rs` logs that condition once.
         let is_known = ticket.keyspace.is_serial() || matches!(error, ReplicaError::Moved);
-        if !is_known && !self.parts.deps.replica.is_refusing() {
+        if !is_known && !self.replica.is_refusing() {
             tracing::warn!(%error, "record from a peer refused");
         }
         let route = Route::of(ticket);
@@ -85,7 +85,7 @@ impl PeerService {
 
     /// Asks for the whole record of a write that came as a delta or an operand.
     pub(super) fn ask_for_whole(&self, coordinator: NodeIndex, operation: OperationId) {
-        let peers = &self.parts.deps.peers;
+        let peers = &self.peers;
         let mut refusal =
             Extended::from(PeerNotice::Applied { operation, outcome: ApplyOutcome::Refused });
         refusal.extensions.error_code = Some(ErrorCode::BaseMissing);
@@ -102,7 +102,7 @@ impl PeerService {
 
     /// Sends `ack` to the coordinator, and returns whether it was queued.
     pub(super) fn send_ack(&self, route: Route, ack: Extended<&PeerNotice>, record: Bytes) -> bool {
-        let (peers, Route { coordinator, class, serial }) = (&self.parts.deps.peers, route);
+        let (peers, Route { coordinator, class, serial }) = (&self.peers, route);
         let traffic = Traffic::new(class, serial.map_or(Scope::Internal, Scope::Keyspace));
         let sent = peers.notify_extended(coordinator, peers.epoch(), ack, record, traffic);
         if let Err(error) = &sent {
@@ -121,7 +121,7 @@ impl PeerService {
     fn close_span(&self, ticket: &Ticket, error: Option<&ReplicaError>) {
         let Some(span) = &ticket.span else { return };
         let name = if ticket.keyspace.is_serial() { "vote" } else { "apply" };
-        self.parts.deps.tracer.close_write(span, |span| {
+        self.tracer.close_write(span, |span| {
             span.named(name).of_kind(SpanKind::Server).failed(error.map(ToString::to_string))
         });
     }

@@ -17,7 +17,6 @@ use bytes::Bytes;
 
 use super::PeerService;
 use super::acks::Route;
-use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::check::check_key;
 use crate::store::replica::{ReplicaError, StoredKey, Ticket};
@@ -48,7 +47,7 @@ pub(super) struct Planned {
 
 impl PeerService {
     pub(super) fn on_apply(self: &Arc<Self>, incoming: Incoming) {
-        let tracer = &self.parts.deps.tracer;
+        let tracer = &self.tracer;
         let span = incoming.trace.map(|trace| Box::new(tracer.open_now(trace)));
         if !incoming.relay_to.is_empty() {
             self.relay(&incoming);
@@ -59,16 +58,14 @@ impl PeerService {
         {
             let (operation, outcome) = (incoming.operation, ApplyOutcome::Durable);
             let ack = PeerNotice::Applied { operation, outcome };
-            let _ = self.parts.deps.peers.notify(incoming.coordinator, &ack, Bytes::new());
+            let _ = self.peers.notify(incoming.coordinator, &ack, Bytes::new());
         }
         let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } =
             incoming;
         let write = |operation, key: &[u8], record, span| {
             let ticket = Ticket { operation, coordinator, keyspace, planned, class, span };
             match self.admitted_key(keyspace, key, planned) {
-                Ok((key, _)) => {
-                    self.parts.deps.replica.write_for_peer(key, record, ticket, self.clone())
-                }
+                Ok((key, _)) => self.replica.write_for_peer(key, record, ticket, self.clone()),
                 Err(error) => self.refuse(&ticket, &error),
             }
         };
@@ -82,13 +79,12 @@ impl PeerService {
 
     /// Relays a record to the replicas in `relay_to`.
     fn relay(&self, incoming: &Incoming) {
-        let Deps { tracer, peers, .. } = &self.parts.deps;
-        let span = incoming.trace.map(|trace| tracer.open_now(trace));
+        let span = incoming.trace.map(|trace| self.tracer.open_now(trace));
         for &neighbour in &incoming.relay_to {
             let mut extensions = Extensions::traced(span.map(|span| span.context()));
             extensions.is_asynchronous = incoming.class == Class::Replication;
             let copy = Extended::new(incoming.copy(), extensions);
-            let sent = peers.notify_extended(
+            let sent = self.peers.notify_extended(
                 neighbour,
                 incoming.planned,
                 copy.as_ref(),
@@ -102,7 +98,7 @@ impl PeerService {
         }
         if let Some(span) = span {
             let copies = incoming.relay_to.len();
-            tracer.close(&span, |span| span.named("relay").with("atoll.copies", copies));
+            self.tracer.close(&span, |span| span.named("relay").with("atoll.copies", copies));
         }
     }
 
@@ -116,7 +112,7 @@ impl PeerService {
         record: Bytes,
     ) {
         let service = self.clone();
-        self.parts.deps.tasks.spawn("peer-hold", async move {
+        self.tasks.spawn("peer-hold", async move {
             let held = match stored_key(keyspace, &key) {
                 Ok(key) => service.parts.handoff.hold(owner, &key, record).await,
                 Err(error) => Err(error.to_string()),
@@ -124,7 +120,7 @@ impl PeerService {
             let outcome = match held {
                 Ok(()) => ApplyOutcome::Durable,
                 Err(error) => {
-                    tracing::warn!(owner = %service.parts.deps.cluster.view().label(owner), error, "record for a peer that is away not kept");
+                    tracing::warn!(owner = %service.cluster.view().label(owner), error, "record for a peer that is away not kept");
                     ApplyOutcome::Refused
                 }
             };
@@ -142,7 +138,7 @@ impl PeerService {
         epoch: Epoch,
     ) -> Result<(StoredKey, Planned), ReplicaError> {
         let key = stored_key(keyspace, key)?;
-        let partition = key.partition(self.parts.deps.replica.partitions());
+        let partition = key.partition(self.replica.partitions());
         let request = Planned { keyspace, partition, epoch };
         self.check_admitted(request).map(|()| (key, request))
     }
@@ -151,7 +147,7 @@ impl PeerService {
     /// between, the result must not count.
     pub(super) fn check_admitted(&self, request: Planned) -> Result<(), ReplicaError> {
         let Planned { keyspace, partition, epoch } = request;
-        if self.parts.deps.cluster.admits(keyspace, partition, epoch) {
+        if self.cluster.admits(keyspace, partition, epoch) {
             Ok(())
         } else {
             Err(ReplicaError::Moved)
@@ -167,9 +163,9 @@ impl PeerService {
     ) -> Result<(), ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
         if keyspace.is_serial() {
-            self.parts.deps.replica.confirm(key, record).await?;
+            self.replica.confirm(key, record).await?;
         } else {
-            self.parts.deps.replica.apply_for_request(key, record).await?;
+            self.replica.apply_for_request(key, record).await?;
         }
         self.check_admitted(request)
     }
@@ -184,7 +180,7 @@ impl PeerService {
         planned: Epoch,
     ) -> Result<(), ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        self.parts.deps.replica.extend(key, record, before).await?;
+        self.replica.extend(key, record, before).await?;
         self.check_admitted(request)
     }
 }

@@ -20,7 +20,7 @@ impl PeerService {
             return self.on_remote_apply(Incoming { record, ..incoming });
         }
         let service = self.clone();
-        self.parts.deps.tasks.spawn("peer-delta", async move {
+        self.tasks.spawn("peer-delta", async move {
             match service
                 .rebuild_from_disk(incoming.keyspace, incoming.key.clone(), incoming.record.clone())
                 .await
@@ -36,11 +36,7 @@ impl PeerService {
         if incoming.record.len() >= DELTA_BASE_BYTES_MIN
             && let Ok(key) = stored_key(incoming.keyspace, &incoming.key)
         {
-            self.parts.coordinator.received_records().insert(
-                key,
-                incoming.coordinator,
-                &incoming.record,
-            );
+            self.coordinator.received_records().insert(key, incoming.coordinator, &incoming.record);
         }
         self.on_apply(incoming);
     }
@@ -52,11 +48,7 @@ impl PeerService {
         delta: Bytes,
     ) -> Option<Bytes> {
         let service = self.clone();
-        self.parts
-            .deps
-            .env
-            .blocking(move || service.rebuild(keyspace, &key, &delta, ReadSource::Disk))
-            .await
+        self.env.blocking(move || service.rebuild(keyspace, &key, &delta, ReadSource::Disk)).await
     }
 
     fn rebuild(
@@ -67,8 +59,9 @@ impl PeerService {
         source: ReadSource,
     ) -> Option<Bytes> {
         let key = stored_key(keyspace, key).ok()?;
-        self.parts.coordinator.received_records().rebuild(&key, delta).or_else(|| {
-            delta::apply(&self.parts.deps.replica.read_encoded(&key, source).ok()??, delta)
-        })
+        self.coordinator
+            .received_records()
+            .rebuild(&key, delta)
+            .or_else(|| delta::apply(&self.replica.read_encoded(&key, source).ok()??, delta))
     }
 }

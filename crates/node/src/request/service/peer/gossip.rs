@@ -12,10 +12,10 @@ impl PeerService {
     /// Sends gossip on a new link immediately, rather than within a second. The peer learns this node's boot ID, so after a
     /// restart it closes the dead links instead of sending on them.
     pub(in crate::request::service) fn introduce(&self, to: &PeerLink) {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         // In a large cluster, truncate the list of silent nodes, since the peer's features are not known yet. It gets the rest
         // with the next round of gossip.
-        let thresholds = self.parts.deps.env.thresholds();
+        let thresholds = self.env.thresholds();
         let listed = if thresholds.is_large(&view.topology) {
             thresholds.listed_nodes_max
         } else {
@@ -33,8 +33,8 @@ impl PeerService {
 
     /// Compares a peer's digests with ours; on a difference exchanges keyspaces with it.
     pub(super) fn on_gossip(&self, from: &PeerLink, stamp: Stamp, gossip: Gossip) {
-        let (view, peer) = (self.parts.deps.cluster.view(), from.peer);
-        if self.parts.deps.peers.learn_boot(peer, from.id, gossip.boot) == Greeting::First {
+        let (view, peer) = (self.cluster.view(), from.peer);
+        if self.peers.learn_boot(peer, from.id, gossip.boot) == Greeting::First {
             self.parts.detection.tell(Input::Greeted(peer));
         }
         let is_same_epoch = stamp.epoch == view.topology.epoch();

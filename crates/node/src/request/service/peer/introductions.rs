@@ -22,7 +22,7 @@ impl PeerService {
         gossip: Gossip,
         extensions: Extensions,
     ) {
-        let peers = &self.parts.deps.peers;
+        let peers = &self.peers;
         if self.gossip_order.accept(from.peer, gossip.boot, stamp) {
             peers.hear_health(from.peer, &extensions);
             peers.wan.announcements.receive(from.peer, &gossip.silent, extensions);
@@ -31,8 +31,8 @@ impl PeerService {
             return self.on_gossip(from, stamp, gossip);
         }
         let (service, from) = (self.clone(), from.clone());
-        self.parts.deps.tasks.spawn("identity-contest", async move {
-            match service.parts.deps.peers.admit(&from, gossip.boot).await {
+        self.tasks.spawn("identity-contest", async move {
+            match service.peers.admit(&from, gossip.boot).await {
                 Admission::Admitted => service.on_gossip(&from, stamp, gossip),
                 Admission::Refused { rival } => service.reject_duplicate(&from, &rival).await,
             }
@@ -47,10 +47,9 @@ impl PeerService {
         theirs: Introduction,
     ) -> PeerReply {
         let boot = theirs.directory.progress.boot;
-        let verdict = match self.parts.deps.peers.admit(from, boot).await {
+        let verdict = match self.peers.admit(from, boot).await {
             Admission::Admitted => {
-                let deps = &self.parts.deps;
-                if let Some(path) = deps.peers.wan.path_to(from.peer) {
+                if let Some(path) = self.peers.wan.path_to(from.peer) {
                     path.enable(from.id);
                 }
                 // Do not register a closed link for pub/sub, because it may belong to the peer's process from before a restart.
@@ -59,14 +58,14 @@ impl PeerService {
                 }
                 let verdict = self.parts.directory.judge(from, theirs).await;
                 if let Verdict::Outdated { .. } = verdict {
-                    self.parts.coordinator.operations().on_directory_replaced(from.peer);
+                    self.coordinator.operations().on_directory_replaced(from.peer);
                 }
                 verdict
             }
             Admission::Refused { rival } => {
                 let (service, from) = (self.clone(), from.clone());
                 let rejection = async move { service.reject_duplicate(&from, &rival).await };
-                self.parts.deps.tasks.spawn("identity-refused", rejection);
+                self.tasks.spawn("identity-refused", rejection);
                 Verdict::Rival
             }
         };
@@ -81,7 +80,7 @@ impl PeerService {
 
     /// Closes the link of a process whose name is in use, and notifies the process that holds the name.
     async fn reject_duplicate(&self, from: &PeerLink, rival: &str) {
-        let (env, peers) = (&self.parts.deps.env, &self.parts.deps.peers);
+        let (env, peers) = (&self.env, &self.peers);
         let deadline = env.mono().after(REJECT_DELAY);
         if peers.invoke(from.peer, &PeerRequest::Status, deadline).on(from).await.is_err() {
             // The process has exited. Its message was delayed, and the name is held by its restarted successor.

@@ -14,7 +14,7 @@ use crate::store::replica::ReplicaError;
 impl PeerService {
     /// The kind of a read of one key.
     pub(super) fn key_kind(&self, keyspace: KeyspaceId) -> ReadKind {
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         view.in_use
             .by_id(keyspace)
             .map_or(ReadKind::any_key(keyspace), |definition| ReadKind::key(definition))
@@ -27,8 +27,8 @@ impl PeerService {
         kind: ReadKind,
         read: impl Fn() -> F,
     ) -> (PeerReply, Bytes) {
-        let reader = self.parts.coordinator.read_memory().peer(asked.from.peer);
-        let (env, read) = (&self.parts.deps.env, || futures_util::FutureExt::map(read(), Ok));
+        let reader = self.coordinator.read_memory().peer(asked.from.peer);
+        let (env, read) = (&self.env, || futures_util::FutureExt::map(read(), Ok));
         match reader.read(env, kind, asked.params.deadline, read, |(_, reply)| reply.len()).await {
             Ok(((reply, payload), memory)) => (reply, attach(asked.from, memory, payload)),
             Err(failure) => {
@@ -46,7 +46,7 @@ impl PeerService {
         known: Option<&Known>,
         planned: Epoch,
     ) -> Option<(PeerReply, Bytes)> {
-        let reader = self.parts.coordinator.read_memory().peer(from.peer);
+        let reader = self.coordinator.read_memory().peer(from.peer);
         let mut memory: Reservation = reader.try_reserve(self.key_kind(keyspace))?;
         let (reply, payload) = match self.read_at_once(keyspace, key, planned) {
             Err(ReplicaError::NotInMemory) => return None,
@@ -62,12 +62,8 @@ impl PeerService {
         keys: Bytes,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        let has_room = self
-            .parts
-            .coordinator
-            .read_memory()
-            .peer(from.peer)
-            .has_room(ReadKind::page(KeyspaceId(0)));
+        let has_room =
+            self.coordinator.read_memory().peer(from.peer).has_room(ReadKind::page(KeyspaceId(0)));
         let bytes_max = if has_room { RECORD_BYTES_MAX } else { SMALL_BYTES };
         let (reply, payload) = self.read_batch(keys, planned, bytes_max);
         (reply, self.count_unsent(from, payload))
@@ -78,7 +74,7 @@ impl PeerService {
         if payload.len() <= SMALL_BYTES {
             return payload;
         }
-        let reader = self.parts.coordinator.read_memory().peer(to.peer);
+        let reader = self.coordinator.read_memory().peer(to.peer);
         attach(to, reader.take(ReadKind::page(KeyspaceId(0)), 0), payload)
     }
 }

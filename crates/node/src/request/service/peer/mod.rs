@@ -31,22 +31,24 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::ServiceParts;
-use super::admin::PeerCall;
+use super::admin::{AdminService, PeerCall};
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
-use crate::cluster::net::PeerLink;
-use crate::cluster::state::Audience;
+use crate::cluster::net::{PeerLink, Peers};
+use crate::cluster::state::{Audience, Cluster};
 use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::changes::ScriptId;
-use crate::request::coordinator::{answer_of, overloaded};
-
+use crate::request::changes::{KeyChanges, ScriptId};
+use crate::request::coordinator::{Coordinator, answer_of, overloaded};
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
+use crate::runtime::env::Env;
 use crate::runtime::read_memory::ReadKind;
-use crate::store::replica::ReplicaError;
+use crate::runtime::tasks::Tasks;
+use crate::store::replica::{Replica, ReplicaError};
+use crate::telemetry::Tracer;
 
 use apply::Incoming;
 use asker::Asker;
@@ -56,6 +58,14 @@ use read::answer_read;
 
 /// Serves other nodes.
 pub(super) struct PeerService {
+    env: Env,
+    cluster: Arc<Cluster>,
+    peers: Arc<Peers>,
+    replica: Replica,
+    tasks: Tasks,
+    tracer: Tracer,
+    coordinator: Coordinator,
+    key_changes: KeyChanges,
     parts: Arc<ServiceParts>,
     reports: Arc<Reports>,
     keyspaces: Arc<KeyspaceSync>,
@@ -74,17 +84,20 @@ struct Asked<'a> {
 }
 
 impl PeerService {
-    pub(super) fn new(
-        parts: Arc<ServiceParts>,
-        reports: Arc<Reports>,
-        keyspaces: Arc<KeyspaceSync>,
-        puts: Arc<PutRouter>,
-        pubsub: Arc<PubSub>,
-    ) -> Self {
+    pub(super) fn new(admin: &AdminService, puts: Arc<PutRouter>, pubsub: Arc<PubSub>) -> Self {
+        let Deps { env, cluster, peers, replica, tasks, tracer, .. } = admin.parts.deps.clone();
         Self {
-            parts,
-            reports,
-            keyspaces,
+            env,
+            cluster,
+            peers,
+            replica,
+            tasks,
+            tracer,
+            coordinator: admin.parts.coordinator.clone(),
+            key_changes: admin.parts.key_changes.clone(),
+            parts: admin.parts.clone(),
+            reports: admin.reports.clone(),
+            keyspaces: admin.keyspaces.clone(),
             puts,
             pubsub,
             cancelled: Cancelled::default(),
@@ -103,12 +116,12 @@ impl PeerService {
                 Ok(notice) => {
                     // In a notice, the request ID carries the sequence number of the sender's store
                     // (`Peers::envelope_of_notice`).
-                    self.parts.deps.peers.note_sequence(from, frame.request);
+                    self.peers.note_sequence(from, frame.request);
                     let stamp = Stamp { epoch: frame.epoch, sequence: frame.request };
                     self.on_notice(from, stamp, notice, frame.payload);
                 }
                 Err(error) => {
-                    tracing::warn!(peer = %self.parts.deps.cluster.view().label(from.peer), %error, "malformed notice dropped")
+                    tracing::warn!(peer = %self.cluster.view().label(from.peer), %error, "malformed notice dropped")
                 }
             }
             return;
@@ -120,7 +133,7 @@ impl PeerService {
     fn on_request(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         let mut to =
             Asker { from: from.clone(), request: frame.request, traffic: Traffic::CONTROL };
-        let peers = &self.parts.deps.peers;
+        let peers = &self.peers;
         if self.cancelled.take(to.from.id, to.request) {
             return;
         }
@@ -157,7 +170,7 @@ impl PeerService {
             request => request,
         };
         let service = self.clone();
-        self.parts.deps.tasks.spawn("peer-request", async move {
+        self.tasks.spawn("peer-request", async move {
             let is_cancelled = || service.cancelled.take(to.from.id, to.request);
             if is_cancelled() {
                 return;
@@ -170,12 +183,12 @@ impl PeerService {
                 Asked { from: &to.from, payload: frame.payload, params, planned: frame.epoch };
             let (reply, payload) = service.answer_extended(request, extensions, with).await;
             if let PeerReply::Tree(reply) = &reply.message
-                && service.parts.deps.peers.has_receipts(to.from.peer)
+                && service.peers.has_receipts(to.from.peer)
             {
                 to.traffic.scope = repair::scope_of_reply(asked, reply, &payload);
             }
             if !is_cancelled() {
-                to.tell_in_turn(&service.parts.deps.peers, reply.as_ref(), payload).await;
+                to.tell_in_turn(&service.peers, reply.as_ref(), payload).await;
             }
         });
     }
@@ -203,8 +216,8 @@ impl PeerService {
 
     /// Whether this node has finished starting, and has the topology in which the request was `planned`.
     fn is_ready_for(&self, planned: Epoch) -> bool {
-        let Deps { replica, cluster, .. } = &self.parts.deps;
-        replica.standing() != ServingState::Undecided && cluster.view().topology.epoch() >= planned
+        self.replica.standing() != ServingState::Undecided
+            && self.cluster.view().topology.epoch() >= planned
     }
 
     fn on_notice(
@@ -215,9 +228,9 @@ impl PeerService {
         payload: Bytes,
     ) {
         let Extended { message: notice, extensions, .. } = notice;
-        let view = self.parts.deps.cluster.view();
+        let view = self.cluster.view();
         if !notice.names_only(|node| view.topology.node(node).is_some()) {
-            tracing::warn!(from = %self.parts.deps.cluster.view().label(from.peer), "a notice names a node that does not exist");
+            tracing::warn!(from = %self.cluster.view().label(from.peer), "a notice names a node that does not exist");
             return;
         }
         match notice {
@@ -237,7 +250,7 @@ impl PeerService {
                 };
                 if extensions.is_delta {
                     self.on_delta(incoming);
-                } else if self.parts.deps.peers.wan.path_to(from.peer).is_some() {
+                } else if self.peers.wan.path_to(from.peer).is_some() {
                     self.on_remote_apply(incoming);
                 } else {
                     self.on_apply(incoming);
@@ -250,16 +263,16 @@ impl PeerService {
             PeerNotice::Applied { operation, .. }
                 if extensions.error_code == Some(ErrorCode::BaseMissing) =>
             {
-                self.parts.coordinator.operations().on_base_missing(from.peer, operation);
+                self.coordinator.operations().on_base_missing(from.peer, operation);
             }
             PeerNotice::Applied { operation, outcome } => {
                 for operation in extensions.operations(operation) {
-                    self.parts.coordinator.operations().on_applied(from.peer, operation, outcome);
+                    self.coordinator.operations().on_applied(from.peer, operation, outcome);
                 }
             }
             PeerNotice::Voted { operation, vote } => {
                 let offers = extensions.operations(operation);
-                self.parts.coordinator.operations().on_voted(from.peer, offers, vote, payload);
+                self.coordinator.operations().on_voted(from.peer, offers, vote, payload);
             }
             PeerNotice::Gossip(gossip) => self.hear_gossip(from, stamp, gossip, extensions),
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),
@@ -402,7 +415,7 @@ impl PeerService {
     }
 
     fn cache_script(&self, id: Option<ScriptId>, source: &[u8]) -> PeerReply {
-        self.parts.key_changes.scripts().update_cache(id, source);
+        self.key_changes.scripts().update_cache(id, source);
         PeerReply::Noted
     }
 
@@ -420,11 +433,10 @@ impl PeerService {
 
     /// Waits until this node has the topology in which `from` planned the request.
     async fn catch_up_with(&self, from: &PeerLink, planned: Epoch, deadline: MonoTime) {
-        let Deps { env, cluster, .. } = &self.parts.deps;
         let known = Epoch(planned.0.saturating_sub(1));
-        if cluster.view().topology.epoch() < planned {
+        if self.cluster.view().topology.epoch() < planned {
             self.parts.epochs.hear_of_later(from.peer, planned);
-            env.until(deadline, cluster.later_epoch(known)).await;
+            self.env.until(deadline, self.cluster.later_epoch(known)).await;
         }
     }
 
@@ -436,17 +448,16 @@ impl PeerService {
         planned: Epoch,
         deadline: MonoTime,
     ) -> Result<(), Failure> {
-        let Deps { env, cluster, replica, .. } = &self.parts.deps;
-        let now = env.mono();
+        let now = self.env.mono();
         let until = if seeded_bug(Mutant::ForwardedWriteAwaitsTopology) {
             deadline
-        } else if replica.is_refusing() {
+        } else if self.replica.is_refusing() {
             now
         } else {
             now.after(deadline.since(now) / 4)
         };
         self.catch_up_with(from, planned, until).await;
-        if cluster.view().topology.epoch() < planned {
+        if self.cluster.view().topology.epoch() < planned {
             return Err(self.parts.not_serving("it has not stored the latest topology yet"));
         }
         Ok(())
@@ -473,10 +484,9 @@ impl PeerService {
 
     /// The current topology, as its difference from the `known` one if possible.
     async fn topology_since(&self, known: Option<Box<KnownTopology>>) -> (PeerReply, Bytes) {
-        let Deps { env, cluster, .. } = &self.parts.deps;
-        let view = cluster.view();
+        let view = self.cluster.view();
         let Some(known) = known else { return (PeerReply::Topology, view.document().clone()) };
-        let update = cluster.with_documents(env, Audience::Peer, move |documents| {
+        let update = self.cluster.with_documents(&self.env, Audience::Peer, move |documents| {
             documents.for_peer(&view, *known)
         });
         (PeerReply::Topology, update.await)

@@ -36,7 +36,7 @@ impl PeerService {
         deadline: MonoTime,
         epoch: Epoch,
     ) -> Result<(PeerReply, Bytes), ReplicaError> {
-        let replica = &self.parts.deps.replica;
+        let replica = &self.replica;
         let malformed = || ReplicaError::Storage("a scan names an invalid range".to_owned());
         let undecodable = |error: CodecError| ReplicaError::Storage(error.to_string());
         let token = StoredKey::head(&request.start).ok_or_else(malformed)?;

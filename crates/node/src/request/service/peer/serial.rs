@@ -36,13 +36,12 @@ impl PeerService {
         hops: u8,
         extensions: &Extensions,
     ) -> PeerChange {
-        let deps = &self.parts.deps;
         let contended = (extensions.contended_ms.is_some() && check_key(&request.key).is_ok())
             .then(|| StoredKey::new(keyspace, &request.key).token());
         if let Some(key) = contended {
-            self.parts.key_changes.track_writers(key, deps.env.mono());
+            self.key_changes.track_writers(key, self.env.mono());
         }
-        let dc = deps.cluster.view().topology.node(from.peer).map(|node| node.dc);
+        let dc = self.cluster.view().topology.node(from.peer).map(|node| node.dc);
         let (by, preparation) = (Forwarded { keyspace, hops, dc }, Preparation::of(extensions));
         PeerChange { request, by, preparation, contended }
     }
@@ -53,13 +52,12 @@ impl PeerService {
         PeerChange { request, by, preparation, contended }: PeerChange,
         Asked { from, payload: value, params, planned }: Asked<'_>,
     ) -> (Extended<PeerReply>, Bytes) {
-        let reply = |result| reply_of(&self.parts.key_changes, contended, result);
+        let reply = |result| reply_of(&self.key_changes, contended, result);
         // A node that is still starting cannot vote. Wait only a quarter of the remaining time for its start, so that the sender
         // can still try another proposer.
-        let deps = &self.parts.deps;
-        let now = deps.env.mono();
+        let now = self.env.mono();
         self.parts.wait_for_peers(now.after(params.deadline.since(now) / 4)).await;
-        if deps.replica.standing() == ServingState::Undecided {
+        if self.replica.standing() == ServingState::Undecided {
             return reply(Err(self.parts.not_serving("it is starting")));
         }
         if let Err(failure) = self.catch_up_or_decline(from, planned, params.deadline).await {

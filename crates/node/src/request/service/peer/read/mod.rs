@@ -16,7 +16,6 @@ use bytes::Bytes;
 
 use super::apply::Planned;
 use super::{PeerService, storage_failure};
-use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::params::RequestParams;
 use crate::store::replica::{ReplicaError, StoredKey};
@@ -43,7 +42,7 @@ impl PeerService {
     }
 
     fn held(&self, key: Bytes, form: Form, epoch: Epoch, room: usize) -> Option<Held> {
-        let replica = &self.parts.deps.replica;
+        let replica = &self.replica;
         let keyspace = StoredKey::keyspace_in(&key)?;
         let key = StoredKey::parse(key)?;
         let request = Planned { keyspace, partition: key.partition(replica.partitions()), epoch };
@@ -68,7 +67,7 @@ impl PeerService {
         deadline: MonoTime,
     ) -> bool {
         let Ok((key, request)) = self.admitted_key(keyspace, key, planned) else { return false };
-        let stored = self.parts.deps.replica.digest_anywhere(&key, deadline).await;
+        let stored = self.replica.digest_anywhere(&key, deadline).await;
         stored.is_ok_and(|stored| stored == Some(digest.get()))
             && self.check_admitted(request).is_ok()
     }
@@ -81,7 +80,7 @@ impl PeerService {
         planned: Epoch,
     ) -> Result<Option<Bytes>, ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        let row = self.parts.deps.replica.row_in_memory(&key)?;
+        let row = self.replica.row_in_memory(&key)?;
         self.check_admitted(request).map(|()| row.map(|(record, _)| record))
     }
 
@@ -92,17 +91,17 @@ impl PeerService {
         planned: Epoch,
         params: RequestParams,
     ) -> Result<Option<Bytes>, ReplicaError> {
-        let Deps { tracer, replica, .. } = &self.parts.deps;
-        let span = params.arrival.trace.map(|trace| tracer.open_now(trace));
+        let span = params.arrival.trace.map(|trace| self.tracer.open_now(trace));
         let read = async {
             let (key, request) = self.admitted_key(keyspace, key, planned)?;
-            let read = replica.read_encoded_anywhere(&key, params.deadline).await?;
+            let read = self.replica.read_encoded_anywhere(&key, params.deadline).await?;
             self.check_admitted(request).map(|()| read)
         };
         let stored = read.await;
         if let Some(span) = span {
             let error = stored.as_ref().err().map(ToString::to_string);
-            tracer.close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
+            self.tracer
+                .close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
         }
         stored
     }
