@@ -162,7 +162,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         terminal.report(Event::Notice(&format!("keyspace `{name}` has shared transactions with `{other}`, which is not restored with it")));
     }
     let may_be_torn = tears.iter().map(|(name, _)| *name).collect();
-    tears.retain(|(_, tear)| *tear != Tear::NotRecorded && !args.allow_torn);
+    tears.retain(|(_, tear)| tear.is_evident() && !args.allow_torn);
     let restored = Restored {
         report: &report,
         sources: &choice.sources,
@@ -232,6 +232,9 @@ fn describe_tear(name: &Name, tear: Tear) -> String {
             "it was saved by an earlier release, or before the upgrade was finalized; --whole can avoid that with the changes of release 0.1.4"
         }
         Tear::NoCommonPoint => "it has no common point with a keyspace that shares them",
+        Tear::RecordedApart => {
+            "another restored keyspace is from another backup; save keyspaces that share transactions together"
+        }
         _ => "it is not restored to a whole point",
     };
     format!(

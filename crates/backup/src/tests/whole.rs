@@ -364,3 +364,18 @@ async fn the_whole_marks_of_release_0_1_4_are_restored() {
     assert_eq!(contents(&repository, &whole, "bank").await, versions(&[("a", 2), ("b", 2)]));
     assert!(whole.may_be_torn().is_empty());
 }
+
+#[tokio::test]
+async fn keyspaces_from_separate_backups_are_named() {
+    let market = Market::new();
+    market.create(60 * SECOND, &["shop", "stock"]).await;
+    let newest = async || {
+        RestorePoint::from(
+            market.repository().choose(None, &[name("shop"), name("stock")]).await.unwrap(),
+        )
+    };
+    assert_eq!(newest().await.may_be_torn(), []);
+    market.create(60 * SECOND, &["stock"]).await;
+    let tears: Vec<_> = newest().await.may_be_torn().into_iter().map(|(_, tear)| tear).collect();
+    assert_eq!(tears, [Tear::RecordedApart; 2]);
+}

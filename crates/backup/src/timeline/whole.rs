@@ -33,6 +33,15 @@ pub enum Tear {
     NoPoint,
     /// It is whole in itself, but has no common point with a restored keyspace with which it shares transactions.
     NoCommonPoint,
+    /// It is whole in itself, but was recorded apart from another restored keyspace, so transactions that they share may have gone unnoticed.
+    RecordedApart,
+}
+
+impl Tear {
+    /// Whether the recording shows a problem. Otherwise it only cannot rule one out.
+    pub fn is_evident(self) -> bool {
+        matches!(self, Self::NoPoint | Self::NoCommonPoint)
+    }
 }
 
 /// A point to which a keyspace can be restored.
@@ -106,7 +115,13 @@ impl RestorePoint {
                 }
                 None => point.linked.contains(&other.definition.id),
             };
-            serial.iter().any(is_apart).then_some(Tear::NoCommonPoint)
+            if serial.iter().any(is_apart) {
+                return Some(Tear::NoCommonPoint);
+            }
+            serial
+                .iter()
+                .any(|other| self.is_recorded_apart(backup, other))
+                .then_some(Tear::RecordedApart)
         };
         serial.iter().filter_map(|backup| Some((&backup.definition.name, tear(backup)?))).collect()
     }
@@ -163,6 +178,22 @@ impl RestorePoint {
                 (own.point, own.is_torn) = (Some(point), false);
             }
         }
+    }
+
+    /// Whether two keyspaces are from different backups, and no follower has brought them to about the same time.
+    fn is_recorded_apart(&self, one: &KeyspaceBackup, other: &KeyspaceBackup) -> bool {
+        let source = |backup: &KeyspaceBackup| {
+            let name = &backup.definition.name;
+            let chosen = self.choice.sources.iter().find(|source| source.keyspace == *name);
+            backup.borrowed_from.clone().or_else(|| Some(chosen?.backup.clone()))
+        };
+        let mark = |backup: &KeyspaceBackup| {
+            Some(self.keyspaces.iter().find(|own| own.id == backup.definition.id)?.mark)
+        };
+        let are_close = mark(one)
+            .zip(mark(other))
+            .is_some_and(|(one, other)| one.max(other) <= one.min(other).after(LEFT_OUT_MAX));
+        source(one) != source(other) && !are_close
     }
 
     fn serial_keyspaces(&self) -> impl Iterator<Item = &KeyspaceBackup> {

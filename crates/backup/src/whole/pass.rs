@@ -30,6 +30,8 @@ pub(super) struct Pass {
     pub(super) has_unknown: bool,
     /// The highest version of each key. A purge can lower the version that a feed delivers.
     pub(super) versions: BTreeMap<Bytes, Timestamp>,
+    /// The expiry of each key that had one when it was last delivered.
+    pub(super) expiries: BTreeMap<Bytes, WallTime>,
     pub(super) states: Cells,
     /// The new parts.
     pub(super) groups: Groups,
@@ -76,6 +78,10 @@ impl Pass {
         let highest = self.versions.entry(entry.key.clone()).or_insert(version);
         if version > *highest || seeded_bug(Mutant::PurgeLowersVersion) {
             *highest = version;
+        }
+        if let Some(at) = entry.values.first().and_then(|value| value.expires_at) {
+            self.version_bytes += VERSION_BYTES;
+            self.expiries.insert(entry.key.clone(), at);
         }
         self.states.add(entry.clone(), version);
     }

@@ -4,7 +4,8 @@
 //! 2. Each key has the highest version that passes p − 1 and p delivered, or 0.
 //! 3. Among the new groups of p and p + 1, find one with a written key that has the group's version or a later one. Raise all its keys,
 //!    written or read, to its versions. Repeat until none is left.
-//! 4. The patch has the cell of each raised key. Give up if one is missing.
+//! 4. The patch has the cell of each raised key. Give up if one is missing. A touch keeps the version, so a key that was read at its
+//!    delivered version is patched too if it may have been touched before that.
 //!
 //! A group that step 3 finds was decided before p ended, so p + 1 has delivered all its parts. Groups from before p are complete, because a
 //! pass waits for locks.
@@ -80,7 +81,9 @@ fn raise<'a>(in_step: &BTreeMap<KeyspaceId, Passes<'a>>) -> BTreeMap<Key<'a>, Ti
             for (key, version) in part.written.iter().chain(checked) {
                 let key = (keyspace, key);
                 let had = raised.get(&key).copied().unwrap_or_else(|| delivered(key));
-                if *version > had {
+                let is_touched =
+                    || in_step.get(&keyspace).is_some_and(|passes| passes.is_touched(key.1, had));
+                if *version > had || *version == had && is_touched() {
                     raised.insert(key, *version);
                     let shown = hidden.range((key, had)..=(key, *version));
                     visible.extend(shown.flat_map(|(_, groups)| groups));
@@ -115,8 +118,28 @@ impl<'a> Passes<'a> {
         version.copied().unwrap_or_default()
     }
 
+    /// Whether pass p + 1 has the delivered `version` of `key` with another expiry, or a group has seen it with a later expiry before it was replaced.
+    fn is_touched(self, key: &Bytes, version: Timestamp) -> bool {
+        if !self.after.versions.contains_key(key) {
+            return false;
+        }
+        let wanted = (key.clone(), version);
+        let last = if self.this.versions.contains_key(key) { self.this } else { self.before };
+        let (delivered, seen) = (
+            last.expiries.get(key).copied(),
+            self.cell(&wanted).and_then(|entry| entry.values.first()),
+        );
+        if self.after.states.entries.contains_key(&wanted) {
+            return seen.map(|value| value.expires_at) != Some(delivered);
+        }
+        delivered
+            .zip(seen)
+            .is_some_and(|(at, value)| value.expires_at.is_none_or(|later| later > at))
+    }
+
     fn cell(self, wanted: &Versioned) -> Option<&'a Entry> {
-        let sources = [&self.this.groups.cells, &self.after.groups.cells, &self.after.states];
+        // The latest expiry of a version comes first.
+        let sources = [&self.after.states, &self.after.groups.cells, &self.this.groups.cells];
         sources.into_iter().find_map(|cells| cells.entries.get(wanted))
     }
 

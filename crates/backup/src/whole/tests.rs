@@ -375,6 +375,35 @@ fn a_read_key_needs_its_cell_only_if_the_copy_may_lack_that_version() {
 }
 
 #[test]
+fn a_touch_before_a_check_is_in_the_point() {
+    let until = |micros| Some(WallTime::from_micros(micros));
+    let expiring = |micros| {
+        let mut state = entry((0, 1), 5);
+        state.values[0].expires_at = until(micros);
+        state
+    };
+    for (seen, later, patch) in
+        [(10, 5, Some(0)), (20, 5, Some(1)), (10, 12, Some(0)), (20, 12, Some(1))]
+    {
+        let mut points = Points::default();
+        let deliver = |points: &mut Points, state, version| {
+            points.add_page(
+                SHOP,
+                [(&state, Timestamp(version))].into_iter(),
+                Vec::new(),
+                MonoTime::ZERO,
+            );
+        };
+        pass(&mut points, &[], Vec::new());
+        deliver(&mut points, expiring(10), 5);
+        let found = Cell { expires_at: until(seen), ..cell((Timestamp(5), 5)) };
+        pass(&mut points, &[(0, 9)], reading(CheckedCell::Included(found)));
+        deliver(&mut points, expiring(seen), later);
+        assert_eq!(pass(&mut points, &[], Vec::new()), patch, "{seen}, {later}");
+    }
+}
+
+#[test]
 fn above_the_memory_limit_only_points_with_new_groups_are_skipped() {
     let mut points = Points { bytes_max: 5_000, ..Points::default() };
     let many: Vec<_> = (0..100).map(|key| (key, 1)).collect();

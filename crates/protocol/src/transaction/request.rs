@@ -183,7 +183,7 @@ impl Transaction {
     /// # Errors
     /// The program is invalid, or is not what the call has announced.
     pub fn decode(call: &RunTransaction, payload: Bytes) -> Result<Self, Invalid> {
-        let transaction = Self::decode_placed(call.id, Vec::new(), payload)?;
+        let transaction = Self::decode_placed(call.id, &[()], Vec::new(), payload)?;
         let program = &transaction.program;
         if program.right() > call.right || program.len() > call.keys.into() {
             return Err(unannounced());
@@ -194,27 +194,23 @@ impl Transaction {
     /// The same for several keyspaces.
     ///
     /// # Errors
-    /// Also if a keyspace is repeated or has no operation, or the program has Redis commands.
+    /// The same.
     pub fn decode_across(call: &RunAcross, payload: Bytes) -> Result<Self, Invalid> {
-        let transaction = Self::decode_placed(call.id, call.places.clone(), payload)?;
-        let names: VecSet<_> = call.keyspaces.iter().map(|(name, _)| name).collect();
-        let used: VecSet<_> = call.places.iter().map(|place| usize::from(*place)).collect();
+        let names: Vec<_> = call.keyspaces.iter().map(|(name, _)| name).collect();
+        let transaction = Self::decode_placed(call.id, &names, call.places.clone(), payload)?;
         let has_rights = (0..=u8::MAX)
             .zip(&call.keyspaces)
             .all(|(place, (_, right))| transaction.right_in(place) <= *right);
-        let is_valid = has_rights
-            && names.len() == call.keyspaces.len()
-            && used.iter().copied().eq(0..names.len())
-            && matches!(transaction.program, Program::Reads(_) | Program::Writes(_));
-        is_valid.then_some(transaction).ok_or_else(unannounced)
+        has_rights.then_some(transaction).ok_or_else(unannounced)
     }
 
-    /// The transaction `id` with the program in `payload`. `places` may be empty if it has one keyspace.
+    /// The transaction `id` with the program in `payload`, whose `places` refer to `keyspaces`. With one keyspace, they may be empty.
     ///
     /// # Errors
-    /// The program is invalid.
-    pub fn decode_placed(
+    /// The program is invalid, or has Redis commands in several keyspaces. A keyspace is repeated, or has no operation.
+    pub fn decode_placed<K: Ord>(
         id: RequestId,
+        keyspaces: &[K],
         mut places: Vec<u8>,
         payload: Bytes,
     ) -> Result<Self, Invalid> {
@@ -223,7 +219,12 @@ impl Transaction {
             places.resize(program.len(), 0);
         }
         program.check_across(&places)?;
-        Ok(Self { id, program, payload, places })
+        let distinct: VecSet<_> = keyspaces.iter().collect();
+        let used: VecSet<_> = places.iter().map(|place| usize::from(*place)).collect();
+        let is_valid = distinct.len() == keyspaces.len()
+            && used.iter().copied().eq(0..keyspaces.len())
+            && (keyspaces.len() == 1 || matches!(program, Program::Reads(_) | Program::Writes(_)));
+        is_valid.then_some(Self { id, program, payload, places }).ok_or_else(unannounced)
     }
 
     /// The call that runs it in `keyspace`.

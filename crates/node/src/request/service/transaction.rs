@@ -61,7 +61,7 @@ pub(super) async fn drive(
             (Transaction::decode(&drive.call, payload)?, vec![drive.keyspace], ClusterVersion::V7)
         }
         Some(Across { keyspaces, places }) => (
-            Transaction::decode_placed(drive.call.id, places, payload)?,
+            Transaction::decode_placed(drive.call.id, &keyspaces, places, payload)?,
             keyspaces,
             ClusterVersion::V8,
         ),

@@ -34,12 +34,12 @@ impl Driver {
         self.advance();
     }
 
-    /// The locks have taken too long. Members that have theirs go on without the others.
+    /// The locks have taken too long. Members that have theirs go on without the others. A resolver unlocks the keys that have joined it.
     pub fn on_slow_locks(&mut self) {
         if self.stage == Stage::Locking {
             self.group.drop_stragglers();
-            self.advance();
         }
+        self.advance();
     }
 
     /// A later keyspace has been silent for too long. Unless it has offered its decision, the attempt frees the keys of the others.

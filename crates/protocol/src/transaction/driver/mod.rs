@@ -235,6 +235,11 @@ impl Driver {
             && own.all(Finish::is_acknowledged)
     }
 
+    /// Whether the finish of `key` was acknowledged.
+    pub fn has_finished(&self, key: &Address) -> bool {
+        self.finishes.iter().any(|finish| finish.key == *key && finish.is_acknowledged())
+    }
+
     /// The other keyspace in which a resolver has found no majority, although it needs the outcome from there.
     pub fn awaited_keyspace(&self) -> Option<KeyspaceId> {
         let (keyspace, _) = self.chain.next(self.holder.lock.attempt, self.home, self.reach)?;
@@ -277,20 +282,16 @@ impl Driver {
         }
     }
 
-    /// Remembers in `copies` what an attempt that has ended has stored for backups.
-    pub fn note_copies(&self, copies: &mut Copies) {
-        if self.stage == Stage::Done(Fate::Committed) {
-            copies.add(&self.group);
-        }
-    }
-
     /// Drops what an attempt that has ended does not need for [`status_of`](Self::status_of), and all keys of the keyspaces that this
-    /// node may not keep. Returns the bytes that remain.
-    pub fn shrink(&mut self, may_keep: &dyn Fn(KeyspaceId) -> bool) -> usize {
+    /// node may not keep. Notes in `copies` what it has stored for backups. Returns the bytes that remain.
+    pub fn shrink(&mut self, may_keep: &dyn Fn(KeyspaceId) -> bool, copies: &mut Copies) -> usize {
         self.finishes = self.finishes.iter().filter_map(Finish::remainder).collect();
         (self.group.members, self.forgetting, self.effects) = Default::default();
         self.chain.shrink();
         self.group.keys.retain(|key| may_keep(key.name.keyspace));
+        if self.stage == Stage::Done(Fate::Committed) {
+            copies.add(&self.group);
+        }
         let bytes = |key: &mut Key| {
             key.locked.iter_mut().for_each(|locked| locked.cell = locked.cell.without_value());
             size_of::<Key>() + key.name.key.len() + key.write.as_ref().map_or(0, Cell::value_bytes)

@@ -169,7 +169,7 @@ fn a_get_waits_only_for_a_decision_that_may_write_its_key() {
     store.execute(&mut run, compute);
     assert_eq!(statuses(&run), [working(), working(), kept()]);
     store.run_until(&mut run, |_| false);
-    run.driver.shrink(&|_| true);
+    run.driver.shrink(&|_| true, &mut Copies::default());
     let written = || Some(KeyStatus::Written(store.cell("a")));
     assert_eq!(statuses(&run), [written(), written(), kept()]);
 }

@@ -214,7 +214,7 @@ fn a_get_sees_a_write_only_after_its_own_part_has_committed() {
     store.execute(&mut run, commit);
     assert!(matches!(status(&run, EU), KeyStatus::Written(_)));
     store.run_until(&mut run, |_| false);
-    run.driver.shrink(&|keyspace| keyspace != EU);
+    run.driver.shrink(&|keyspace| keyspace != EU, &mut Copies::default());
     assert_eq!(status(&run, EU), KeyStatus::Unknown, "a driver abroad keeps no cell");
 }
 
@@ -261,4 +261,32 @@ fn a_decision_keeps_what_it_has_read_for_its_readers() {
     assert_eq!(cells(&store.decision(&[&member(2)]))[1..], [CheckedCell::Earlier, small]);
     assert_eq!(store.fetched, 10_000, "a large value is fetched once");
     assert_eq!(store.decision(&[&adding(3, &["k"])]).readers, None, "one key is a plain write");
+}
+
+#[test]
+fn a_key_that_joins_a_resolver_waits_for_no_later_keyspace() {
+    let mut store = Store::default();
+    let holder = store.die(&order(1, 2), is_commit);
+    let mut run = Run::of(Driver::resolving(SHOP, holder.lock, None), holder);
+    store.run_until(&mut run, is_commit).unwrap();
+    run.driver.also_unlock("joined".into());
+    run.driver.on_slow_locks();
+    assert!(
+        matches!(run.driver.next_effect(), Some(Effect::Send(_, key, Step::Finish(..), _)) if key == at("joined"))
+    );
+}
+
+#[test]
+fn places_must_use_each_keyspace() {
+    let payload = across(1, vec![add("a"), add("b")]).payload.clone();
+    let is_valid = |keyspaces: &[KeyspaceId], places: &[u8]| {
+        Transaction::decode_placed(RequestId(1), keyspaces, places.into(), payload.clone()).is_ok()
+    };
+    assert!(is_valid(&[SHOP, EU], &[1, 0]) && is_valid(&[SHOP], &[]));
+    assert!(
+        !is_valid(&[SHOP, EU], &[0, 3])
+            && !is_valid(&[SHOP, EU], &[0, 0])
+            && !is_valid(&[SHOP, EU], &[0])
+    );
+    assert!(!is_valid(&[SHOP, SHOP], &[0, 1]) && !is_valid(&[], &[]));
 }

@@ -187,7 +187,7 @@ impl Store {
     pub(super) fn end(&mut self, mut run: Run) -> Vec<Answer> {
         self.run_until(&mut run, |_| false);
         assert!(run.driver.is_complete());
-        run.driver.note_copies(&mut self.copies);
+        run.driver.shrink(&|_| true, &mut self.copies);
         run.answers.into_values().collect()
     }
 

@@ -252,7 +252,9 @@ impl Source {
         for (name, times) in self.times.clone() {
             match tears.get(&name) {
                 None => drop(together.insert(name, times)),
-                Some(Tear::NoCommonPoint) => sets.push([(name, times)].into()),
+                Some(Tear::NoCommonPoint | Tear::RecordedApart) => {
+                    sets.push([(name, times)].into())
+                }
                 Some(_) => {}
             }
         }

@@ -48,9 +48,6 @@ const RESIDENT: usize = 2;
 /// The time in which a key must become writable.
 const FREED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The time in which the failure detector must find a silent region. Until then, orders lock their global keys and give up.
-const DETECTED_WITHIN: Duration = Duration::from_secs(6);
-
 /// The pause before a request is sent again.
 const RESEND_PAUSE: Duration = Duration::from_millis(50);
 
@@ -363,7 +360,7 @@ fn await_refusals(world: &mut World, mut order: Order, since: MonoTime) -> Optio
         );
         require(world, UNLOCKED, &detail, |world| {
             answer == Err(false)
-                && (!has_locked || began.since(since) < DETECTED_WITHIN)
+                && (!has_locked || began.since(since) < FREED_WITHIN)
                 && world.run_until(began.after(FREED_WITHIN), |world| !is_locked(world))
         })?;
         if !has_locked {

@@ -73,10 +73,12 @@ impl KeyChanges {
     /// Marks the keys of `request` with these `indices`.
     pub(super) fn mark_keys(&self, request: &TransactionRequest, indices: &[u16]) {
         let (own, now) = (self.cluster.own(), self.env.mono());
-        for (_, token) in tokens(request).filter(|(index, _)| indices.contains(index)) {
+        let keys =
+            (0..).zip(&request.transaction.keys).filter(|(index, _)| indices.contains(index));
+        for (_, (key, _)) in keys.filter(|(_, (key, _))| self.may_keep(key.keyspace)) {
             self.transactions
                 .contention
-                .update(token, (own, now), |mark| mark.until = now.after(MARKED_FOR));
+                .update(key.token(), (own, now), |mark| mark.until = now.after(MARKED_FOR));
         }
     }
 
@@ -104,7 +106,9 @@ impl KeyChanges {
         }
         let mut is_shared = false;
         for ((index, token), (key, _)) in tokens(request).zip(&request.transaction.keys) {
-            if named.contains(&index) || contention.0.lock().contains_key(&token) {
+            if named.contains(&index) && self.may_keep(key.keyspace)
+                || contention.0.lock().contains_key(&token)
+            {
                 let is_busy = self.transactions.groups.is_busy(key);
                 contention.update(token, (caller, now), |mark| {
                     if std::mem::replace(&mut mark.caller, caller) != caller && is_busy {

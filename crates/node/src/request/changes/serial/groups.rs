@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 
 use super::attempt::{Attempt, Observer, OwnAttempt, StepTimeout};
 use super::outcome::SharedDriver;
-use super::sending::{Member, Sending};
+use super::sending::{Member, Sending, TransactionRequest};
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Target;
 use crate::telemetry::counters::Counter;
@@ -38,7 +38,7 @@ const LOCKING_TIME: Duration = Duration::from_millis(5);
 /// The random IDs that a driver tries for a decision key in one of its partitions. It needs about as many as the cluster has nodes.
 const ID_TRIES_MAX: usize = 1 << 14;
 
-/// The tries in which that partition must also have a live majority, and no doubts.
+/// The tries in which that partition, and those in the other keyspaces, must also have a live majority, and no doubts.
 const HEALTHY_ID_TRIES: usize = 256;
 
 /// The transactions that wait at this driver.
@@ -237,14 +237,11 @@ impl KeyChanges {
             && first.manner != Manner::Waiting;
         let hidden =
             is_lone.then(|| self.locate_in(keyspace, decision_key(transaction.id))).transpose()?;
-        let (form, (id, target)) = match hidden
-            .filter(|hidden| hidden.replicas.is_complete(own) || !has_groups)
-        {
-            Some(hidden) => (Form::Lone, (transaction.id, hidden)),
-            None => {
-                (Form::Group, self.new_decision_key(keyspace, first.sending.request.arrival.at)?)
-            }
-        };
+        let (form, (id, target)) =
+            match hidden.filter(|hidden| hidden.replicas.is_complete(own) || !has_groups) {
+                Some(hidden) => (Form::Lone, (transaction.id, hidden)),
+                None => (Form::Group, self.new_decision_key(&first.sending.request)?),
+            };
         let above = members.iter().map(|member| member.sending.above.load(Ordering::Relaxed)).max();
         let used = Timestamp(above.unwrap_or(0))
             .max(self.replica.frontiers().term_floor(&target.stored, self.replica.partitions()).0)
@@ -278,13 +275,12 @@ impl KeyChanges {
         Ok((own, driver))
     }
 
-    /// A new ID whose decision key this node replicates. Its time is `arrival`, which orders the groups that wait for each other.
+    /// A new ID whose decision key this node replicates. Its time is the arrival of `request`, which orders the groups that wait for each other.
     fn new_decision_key(
         &self,
-        keyspace: &Keyspace,
-        arrival: MonoTime,
+        request: &TransactionRequest,
     ) -> Result<(RequestId, Target), Failure> {
-        let (env, own) = (&self.env, self.cluster.own());
+        let (env, own, arrival) = (&self.env, self.cluster.own(), request.arrival.at);
         let waited = u64::try_from(env.mono().since(arrival).as_micros()).unwrap_or(u64::MAX);
         let created = WallTime::from_micros(env.wall().as_micros().saturating_sub(waited));
         for tries in 0..ID_TRIES_MAX {
@@ -292,8 +288,9 @@ impl KeyChanges {
                 created,
                 u128::from(env.random_u64()) << 64 | u128::from(env.random_u64()),
             );
-            let target = self.locate_in(keyspace, decision_key(id))?;
-            let is_healthy = || {
+            let target = self.locate_in(request.keyspace(), decision_key(id))?;
+            let is_healthy = |keyspace: &Arc<Keyspace>| {
+                let Ok(target) = self.locate_in(keyspace, decision_key(id)) else { return false };
                 let is_alive = |(node, _): &(_, _)| {
                     *node == own || self.peers.liveness(*node) == Liveness::Alive
                 };
@@ -301,7 +298,9 @@ impl KeyChanges {
                     > target.replicas.complete().count()
                     && !self.cluster.is_in_doubt(keyspace.id, Some(target.partition))
             };
-            if target.replicas.is_complete(own) && (tries >= HEALTHY_ID_TRIES || is_healthy()) {
+            if target.replicas.is_complete(own)
+                && (tries >= HEALTHY_ID_TRIES || request.keyspaces.iter().all(is_healthy))
+            {
                 return Ok((id, target));
             }
         }
@@ -340,10 +339,7 @@ impl Running {
         let attempt = Attempt { node: &node, own: Some(&own), timeout: StepTimeout::new() };
         attempt.run(&driver, &mut progress).await;
         if progress.stage != Stage::Begun {
-            driver.driver.lock().note_copies(&mut node.transactions.copies.lock());
-            let may_keep =
-                |keyspace| !node.cluster.view().topology.excludes(keyspace, node.cluster.own_dc());
-            node.transactions.attempts.end(own.lock, &driver, node.env.mono(), &may_keep);
+            node.end_attempt(own.lock, &driver);
         }
     }
 }

@@ -68,10 +68,9 @@ impl KeyChanges {
         {
             let target =
                 self.locate_in(request.keyspace_by_id(address.keyspace), address.key.clone())?;
-            let is_up =
-                |node| node == self.cluster.own() || self.peers.liveness(node) != Liveness::Down;
             let replicas = || target.replicas.complete();
-            if replicas().filter(|(node, _)| is_up(*node)).count() * 2 <= replicas().count() {
+            if replicas().filter(|(node, _)| !self.is_lost(*node)).count() * 2 <= replicas().count()
+            {
                 return Err(self.coordinator.no_coordinator(&target, Level::Quorum));
             }
         }
@@ -174,6 +173,16 @@ impl KeyChanges {
         Some(Unstored { failure, above: proposal.refused_until() })
     }
 
+    /// Whether `node` is down, or has been silent for too long in spite of a probe. The failure detector takes several seconds more.
+    fn is_lost(&self, node: NodeIndex) -> bool {
+        let (peers, now) = (&self.peers, self.env.mono());
+        node != self.cluster.own()
+            && (peers.liveness(node) == Liveness::Down
+                || now.since(peers.last_heard(node)) >= SILENCE_MAX
+                    && peers.is_doubted(node)
+                    && peers.is_unresponsive(node, now))
+    }
+
     /// Probes the replicas of the part of `lock` in `keyspace`, and fails if none has been heard for too long after `began`.
     fn check_heard(&self, keyspace: &Keyspace, lock: Lock, began: MonoTime) -> Result<(), Failure> {
         let target = self.locate_in(keyspace, decision_key(lock.id()))?;
@@ -190,6 +199,12 @@ impl KeyChanges {
         if now.since(last) < SILENCE_MAX.max(self.round_trip(&target) * 2 + PROBE_PAUSE) {
             return Ok(());
         }
+        // The next transactions have other replicas, and then fail before they lock.
+        let topology = &target.view.topology;
+        let datacenters = keyspace.pairs(topology).into_iter().filter(|(_, factor)| *factor > 0);
+        datacenters
+            .flat_map(|(dc, _)| topology.nodes_in(dc))
+            .for_each(|node| self.peers.probe(node));
         Err(not_applied(self.coordinator.no_coordinator(&target, Level::Quorum)))
     }
 }

@@ -58,7 +58,7 @@ pub(crate) enum Question {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DriverReply {
     Status(KeyStatus),
-    /// All finishes of the attempt were acknowledged.
+    /// All finishes of the attempt, or that of the key, were acknowledged.
     Unlocked,
 }
 
@@ -105,7 +105,11 @@ impl SharedDriver {
         let driver = self.driver.lock();
         if let Question::Value(key, read_at) = question {
             match driver.status_of(key, *read_at) {
-                KeyStatus::Written(cell) if cell.value_bytes() > REPLY_VALUE_BYTES_MAX => {}
+                KeyStatus::Written(cell) if cell.value_bytes() > REPLY_VALUE_BYTES_MAX => {
+                    if driver.has_finished(key) {
+                        return DriverReply::Unlocked;
+                    }
+                }
                 status => return DriverReply::Status(status),
             }
         }
@@ -124,15 +128,8 @@ impl Attempts {
         self.0.lock().drivers.insert(lock, driver);
     }
 
-    /// Keeps what gets may still ask about an attempt that has ended, and forgets the oldest ones.
-    pub(super) fn end(
-        &self,
-        lock: Lock,
-        driver: &SharedDriver,
-        now: MonoTime,
-        may_keep: &dyn Fn(KeyspaceId) -> bool,
-    ) {
-        let bytes = driver.driver.lock().shrink(may_keep);
+    /// Keeps an attempt that has ended with this many `bytes`, and forgets the oldest ones.
+    fn end(&self, lock: Lock, bytes: usize, now: MonoTime) {
         let known = &mut *self.0.lock();
         known.ended.push_back((lock, now, bytes));
         known.bytes += bytes;
@@ -147,6 +144,20 @@ impl Attempts {
 }
 
 impl KeyChanges {
+    /// Keeps what gets and later groups may still need of an attempt that has ended.
+    pub(super) fn end_attempt(&self, lock: Lock, driver: &SharedDriver) {
+        let bytes = {
+            let may_keep = |keyspace| self.may_keep(keyspace);
+            driver.driver.lock().shrink(&may_keep, &mut self.transactions.copies.lock())
+        };
+        self.transactions.attempts.end(lock, bytes, self.env.mono());
+    }
+
+    /// Whether this node may remember anything about the keys of `keyspace` after a request.
+    pub(super) fn may_keep(&self, keyspace: KeyspaceId) -> bool {
+        !self.cluster.view().topology.excludes(keyspace, self.cluster.own_dc())
+    }
+
     /// Asks the driver of `holder` until it has an answer other than [`KeyStatus::Working`]. The answer is unknown if the driver has been
     /// silent for too long, counted from `since` unless it is down.
     pub(super) async fn ask_driver(
