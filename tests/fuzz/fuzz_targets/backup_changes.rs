@@ -8,6 +8,7 @@ mod format {
     pub(crate) mod changes;
     pub(crate) mod entry;
     mod manifest;
+    mod point;
 }
 #[path = "../../../crates/backup/src/record.rs"]
 mod record;

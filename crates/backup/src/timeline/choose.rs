@@ -20,11 +20,11 @@ const FOLLOWER_WAIT: Duration = Duration::from_secs(7);
 /// Where the changes of a serial keyspace end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
-    AtTime,
+    Time,
     /// At its last whole point, if it has one.
-    AtPoint,
+    Point,
     /// The same, or else at a whole mark of release 0.1.4.
-    AtPointOrMark,
+    PointOrMark,
 }
 
 impl Repository {
@@ -39,7 +39,7 @@ impl Repository {
         backup: Option<&'a str>,
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
-        self.choose_point(time, backup, keyspaces, Stop::AtPoint)
+        self.choose_point(time, backup, keyspaces, Stop::Point)
     }
 
     /// Like [`choose_at`](Self::choose_at), or without a `time` like [`choose_newest`](Self::choose_newest). But serial keyspaces also get
@@ -54,8 +54,8 @@ impl Repository {
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
         match time.or(backup.map(|_| RestoreTime::Latest)) {
-            Some(time) => self.choose_point(time, backup, keyspaces, Stop::AtTime),
-            None => self.newest(keyspaces, Stop::AtTime),
+            Some(time) => self.choose_point(time, backup, keyspaces, Stop::Time),
+            None => self.newest(keyspaces, Stop::Time),
         }
     }
 
@@ -69,7 +69,7 @@ impl Repository {
         backup: Option<&'a str>,
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
-        self.choose_point(time, backup, keyspaces, Stop::AtPointOrMark)
+        self.choose_point(time, backup, keyspaces, Stop::PointOrMark)
     }
 
     fn choose_point<'a>(
@@ -97,10 +97,10 @@ impl Repository {
                 // The newest changes may be those of a rebuilt cluster that is still empty.
                 timeline.history.default_choice(&[], &mut point.choice.warnings)?;
             }
-            if stop != Stop::AtTime {
+            if stop != Stop::Time {
                 point.stop_at_points();
             }
-            if stop == Stop::AtPointOrMark {
+            if stop == Stop::PointOrMark {
                 timeline.stop_at_former_marks(self, &mut point).await?;
             }
             point.trim_links();

@@ -36,7 +36,7 @@ impl Repository {
         &'a self,
         keyspaces: &'a [Name],
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
-        self.newest(keyspaces, Stop::AtPoint)
+        self.newest(keyspaces, Stop::Point)
     }
 
     pub(super) fn newest<'a>(
@@ -52,7 +52,7 @@ impl Repository {
             }
             let is_newer = |name: &Name, span: &Span<'_>| {
                 let newest = timeline.newest_backup(&span.branch.header.catalog, name, keyspaces);
-                let mark = if stop == Stop::AtTime { span.mark() } else { span.restorable_mark() };
+                let mark = if stop == Stop::Time { span.mark() } else { span.restorable_mark() };
                 newest.is_none_or(|backup| !span.branch.precedes(mark, backup))
             };
             let recorded = timeline.latest_of(self, keyspaces, &is_newer).await?;
@@ -75,7 +75,7 @@ impl Repository {
                 )));
             }
             point.choice.unavailable.retain(|name| restored.keyspace(name).is_none());
-            if stop != Stop::AtTime {
+            if stop != Stop::Time {
                 point.stop_at_points();
             }
             point.trim_links();

@@ -16,6 +16,8 @@ const EU: KeyspaceId = KeyspaceId(2);
 const US: KeyspaceId = KeyspaceId(3);
 const ALL: [KeyspaceId; 3] = [SHOP, EU, US];
 
+type Stop = fn(&Effect) -> bool;
+
 /// A transaction with one operation in each of the first keyspaces.
 fn across(number: u128, writes: Vec<KeyWrite>) -> Arc<Placed> {
     let (keyspaces, places) =
@@ -52,7 +54,7 @@ impl Store {
     }
 
     /// Begins a group, whose driver dies before the first effect for which `stops` holds.
-    fn die(&mut self, member: &Arc<Placed>, stops: fn(&Effect) -> bool) -> Holder {
+    fn die(&mut self, member: &Arc<Placed>, stops: Stop) -> Holder {
         let mut run = self.begin(Form::Group, &[member]);
         self.run_until(&mut run, stops).unwrap();
         assert!(run.answers.is_empty(), "an answer before all parts have committed");
@@ -112,7 +114,7 @@ fn a_part_has_nothing_of_another_keyspace() {
 
 #[test]
 fn a_dead_driver_leaves_all_writes_or_none() {
-    let stops: [(fn(&Effect) -> bool, i64); 5] = [
+    let stops: [(Stop, i64); 5] = [
         (|effect| matches!(effect, Effect::Store(..)), 0),
         (|effect| matches!(effect, Effect::Store(US, _)), 0),
         (is_decide, 0),

@@ -201,7 +201,7 @@ impl KeyChanges {
         }
         // The next transactions have other replicas, and then fail before they lock.
         let topology = &target.view.topology;
-        let datacenters = keyspace.pairs(topology).into_iter().filter(|(_, factor)| *factor > 0);
+        let datacenters = keyspace.pairs(topology).filter(|(_, factor)| *factor > 0);
         datacenters
             .flat_map(|(dc, _)| topology.nodes_in(dc))
             .for_each(|node| self.peers.probe(node));
