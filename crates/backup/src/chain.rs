@@ -13,6 +13,7 @@ use crate::format::{Manifest, Point};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::repository::{Folder, Repository};
 use crate::timestamp::format_time;
+use crate::whole::FIRST_POINT_WAIT;
 
 /// Objects that are read at once. Most are small, so the store's latency sets the rate.
 pub(crate) const READS_IN_FLIGHT: usize = 8;
@@ -29,6 +30,8 @@ pub(crate) struct Base {
     pub(crate) anchor: WallTime,
     pub(crate) finished: WallTime,
     keyspaces: BTreeMap<KeyspaceId, Option<Point>>,
+    /// The keyspaces for which it has found no whole point.
+    torn: BTreeSet<KeyspaceId>,
 }
 
 impl Repository {
@@ -109,6 +112,7 @@ impl Chain {
 impl Base {
     pub(crate) fn of(manifest: &Manifest) -> Option<Self> {
         let anchor = manifest.anchor.as_ref()?.time;
+        let torn = manifest.keyspaces.iter().filter(|own| own.is_torn);
         Some(Self {
             id: manifest.id.clone(),
             anchor,
@@ -118,7 +122,17 @@ impl Base {
                 .iter()
                 .map(|own| (own.definition.id, own.point.clone()))
                 .collect(),
+            torn: torn.map(|own| own.definition.id).collect(),
         })
+    }
+
+    /// Whether the copy of `feed` that starts from this backup was begun without looking for whole points.
+    pub(crate) fn precedes_points(&self, feed: &Feed) -> bool {
+        if self.predates(feed) {
+            // Otherwise it would have waited for its first point.
+            return feed.ready.is_some_and(|ready| ready <= feed.id.after(FIRST_POINT_WAIT));
+        }
+        self.point(feed.keyspace).is_none() && !self.torn.contains(&feed.keyspace)
     }
 
     /// The whole point at which it has `keyspace`.

@@ -76,7 +76,7 @@ impl Summary {
             .keyspaces
             .iter()
             .map(|keyspace| json!({"name": keyspace.definition.name, "keys": keyspace.keys(), "bytes": keyspace.bytes()}));
-        let torn = manifest.keyspaces.iter().filter(|keyspace| keyspace.is_torn);
+        let torn = manifest.keyspaces.iter().filter(|keyspace| keyspace.may_be_torn());
         Self {
             id: manifest.id.clone(),
             cluster: manifest.cluster.clone(),

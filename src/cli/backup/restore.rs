@@ -159,7 +159,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         terminal.report(Event::Notice(&describe_tear(name, *tear)));
     }
     for (name, other) in point.left_behind() {
-        terminal.report(Event::Notice(&format!("keyspace `{name}` has shared transactions with `{other}`, which is not restored with it")));
+        terminal.report(Event::Notice(&format!("transactions link keyspace `{name}`, directly or through others, with `{other}`, which is not restored with it")));
     }
     let may_be_torn = tears.iter().map(|(name, _)| *name).collect();
     tears.retain(|(_, tear)| tear.is_evident() && !args.allow_torn);

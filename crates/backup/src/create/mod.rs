@@ -40,7 +40,7 @@ use crate::repository::{Folder, Repository};
 use crate::whole::Points;
 use catch_up::CatchUp;
 use lock::Lock;
-pub(crate) use scope::describe;
+pub(crate) use scope::{describe, names_of};
 
 /// Segments in flight.
 const WORKERS: usize = 4;

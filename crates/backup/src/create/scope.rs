@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::change::RestoreMarker;
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
@@ -16,7 +16,7 @@ use atoll_protocol::wire::{Catalog, KeyspaceReport};
 use crate::clock::{self, CLOCK_TOLERANCE};
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind};
-use crate::format::{KeyspaceBackup, Manifest, MissingKeyspace, Origin, PartialBackup, name_of};
+use crate::format::{KeyspaceBackup, Manifest, MissingKeyspace, Origin, PartialBackup, unnamed};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The definitions of the requested keyspaces.
@@ -64,6 +64,7 @@ pub(crate) async fn describe(
         partial: None,
         uncovered: BTreeSet::new(),
         anchor: None,
+        unrecorded: Vec::new(),
         excluded: Vec::new(),
         has_readers: false,
     };
@@ -179,31 +180,41 @@ pub(super) async fn remove_failed(
 
 /// Names the linked keyspaces, and warns of those that the backup lacks.
 pub(super) async fn name_links(cluster: &Cluster, manifest: &mut Manifest) {
-    let mut points = manifest.keyspaces.iter().flat_map(|keyspace| &keyspace.point);
-    if points.all(|point| point.linked.is_empty()) {
-        return;
-    }
-    // Without their names, messages show their IDs.
-    let reports = cluster.keyspaces().await.unwrap_or_default();
-    let sees_all = manifest.requested().is_empty();
+    let points = manifest.keyspaces.iter().flat_map(|keyspace| &keyspace.point);
+    let linked = points.flat_map(|point| point.linked.iter().copied()).collect();
+    let names = names_of(cluster, manifest, linked).await;
     let saved: Vec<_> = manifest.keyspaces.iter().map(|keyspace| keyspace.definition.id).collect();
     for keyspace in &mut manifest.keyspaces {
         for id in keyspace.point.iter().flat_map(|point| &point.linked) {
-            let known =
-                reports.iter().map(|report| (report.definition.id, &report.definition.name));
-            let other = name_of(*id, known);
-            // A backup of some keyspaces may lack the right to see it.
-            let report = reports.iter().find(|report| report.definition.id == *id);
-            let exists = report.map_or(!sees_all, |report| report.dropped_until.is_none());
-            if exists && !saved.contains(id) {
+            let name = names.get(id).cloned().flatten();
+            if let Some(other) = name.as_ref().filter(|_| !saved.contains(id)) {
                 manifest.warnings.push(format!(
-                    "keyspace `{}` has shared transactions with `{other}`, which this backup lacks; separate backups have no common point",
+                    "transactions link keyspace `{}`, directly or through others, with `{other}`, which this backup lacks; separate backups have no common point",
                     keyspace.definition.name
                 ));
             }
-            keyspace.linked.push(other);
+            keyspace.linked.push(name);
         }
     }
+}
+
+/// How the messages of `manifest` call each of `ids`; `None` for a dropped keyspace.
+pub(crate) async fn names_of(
+    cluster: &Cluster,
+    manifest: &Manifest,
+    ids: BTreeSet<KeyspaceId>,
+) -> BTreeMap<KeyspaceId, Option<String>> {
+    if ids.is_empty() {
+        return BTreeMap::new();
+    }
+    let reports = cluster.keyspaces().await;
+    // A backup of some keyspaces may lack the right to see the others.
+    let sees_all = reports.is_ok() && manifest.requested().is_empty();
+    let name = |id| match reports.iter().flatten().find(|report| report.definition.id == id) {
+        Some(report) => report.dropped_until.is_none().then(|| report.definition.name.to_string()),
+        None => (!sees_all).then(|| unnamed(id)),
+    };
+    ids.into_iter().map(|id| (id, name(id))).collect()
 }
 
 /// A stale node and a revoked grant give the same error as a drop, so only the full catalog can tell.

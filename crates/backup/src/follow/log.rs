@@ -2,6 +2,7 @@
 //!
 //! Invariant: a cursor is stored in the same object as the pages before it, or in a later one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +17,7 @@ use crate::format::changes::{
 };
 use crate::format::{Entry, Manifest, Part, Point};
 use crate::timeline::Branch;
-use crate::whole::{Points, Whole};
-
-/// How long a new serial keyspace needs a whole point to be restorable. Afterwards it is, as one that may be torn.
-const FIRST_POINT_WAIT: Duration = Duration::from_secs(60);
+use crate::whole::{FIRST_POINT_WAIT, Points, Whole};
 
 pub(super) struct Log {
     chain: String,
@@ -144,6 +142,12 @@ impl Log {
             });
         }
         self.header.catalog = Manifest { finished: self.advance(now), ..catalog };
+    }
+
+    /// The keyspaces that `catalog` lacks, but that are linked with one that it has.
+    pub(super) fn linked_outside(&self, catalog: &Manifest) -> BTreeSet<KeyspaceId> {
+        let linked = catalog.keyspaces.iter().flat_map(|own| self.points.linked(own.definition.id));
+        linked.filter(|id| catalog.keyspace_by_id(*id).is_none()).collect()
     }
 
     /// The feeds that have not ended.

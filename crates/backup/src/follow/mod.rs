@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::cluster::Cluster;
-use crate::create::{CreateOptions, backup_id, create_anchored, describe};
+use crate::create::{CreateOptions, backup_id, create_anchored, describe, names_of};
 use crate::error::{Error, ErrorKind};
 use crate::feed;
 use crate::format::changes::End;
@@ -200,7 +200,11 @@ impl<'a> Follower<'a> {
     async fn catalog(&self, cluster: &Cluster) -> Result<Manifest, Error> {
         let now = self.now();
         let id = backup_id(now, self.repository.host.random());
-        let catalog = Box::pin(describe(cluster, &self.options.backups.keyspaces, id, now)).await?;
+        let mut catalog =
+            Box::pin(describe(cluster, &self.options.backups.keyspaces, id, now)).await?;
+        let linked = self.log.lock().as_ref().map(|log| log.linked_outside(&catalog));
+        let names = Box::pin(names_of(cluster, &catalog, linked.unwrap_or_default())).await;
+        catalog.unrecorded = names.into_iter().collect();
         let known = std::mem::replace(
             &mut *self.missing.lock(),
             catalog.missing().iter().map(|missing| missing.name.clone()).collect(),

@@ -49,6 +49,9 @@ pub struct Manifest {
     /// Present if a follower took it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) anchor: Option<Anchor>,
+    /// Only in a follower's catalog: the linked keyspaces that it does not record, with their names unless they are dropped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unrecorded: Vec<(KeyspaceId, Option<String>)>,
     /// Only in a new backup: the keyspaces whose residency rule excludes its location. The stored manifest has a warning for each.
     #[serde(skip)]
     pub(crate) excluded: Vec<Name>,
@@ -123,9 +126,9 @@ pub struct KeyspaceBackup {
     /// Whether none was found, so that it may have a part of a transaction. Earlier releases did not look for one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_torn: bool,
-    /// The names of the keyspaces that have shared transactions with it, in the order of [`Point::linked`].
+    /// The names of its linked keyspaces, in the order of [`Point::linked`]; `None` for a dropped one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) linked: Vec<String>,
+    pub(crate) linked: Vec<Option<String>>,
     /// The backup that a restore takes it from, if that can differ from the chosen one.
     #[serde(skip)]
     pub(crate) borrowed_from: Option<String>,
@@ -220,6 +223,11 @@ impl Manifest {
 }
 
 impl KeyspaceBackup {
+    /// Whether it is serial and not saved at a whole point, for whatever reason.
+    pub fn may_be_torn(&self) -> bool {
+        self.definition.id.is_serial() && self.point.is_none()
+    }
+
     /// The number of keys with a value, including expired ones that the cluster had not purged.
     pub fn keys(&self) -> u64 {
         self.segments.iter().map(|segment| segment.totals.keys).sum()

@@ -11,4 +11,4 @@ pub(crate) use entry::{Entry, Part, State};
 pub use key::Key;
 pub(crate) use manifest::{Anchor, ObjectRef, Origin, Run, SegmentBackup, Totals};
 pub use manifest::{KeyspaceBackup, Manifest, MissingKeyspace, PartialBackup};
-pub(crate) use point::{Point, name_of};
+pub(crate) use point::{Point, unnamed};

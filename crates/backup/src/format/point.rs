@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -53,11 +53,7 @@ impl FeedPoints {
     }
 }
 
-/// How messages call the keyspace `id`, which may not be among the `known` ones.
-pub(crate) fn name_of<'a>(
-    id: KeyspaceId,
-    mut known: impl Iterator<Item = (KeyspaceId, &'a Name)>,
-) -> String {
-    let name = known.find(|(other, _)| *other == id).map(|(_, name)| name.to_string());
-    name.unwrap_or_else(|| format!("#{}", id.0))
+/// How messages call a keyspace whose name is not known.
+pub(crate) fn unnamed(id: KeyspaceId) -> String {
+    format!("#{}", id.0)
 }

@@ -18,6 +18,7 @@ use super::feed::Scripted;
 use super::follow::Followed;
 use super::{SECOND, keep_last, lock};
 use crate::format::{Part, Totals};
+use crate::repository::Folder;
 use crate::restore::replay::Replay;
 use crate::runs::Merged;
 use crate::*;
@@ -180,6 +181,7 @@ async fn a_backup_waits_for_a_whole_point_and_marks_a_keyspace_without_one() {
         let (point, shop) = (market.latest(&[]).await, name("shop"));
         assert_eq!(point.may_be_torn(), [(&shop, Tear::NoPoint)][..tears]);
         assert_eq!(manifest.warnings.len(), tears);
+        assert_eq!(manifest.keyspaces.iter().filter(|own| own.may_be_torn()).count(), tears);
         let kept = keep_last(market.repository()).await.unwrap().kept;
         assert_eq!(kept.contains(&whole.id), tears == 1, "a torn backup displaces no whole one");
     }
@@ -194,6 +196,72 @@ async fn before_finalization_a_restore_says_that_it_may_be_torn() {
     assert_eq!(point.may_be_torn(), [(&name("shop"), Tear::NotRecorded)]);
     let refused = market.repository().choose_whole(RestoreTime::Latest, None, &[]).await;
     assert!(refused.unwrap_err().cause.contains("`shop` has no whole point"));
+}
+
+#[tokio::test]
+async fn a_recording_from_before_finalization_restores_as_before_until_its_first_point() {
+    let market = Market::new();
+    *market.followed.feed.version.lock() = 7;
+    let stock = market.followed.feed.keyspaces.lock().pop().unwrap();
+    let follower = market.follow().await;
+    let saved = market.repository().choose(None, &[]).await.unwrap().manifest;
+    let listed = saved.keyspaces.iter().filter(|own| own.may_be_torn());
+    assert_eq!(listed.map(|own| own.definition.id).collect::<Vec<_>>(), [market.shop]);
+
+    // This one is younger than the backup.
+    market.followed.feed.keyspaces.lock().push(stock);
+    follower.open(&market.followed.cluster).await.unwrap();
+    let mut times = vec![market.passes(&follower, 2).await];
+    market.followed.lab.source.skip_seconds(1);
+    *market.followed.feed.version.lock() = 8;
+    follower.open(&market.followed.cluster).await.unwrap();
+    times.push(market.passes(&follower, 1).await);
+    let whole = market.passes(&follower, 4).await;
+    market.passes(&follower, 1).await;
+    let tears = async |time| {
+        let point = market.repository().choose_at(RestoreTime::At(time), None, &[]).await.unwrap();
+        point.may_be_torn().into_iter().map(|(_, tear)| tear).collect::<Vec<_>>()
+    };
+    for time in times {
+        assert_eq!(tears(time).await, [Tear::NotRecorded; 2]);
+    }
+    assert_eq!(tears(whole).await, []);
+}
+
+#[tokio::test]
+async fn a_recording_that_has_looked_for_a_point_in_vain_is_evidently_torn() {
+    let market = Market::new();
+    (1..=20).for_each(|group| market.script(market.shop, &[], &[unknown(group)]));
+    market.follow().await;
+    assert_eq!(market.latest(&["shop"]).await.may_be_torn(), [(&name("shop"), Tear::NoPoint)]);
+}
+
+#[tokio::test]
+async fn a_follower_names_a_linked_keyspace_that_it_does_not_record() {
+    let mut market = Market::new();
+    market.followed.options.backups.keyspaces = vec![name("shop")];
+    let follower = market.follow().await;
+    market.script(market.shop, &[("a", 1)], &[part(&["a"], 1, &[market.shop, market.stock])]);
+    market.passes(&follower, 1).await;
+    follower.open(&market.followed.cluster).await.unwrap();
+    market.passes(&follower, 3).await;
+    assert_eq!(market.latest(&["shop"]).await.left_behind(), [(&name("shop"), "stock")]);
+}
+
+#[tokio::test]
+async fn an_erased_keyspace_is_not_named_as_left_behind() {
+    let market = Market::new();
+    let follower = market.follow().await;
+    market.script(market.shop, &[("a", 1)], &[part(&["a"], 1, &[market.shop, market.stock])]);
+    market.passes(&follower, 4).await;
+    assert_eq!(market.latest(&["shop"]).await.left_behind(), [(&name("shop"), "stock")]);
+    market.followed.feed.keyspaces.lock().last_mut().unwrap().id = KeyspaceId(9 << 40).to_serial();
+    follower.open(&market.followed.cluster).await.unwrap();
+    market.passes(&follower, 4).await;
+    assert_eq!(market.latest(&[]).await.left_behind(), []);
+    let backup = market.followed.back_up(&follower).await;
+    let saved = market.repository().choose(Some(&backup.id), &[]).await.unwrap();
+    assert_eq!(RestorePoint::from(saved).left_behind(), []);
 }
 
 #[tokio::test]
@@ -325,7 +393,7 @@ async fn a_whole_backup_names_the_linked_keyspaces_that_it_lacks() {
     // The second one knows the link from the first.
     for _ in 0..2 {
         let warnings = market.create(Duration::ZERO, &["shop"]).await.warnings;
-        assert!(warnings[0].contains("shared transactions with `stock`"), "{warnings:?}");
+        assert!(warnings[0].contains("with `stock`, which this backup lacks"), "{warnings:?}");
     }
     assert!(market.create(Duration::ZERO, &[]).await.warnings.is_empty());
     assert_eq!(market.latest(&["shop"]).await.left_behind(), [(&name("shop"), "stock")]);
@@ -375,7 +443,14 @@ async fn keyspaces_from_separate_backups_are_named() {
         )
     };
     assert_eq!(newest().await.may_be_torn(), []);
-    market.create(60 * SECOND, &["stock"]).await;
+    market.followed.lab.source.skip_seconds(1);
+    let mut later = market.create(60 * SECOND, &["stock"]).await;
+    assert_eq!(newest().await.may_be_torn(), [], "the backup of both is chosen");
+
+    // A partial backup is completed from the earlier one.
+    let missing = vec![MissingKeyspace { name: name("shop"), reason: "unavailable".to_owned() }];
+    later.partial = Some(PartialBackup { requested: vec![name("shop"), name("stock")], missing });
+    market.repository().write_manifest(&Folder::Backups.name(&later.id), &later).await.unwrap();
     let tears: Vec<_> = newest().await.may_be_torn().into_iter().map(|(_, tear)| tear).collect();
     assert_eq!(tears, [Tear::RecordedApart; 2]);
 }

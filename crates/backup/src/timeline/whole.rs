@@ -15,8 +15,8 @@ use atoll_protocol::time::WallTime;
 use super::RestorePoint;
 use super::point::Position;
 use crate::chain::Base;
-use crate::format::changes::Feed;
-use crate::format::{KeyspaceBackup, Point, name_of};
+use crate::format::changes::{End, Feed};
+use crate::format::{KeyspaceBackup, Point, unnamed};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::timestamp::format_time;
 
@@ -55,12 +55,12 @@ pub(crate) struct Candidate {
     saved_in: Option<String>,
     /// The times of the pages to apply.
     pages: std::ops::RangeInclusive<WallTime>,
-    /// The names of the linked keyspaces.
-    linked: Vec<String>,
+    /// The names of the linked keyspaces; `None` for a dropped one.
+    linked: Vec<Option<String>>,
 }
 
 impl Position<'_> {
-    /// The points of `feed` up to this time, newest first. `None` if it was not recorded with points.
+    /// The points of `feed` up to this time, newest first. `None` if it was not recorded with points, or began without them and has none yet.
     pub(super) fn candidates(&self, feed: &Feed) -> Option<Vec<Candidate>> {
         let mut recorded = self.recorded_points(feed)?;
         recorded.retain(|point| point.time <= self.time);
@@ -79,21 +79,35 @@ impl Position<'_> {
             let own = base.point(feed.keyspace);
             candidates.extend(own.map(|point| self.candidate(feed, base, point, base.anchor)));
         }
+        if candidates.is_empty() && bases.first().is_some_and(|base| base.precedes_points(feed)) {
+            return None;
+        }
         candidates.sort_by_key(|candidate| Reverse(candidate.point.rank()));
         Some(candidates)
     }
 
     fn candidate(&self, feed: &Feed, base: &Base, point: &Point, end: WallTime) -> Candidate {
-        let feeds = &self.branch.feeds;
-        let name = |id| name_of(id, feeds.iter().rev().map(|feed| (feed.keyspace, &feed.name)));
         Candidate {
             point: point.clone(),
             mark: self.correct(point.mark),
             backup: base.id.clone(),
             saved_in: (!base.predates(feed)).then(|| base.id.clone()),
             pages: base.anchor..=end,
-            linked: point.linked.iter().copied().map(name).collect(),
+            linked: point.linked.iter().map(|id| self.name_of(*id)).collect(),
         }
+    }
+
+    /// How messages call a linked keyspace; `None` if it is dropped at this time.
+    fn name_of(&self, id: KeyspaceId) -> Option<String> {
+        if let Some(feed) = self.branch.feeds.iter().rfind(|feed| feed.keyspace == id) {
+            let is_dropped = matches!(feed.end, Some(End::Dropped(time)) if time <= self.time);
+            return (!is_dropped).then(|| feed.name.to_string());
+        }
+        let catalogs = [self.catalog(), &self.branch.header.catalog];
+        let mut known = catalogs.into_iter().flat_map(|catalog| &catalog.unrecorded);
+        known
+            .find(|(other, _)| *other == id)
+            .map_or_else(|| Some(unnamed(id)), |(_, name)| name.clone())
     }
 }
 
@@ -126,14 +140,16 @@ impl RestorePoint {
         serial.iter().filter_map(|backup| Some((&backup.definition.name, tear(backup)?))).collect()
     }
 
-    /// Each restored keyspace with a keyspace that has shared transactions with it, but is not restored.
+    /// Each restored keyspace with a linked keyspace that is neither dropped nor restored.
     pub fn left_behind(&self) -> Vec<(&Name, &str)> {
         let is_restored = |id| self.serial_keyspaces().any(|other| other.definition.id == id);
         let mut pairs = Vec::new();
         for backup in self.serial_keyspaces() {
             let linked = backup.point.iter().flat_map(|point| &point.linked).zip(&backup.linked);
             let left = linked.filter(|(id, _)| !is_restored(**id));
-            pairs.extend(left.map(|(_, name)| (&backup.definition.name, name.as_str())));
+            pairs.extend(
+                left.filter_map(|(_, name)| Some((&backup.definition.name, name.as_deref()?))),
+            );
         }
         pairs
     }

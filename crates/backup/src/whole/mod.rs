@@ -34,6 +34,9 @@ use patch::Passes;
 /// The most memory for versions and cells. Above it, points with new groups are skipped.
 pub(crate) const BYTES_MAX: u64 = 256 << 20;
 
+/// How long a new serial keyspace needs a whole point to be restorable. Afterwards it is, as one that may be torn.
+pub(crate) const FIRST_POINT_WAIT: Duration = Duration::from_secs(60);
+
 /// How long a part is remembered once it is done. A feed repeats a record that its replicas stored on both sides of a pass's start.
 const DONE_FOR: Duration = Duration::from_secs(60);
 

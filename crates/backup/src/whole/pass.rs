@@ -82,6 +82,8 @@ impl Pass {
         if let Some(at) = entry.values.first().and_then(|value| value.expires_at) {
             self.version_bytes += VERSION_BYTES;
             self.expiries.insert(entry.key.clone(), at);
+        } else {
+            self.expiries.remove(&entry.key);
         }
         self.states.add(entry.clone(), version);
     }
