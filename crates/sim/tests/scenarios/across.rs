@@ -15,7 +15,7 @@ fn linking(scenario: Scenario) -> Scenario {
 fn lose_region_at_each_stage(outage: Outage) {
     for stage in [Stage::Locked, Stage::Prepared, Stage::Committed] {
         for driver in SIDES {
-            println!("{stage:?}, with the driver on the side {driver:?}");
+            eprintln!("{stage:?}, with the driver on the side {driver:?}");
             regions(85).drill(Drill::ResidentRegionFails(outage, stage, driver));
         }
     }
@@ -72,7 +72,7 @@ fn a_region_that_is_down_keeps_no_global_key_locked() {
 fn the_order_of_a_dead_driver_is_resolved_through_a_dropped_keyspace() {
     for stage in [Stage::Prepared, Stage::Committed] {
         for dropped in SIDES {
-            println!("{stage:?}, with the keyspace {dropped:?} dropped");
+            eprintln!("{stage:?}, with the keyspace {dropped:?} dropped");
             regions(85).drill(Drill::LinkedKeyspaceDropped(stage, dropped));
         }
     }
@@ -82,7 +82,7 @@ fn the_order_of_a_dead_driver_is_resolved_through_a_dropped_keyspace() {
 #[ignore = "slow"]
 fn later_keyspaces_agree_after_the_first_is_erased() {
     for stage in [Stage::Prepared, Stage::Committed, Stage::Marked] {
-        println!("{stage:?}");
+        eprintln!("{stage:?}");
         regions(85).drill(Drill::FirstKeyspaceErased(stage));
     }
 }
