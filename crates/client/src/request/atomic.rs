@@ -32,7 +32,7 @@ use super::{
     Added, BatchRequest, BatchResult, Delete, Keyspace, Put, RequestFuture, Set, Target, Write,
 };
 use crate::dispatch::{Answer, Limits};
-use crate::error::{Error, Operation};
+use crate::error::{Error, ErrorKind, Operation};
 use crate::request_id::RequestId;
 use crate::versions::{Deleted, Versions, Written};
 
@@ -324,7 +324,7 @@ async fn send(
             Err(error) => error,
         };
         let is_slow =
-            error.code() == Some(ErrorCode::Locked) || matches!(error, Error::Deadline { .. });
+            error.code() == Some(ErrorCode::Locked) || error.kind() == ErrorKind::Deadline;
         let may_succeed =
             error.is_retryable() && (error.may_have_applied() || is_slow || unknown.is_some());
         pause = RETRY.after(pause);

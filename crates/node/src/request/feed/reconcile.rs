@@ -35,6 +35,10 @@ const PROPOSER_PAUSE: Duration = Duration::from_millis(2);
 /// How many times the read of an undecided serial key waits for its proposer. Each pause is twice as long as the previous one.
 const PROPOSER_PAUSES: u32 = 4;
 
+/// How long a locked key is read again before its driver is asked instead. Most locks within a datacenter are gone by then, and a hot key
+/// between regions has the next one at once.
+const LOCK_PATIENCE: Duration = Duration::from_millis(50);
+
 /// Whether a record that a quorum holds can be delivered, which requires that it has no pending Paxos promise and no lock. Expiry is not
 /// checked here, because the feed's consumer does that.
 pub(super) fn is_decided(target: &Target, record: &Record) -> bool {
@@ -86,7 +90,8 @@ impl Feeds<'_> {
             return None;
         }
         let pause = PROPOSER_PAUSE + self.round_trip(plan).unwrap_or_default() * 2;
-        let latest = env.mono().after(plan.deadline.since(env.mono()) / 3);
+        let began = env.mono();
+        let latest = began.after(plan.deadline.since(began) / 3);
         for attempt in 0..=PROPOSER_PAUSES {
             let deadline = self.patience(plan);
             if !target.replicas.nodes.iter().all(|(node, _)| self.can_answer_by(*node, deadline)) {
@@ -101,6 +106,12 @@ impl Feeds<'_> {
                 // After a topology change the get may have been replanned and read other nodes, so discard its result.
                 _ if self.deps.cluster.view().topology.epoch() != plan.epoch() => break,
                 Some(record) if is_decided(target, &record) => return Some(record),
+                Some(record)
+                    if record.holder().is_some_and(|holder| holder.driver.is_some())
+                        && again > began.after(LOCK_PATIENCE) =>
+                {
+                    break;
+                }
                 _ if !target.keyspace.id.is_serial()
                     || attempt == PROPOSER_PAUSES
                     || again > latest =>
