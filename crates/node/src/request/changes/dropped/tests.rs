@@ -124,7 +124,7 @@ async fn a_keyspace_is_located_until_it_is_erased() {
     assert_eq!((dropped.keyspace.record_bytes_max, dropped.replicas.nodes), (99, replicas));
     bench.alter(KeyspaceEdit::Erase);
     assert!(is_unknown(&bench.locate()));
-    let unseen = bench.node.locate_by_id(KeyspaceId(9).to_serial(), Bytes::new());
+    let unseen = bench.node.locate_by_id(KeyspaceId(9 << 40).to_serial(), Bytes::new());
     assert!(matches!(unseen, Err(Failure::NotServing { .. })), "another node may know it");
 }
 

@@ -13,7 +13,7 @@ use atoll_protocol::serial::Step;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::decision_key;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::request::changes::KeyChanges;
 use crate::telemetry::Arrival;
@@ -60,7 +60,13 @@ impl Forgetting {
 
 impl KeyChanges {
     /// Makes the decision of `lock` done after [`READER_LIFETIME`]. All its keys must be finished.
+    ///
+    /// One that is that old already is made done at once. Otherwise each count of the census would queue it again.
     pub(super) fn forget_later(&self, keyspace: KeyspaceId, lock: Lock) {
+        let age = Duration::from_micros(lock.attempt.time.0.abs_diff(self.env.wall().as_micros()));
+        if age >= READER_LIFETIME {
+            return self.forget(keyspace, lock, None);
+        }
         if self.transactions.forgetting.push(self.env.mono(), keyspace, lock) {
             let node = self.clone();
             self.tasks.spawn_until_stopped("forget-decisions", async move {
@@ -75,14 +81,17 @@ impl KeyChanges {
             if due > self.env.mono() {
                 self.env.sleep_until(due).await;
             }
-            let permit = running.clone().acquire_owned().await;
-            let Ok(target) = self.locate_by_id(keyspace, decision_key(lock.id())) else { continue };
-            let step = Arc::new(Step::Forget(lock.attempt));
-            let arrival = Arrival { at: self.env.mono(), trace: None };
-            let deadline = arrival.at.after(FORGET_TIMEOUT);
-            // A driver that is a replica still has the key's term, so it proposes the step itself.
-            self.send_step(target, step, 1, deadline, arrival, Box::new(move |_| drop(permit)));
+            self.forget(keyspace, lock, running.clone().acquire_owned().await.ok());
         }
+    }
+
+    fn forget(&self, keyspace: KeyspaceId, lock: Lock, permit: Option<OwnedSemaphorePermit>) {
+        let Ok(target) = self.locate_by_id(keyspace, decision_key(lock.id())) else { return };
+        let step = Arc::new(Step::Forget(lock.attempt));
+        let arrival = Arrival { at: self.env.mono(), trace: None };
+        let deadline = arrival.at.after(FORGET_TIMEOUT);
+        // A driver that is a replica still has the key's term, so it proposes the step itself.
+        self.send_step(target, step, 1, deadline, arrival, Box::new(move |_| drop(permit)));
     }
 }
 
