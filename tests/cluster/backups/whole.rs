@@ -86,7 +86,9 @@ async fn every_backup_succeeds_with_a_hot_key_a_move_a_rolling_restart_and_a_fol
     let (vault, followed) = (Vault::new().await, Vault::new().await);
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
     let cli = vault.with(cluster.cli());
-    let transfers = Transfers::start(&cluster, 500, &mut prng()).await;
+    // Four nodes with assertions cannot serve the full rate on two cores.
+    let rate = if is_full_length() { 500 } else { 100 };
+    let transfers = Transfers::start(&cluster, rate, &mut prng()).await;
     let newcomer = Newcomer::prepare(&cluster, ["eu", "r0", "eu-3"]);
     let mut joined = newcomer.start();
     transfers.go_on_for(MOMENT).await;
