@@ -1096,7 +1096,7 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
         "a transaction applies twice";
 
     /// A group keeps the version of a key whose expiry alone it changes (`protocol/redis/across`).
-    /// Circumstance: `EXPIRE` in a `MULTI`, during a backup.
+    /// Circumstance: a memcached touch in the group of a transaction, during a backup.
     ExpiryKeepsVersion = "expiry-keeps-version", "Atoll 2027-01", "P12", Tests("atoll_protocol", "a_change_of_the_expiry"),
         "a restore has a part of a transaction";
 

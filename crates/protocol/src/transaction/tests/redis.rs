@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::*;
 use crate::codec::{decode_payload, encode_payload};
 use crate::record::ValueType;
-use crate::redis::{COMMANDS, Call, Commands, NoScripts, Run, Step};
+use crate::redis::cache::{CacheAction, CacheCommand};
+use crate::redis::{COMMANDS, Call, Commands, NoScripts, Operation, Run, Step};
 use crate::serial::Needs;
 use crate::time::WallTime;
 use crate::types::Reply;
@@ -82,6 +83,12 @@ fn a_change_of_the_expiry_raises_the_version() {
             assert!(cell.timestamp > stored.timestamp, "{line}");
         }
     }
+    // Outside a transaction, a memcached touch keeps the version.
+    let (mut run, touch) =
+        (Run::default(), CacheCommand { exptime: Some(9), ..CacheAction::Get.into() });
+    run.push(&Bytes::from("k"), Operation::Single(Step::Cache(touch.into())));
+    let (_, cells) = compute(&Program::Run(run.into()), vec![stored.clone()], &limits());
+    assert!(cells[0].1.timestamp > stored.timestamp);
     for program in programs(&["getex k", "expire k 9 nx"]) {
         assert_eq!(compute(&program, vec![stored.clone()], &limits()).1, []);
     }
