@@ -23,6 +23,8 @@ LARGE_BYTES = 100_000
 LARGE_KEYS = 32
 # Of each kind in a turn. Three nodes then write about 80 MB.
 LARGE_WRITES = 96
+# A get takes 0.2 ms, so a few of them would only measure a moment of the machine.
+LARGE_READS = 5_000
 # Few enough that a short turn finds them warm.
 LONE_KEYS = 32
 # Two random accounts per transfer, so this leaves 2% of them cold.
@@ -165,7 +167,7 @@ class Local(Atoll):
         sets = [f"SET large:{n} {value}" for n in range(LARGE_KEYS)]
         requests = {
             "`SET`": ([f"SET large {value}"], LARGE_WRITES),
-            "`GET`": (["GET large"], LARGE_WRITES),
+            "`GET`": (["GET large"], LARGE_READS),
             "`MSET` of two values": ([f"MSET left {value} right {value}"], LARGE_WRITES // 2),
             f"pipeline of {LARGE_KEYS} `SET`s": (sets, LARGE_WRITES // LARGE_KEYS),
         }
