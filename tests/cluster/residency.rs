@@ -93,6 +93,8 @@ async fn a_rule_guards_factors_names_and_backups() {
         .expect_code(0)
         .expect_words(&["`people` was left out"]);
     run(&cli, "backup create home --no-encryption --location eu").await.expect_code(0);
+    let verified = run(&cli, "backup verify home --no-encryption --live -o json").await;
+    assert_eq!(verified.expect_code(0).json()["differing_keys"]["people"], 0);
     run(&cli, "backup restore home --no-encryption -k people --as copy --rf us=1")
         .await
         .expect_code(2);

@@ -360,6 +360,11 @@ impl From<SendError> for Error {
                 cause,
                 "use a profile with a valid admin certificate; a read grant is enough for `backup create --keyspace NAME`",
             ),
+            SendError::Failed(failure) if failure.code() == Some(ErrorCode::Locked) => Self::new(
+                ErrorKind::Unavailable,
+                "a transaction has kept a key locked for longer than --timeout",
+                "start the nodes that are down; `locks-stuck` in `atoll status` names the keyspace for which the transaction waits",
+            ),
             SendError::Failed(_) | SendError::Transient(_) => Self::new(
                 ErrorKind::Unavailable,
                 cause,

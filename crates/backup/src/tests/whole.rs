@@ -9,9 +9,11 @@ use std::time::Duration;
 use atoll_protocol::feed::{FeedPart, PartKeys};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::version::Timestamp;
+use atoll_protocol::wire::Failure;
 
 use super::fake::Fake;
 use super::feed::Scripted;
@@ -453,4 +455,11 @@ async fn keyspaces_from_separate_backups_are_named() {
     market.repository().write_manifest(&Folder::Backups.name(&later.id), &later).await.unwrap();
     let tears: Vec<_> = newest().await.may_be_torn().into_iter().map(|(_, tear)| tear).collect();
     assert_eq!(tears, [Tear::RecordedApart; 2]);
+}
+
+#[test]
+fn a_lock_that_stops_a_backup_is_not_blamed_on_the_level() {
+    let error = Error::from(SendError::Failed(Failure::locked(Level::Quorum)));
+    assert_eq!(error.kind, ErrorKind::Unavailable);
+    assert!(matches!(error.fixes.as_slice(), [fix] if fix.contains("locks-stuck")), "{error}");
 }

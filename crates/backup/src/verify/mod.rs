@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::wire::methods::RecordsUse;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use serde::Serialize;
@@ -135,6 +136,7 @@ pub fn compare<'a>(
     manifest: &'a Manifest,
 ) -> BoxFuture<'a, Result<BTreeMap<Name, usize>, Error>> {
     Box::pin(async move {
+        *cluster.records_use.lock() = RecordsUse::Comparison;
         let (limiter, mut counts) =
             (&RateLimiter::new(CreateOptions::default().bytes_per_second), BTreeMap::new());
         for backup in &manifest.keyspaces {

@@ -139,7 +139,7 @@ pub enum RecordsUse {
     Undeclared,
     /// It stores them in this datacenter.
     Storage(Name),
-    /// A restore compares them with its backup, and stores nothing.
+    /// A restore or a verification compares them with a backup, and stores nothing.
     Comparison,
 }
 
