@@ -11,6 +11,7 @@ use crate::codec::decode_payload;
 use crate::ids::ReaderId;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Lock, PartState, Record, Verdict};
+use crate::time::WallTime;
 use crate::transaction::{Results, transaction_of};
 
 /// How long a node remembers a silent reader, and a decision keeps its keys for its readers: several passes of a busy feed.
@@ -76,6 +77,14 @@ impl FeedPart {
     }
 }
 
+impl Lock {
+    /// Whether the readers of its decision have had their time. A term in the future has no known age: after the clocks were set back,
+    /// new attempts have such terms, because they must exceed the purge frontier.
+    pub fn has_outlived_readers(self, now: WallTime) -> bool {
+        WallTime::from_micros(self.attempt.time.0).after(READER_LIFETIME) <= now
+    }
+}
+
 impl Verdict {
     /// How much longer than otherwise it keeps its keys.
     pub fn time_for_readers(&self) -> Duration {
@@ -105,7 +114,6 @@ mod tests {
     use crate::ids::{Incarnation, KeyspaceId};
     use crate::record::{Cell, CellBody, Checked, CheckedCell, Note, RoundId, StoredResult, Term};
     use crate::serial::Outcome;
-    use crate::time::WallTime;
     use crate::transaction::{Cause, decision_key};
     use crate::types::RequestId;
     use crate::version::Timestamp;
@@ -193,6 +201,14 @@ mod tests {
         ] {
             assert_eq!(verdict.time_for_readers(), Duration::ZERO);
         }
+    }
+
+    #[test]
+    fn a_term_in_the_future_has_not_outlived_its_readers() {
+        let lock = Lock::new(ID, term(500_000_000));
+        let has_outlived =
+            |seconds: u64| lock.has_outlived_readers(WallTime::from_micros(seconds * 1_000_000));
+        assert_eq!([0, 500, 514, 515].map(has_outlived), [false, false, false, true]);
     }
 
     #[test]

@@ -63,8 +63,7 @@ impl KeyChanges {
     ///
     /// One that is that old already is made done at once. Otherwise each count of the census would queue it again.
     pub(super) fn forget_later(&self, keyspace: KeyspaceId, lock: Lock) {
-        let age = Duration::from_micros(lock.attempt.time.0.abs_diff(self.env.wall().as_micros()));
-        if age >= READER_LIFETIME {
+        if lock.has_outlived_readers(self.env.wall()) {
             return self.forget(keyspace, lock, None);
         }
         if self.transactions.forgetting.push(self.env.mono(), keyspace, lock) {
