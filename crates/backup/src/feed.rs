@@ -17,6 +17,10 @@ use crate::rate::RateLimiter;
 use crate::reader::Reader;
 use crate::record::{Record, Value, Values};
 
+/// The keys in a page of a serial keyspace: the most that a node lists. Each page waits for the transactions in flight, and hidden
+/// keys count too, so smaller pages fall behind a busy keyspace.
+const SERIAL_PAGE_KEYS: u32 = 4_096;
+
 /// A page of a feed.
 pub(crate) struct Received {
     /// When it was requested.
@@ -41,6 +45,9 @@ pub(crate) async fn read(
     let asked = cluster.host.wall();
     let mut request = ReadFeed::new(keyspace.name.clone(), start);
     request.reader = reader;
+    if keyspace.id.is_serial() {
+        request.states_max = SERIAL_PAGE_KEYS;
+    }
     let page = send(cluster, request).await?;
     if page.keyspace != keyspace.id {
         return Err(SendError::Transient("another keyspace has taken its name".to_owned()));
