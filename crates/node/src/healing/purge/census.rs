@@ -31,6 +31,13 @@ use crate::store::replica::{ReplicaError, StoredKey};
 /// The age from which an attempt probably has no driver: the default timeout of a transaction.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
+/// The most decisions in [`Abandoned`]: as many as a node resolves at once. The next count finds the others.
+const ABANDONED_MAX: usize = 4_096;
+
+/// The decisions with readers whose drivers stopped before they could forget them. Each change of one makes a later reader skip a
+/// point, so they are resolved together, and not during the whole census.
+type Abandoned = Vec<(KeyspaceId, Holder)>;
+
 /// The keys of records with purgeable cells.
 #[derive(Default)]
 pub(super) struct Purgeable {
@@ -42,8 +49,26 @@ pub(super) struct Purgeable {
 }
 
 impl Purge {
-    /// Counts the deleted or expired records of `tree`, if a count is due.
-    pub(super) async fn count_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
+    /// Counts the deleted or expired records of those `trees` for which a count is due.
+    pub(super) async fn take_census(&self, view: &View, family: &Family, trees: &[MerkleTreeId]) {
+        let mut abandoned = Abandoned::new();
+        for &tree in trees {
+            self.count_if_due(view, family, tree, &mut abandoned).await;
+        }
+        if let Some(sweeper) = self.inner.key_sweeper.get() {
+            for (keyspace, holder) in abandoned {
+                sweeper.resolve(keyspace, holder, None);
+            }
+        }
+    }
+
+    async fn count_if_due(
+        &self,
+        view: &View,
+        family: &Family,
+        tree: MerkleTreeId,
+        abandoned: &mut Abandoned,
+    ) {
         let now = self.deps().env.mono();
         let pause = self.inner.pacing.after / 2;
         let pending = self.ledger(family).take_pending(&tree, now, pause);
@@ -53,7 +78,7 @@ impl Purge {
         let mut counts = VecMap::new();
         let pending: Vec<Leaf> = pending.into_iter().collect();
         for run in runs_of(&pending) {
-            match self.count(family, tree, run.clone()).await {
+            match self.count(family, tree, run.clone(), abandoned).await {
                 Ok(dead) => counts.extend(dead),
                 Err(error) => {
                     // Retry these leaves later, when the damage may have been repaired.
@@ -74,6 +99,7 @@ impl Purge {
         family: &Family,
         tree: MerkleTreeId,
         run: RangeInclusive<Leaf>,
+        abandoned: &mut Abandoned,
     ) -> Result<VecMap<Leaf, DeadCount>, ReplicaError> {
         let replica = &self.deps().replica;
         let (now, partitions) = (self.deps().env.wall(), replica.partitions());
@@ -86,7 +112,7 @@ impl Purge {
             let Some(token) = StoredKey::head(&key) else { return };
             let leaf = Leaf::of(token, partitions);
             if record.is_in_transaction() {
-                self.resolve_if_abandoned(keyspace, &key, record, now);
+                self.resolve_if_abandoned(keyspace, &key, record, now, abandoned);
             }
             match Dead::of(record, now) {
                 Dead::Since(at) => counts.entry(leaf).or_default().add(keyspace, record, at),
@@ -111,6 +137,7 @@ impl Purge {
         stored: &[u8],
         record: &Record,
         now: WallTime,
+        later: &mut Abandoned,
     ) {
         let key = StoredKey::key_in(stored).unwrap_or_default();
         let winner =
@@ -122,8 +149,13 @@ impl Purge {
         };
         let age = Duration::from_micros(holder.lock.attempt.time.0.abs_diff(now.as_micros()));
         let kept = record.verdict().map_or(Duration::ZERO, |verdict| verdict.time_for_readers());
-        if age >= ABANDONED_AFTER + kept && !seeded_bug(Mutant::LocksNotSwept) {
+        if age < ABANDONED_AFTER + kept || seeded_bug(Mutant::LocksNotSwept) {
+            return;
+        }
+        if kept.is_zero() {
             sweeper.resolve(keyspace, holder, record.lock().map(|_| Bytes::copy_from_slice(key)));
+        } else if later.len() < ABANDONED_MAX {
+            later.push((keyspace, holder));
         }
     }
 

@@ -210,9 +210,7 @@ impl Purge {
         for &tree in &led {
             self.sweep_if_due(view, family, tree).await;
         }
-        for &tree in &led {
-            self.count_if_due(view, family, tree).await;
-        }
+        self.take_census(view, family, &led).await;
         let waiting: Vec<Partition> = {
             let ledger = self.ledger(family);
             led.iter().filter(|tree| ledger.wants_round(tree)).map(|tree| tree.partition).collect()
