@@ -56,12 +56,6 @@
 //! No test asserts that something is fast, except where the promise is that a local level does not wait for another
 //! datacenter; and those compare with a round trip that is slowed down on purpose.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test's helpers may panic like its tests; clippy exempts only the latter"
-)]
-
 mod bad_input;
 mod setup;
 mod init;

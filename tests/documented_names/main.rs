@@ -1,7 +1,5 @@
 //! Every name in `names.txt` still exists, and a removal is found (`docs/internals/compatibility.md`).
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers may panic")]
-
 mod sources;
 
 use std::collections::BTreeSet;

@@ -14,7 +14,7 @@ pub(crate) struct Value {
 }
 
 /// The values of a key, oldest first.
-pub(crate) type Values = SmallVec<[Value; 1]>;
+pub(crate) type Values = SmallVec<Value, 1>;
 
 /// A key as the cluster has it.
 pub(crate) struct Record {

@@ -133,7 +133,7 @@ impl Versions {
             let value = Value { bytes: payload, meta, value_type: ValueType::PLAIN };
             return is_whole.then_some(Self::One { value, context });
         }
-        let mut values = SmallVec::<[_; 1]>::with_capacity(cells.len());
+        let mut values = SmallVec::<_, 1>::with_capacity(cells.len());
         for meta in cells {
             let length = usize::try_from(meta.length).ok()?;
             if length > payload.len() {
@@ -159,7 +159,7 @@ impl Versions {
         Self::new(Context::new(context), values.collect())
     }
 
-    fn new(context: Context, mut values: SmallVec<[Value; 1]>) -> Self {
+    fn new(context: Context, mut values: SmallVec<Value, 1>) -> Self {
         match values.len() {
             0 => Self::None { context },
             1 => Self::One { value: values.remove(0), context },

@@ -23,7 +23,7 @@ impl Columns {
     /// A table with these columns.
     pub fn new(columns: &[(&str, Align)]) -> Self {
         let mut table = Table::new();
-        table.load_style(presets::NOTHING).force_no_tty();
+        table.load_style(presets::NOTHING);
         let alignments: Vec<Align> = columns.iter().map(|(_, align)| *align).collect();
         let header = columns.iter().map(|(name, _)| (*name).to_owned());
         table.set_header(cells(&alignments, header));

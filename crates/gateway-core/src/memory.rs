@@ -123,7 +123,7 @@ impl Reservation {
             let left = free.checked_sub(bytes)?;
             (bytes == 0 || held.load(Ordering::Relaxed) + bytes <= factor * left).then_some(left)
         };
-        free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| Exhausted)?;
+        free.try_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| Exhausted)?;
         held.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;
         Ok(())

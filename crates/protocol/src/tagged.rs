@@ -22,7 +22,7 @@ pub(crate) const CRITICAL: u16 = 1 << 15;
 #[derive(Default)]
 pub(crate) struct Writer {
     /// The encoded fields. The inline capacity holds the extensions of a get or put without a heap allocation.
-    bytes: SmallVec<[u8; 64]>,
+    bytes: SmallVec<u8, 64>,
     last: u16,
 }
 
@@ -39,9 +39,9 @@ impl Writer {
         assert!(tag & !CRITICAL > self.last, "field numbers are ascending");
         self.last = tag & !CRITICAL;
         let length = u32::try_from(value.len()).expect("a field is shorter than a frame");
-        self.bytes.extend_from_slice(&tag.to_le_bytes());
-        self.bytes.extend_from_slice(&length.to_le_bytes());
-        self.bytes.extend_from_slice(value);
+        self.bytes.extend_from_slice_copy(&tag.to_le_bytes());
+        self.bytes.extend_from_slice_copy(&length.to_le_bytes());
+        self.bytes.extend_from_slice_copy(value);
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {

@@ -49,5 +49,5 @@ fn may_send(executor: &Executor, left: &AtomicU64, now: u64) -> bool {
     if now < executor.timeline.warmup() {
         return true;
     }
-    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }

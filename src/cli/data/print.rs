@@ -276,7 +276,7 @@ pub(super) fn item_json<'a>(
     (key, versions): (&[u8], &Versions),
     shown: Shown,
 ) -> ItemJson<'a> {
-    let versions = Some(versions).filter(|_| shown == Shown::Values);
+    let versions = (shown == Shown::Values).then_some(versions);
     ItemJson {
         keyspace,
         key: key_text(key),

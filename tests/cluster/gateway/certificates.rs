@@ -21,7 +21,11 @@ async fn tls_1_2_is_offered_unless_it_is_turned_off() {
         let gateway = Gateway::enable(&mut cluster, &format!("{TLS}{setting}")).await;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(cluster.path("certs/ca.crt")).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS12]);
+        let config = ClientConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_protocol_versions(&[&rustls::version::TLS12])
+        .unwrap();
         let connector = TlsConnector::from(Arc::new(
             config.with_root_certificates(roots).with_no_client_auth(),
         ));

@@ -24,7 +24,10 @@ pub(crate) async fn tls(
         |name| PrivateKeyDer::from_pem_file(cluster.path(&format!("certs/{name}.key"))).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca")).unwrap();
-    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config =
+        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
+    let config =
+        config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let config = match holder {
         Some(name) => config.with_client_auth_cert(vec![certificate(name)], key(name)).unwrap(),
         None => config.with_no_client_auth(),

@@ -332,7 +332,7 @@ impl Keyspace {
 
     fn target(&self, key: &[u8], level: Level) -> Target {
         // One allocation holds a short key and the reference count that its clones need.
-        let key = Bytes::from_owner(SmallVec::<[u8; 48]>::from_slice(key));
+        let key = Bytes::from_owner(SmallVec::<u8, 48>::from(key));
         let deadline: Duration = self.profile.deadline;
         let trace = self.dispatcher.sample();
         Target { keyspace: self.clone(), key, level, deadline, trace, refusal: None }

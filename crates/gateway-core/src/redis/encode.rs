@@ -62,7 +62,7 @@ fn encode(version: Version, reply: &Reply, out: &mut BytesMut) {
         (Reply::Map(items), Resp3) => aggregate(b'%', items.len() / 2, items, out),
         (Reply::Pairs(items), Resp3) => {
             number(b'*', items.len() / 2, out);
-            items.chunks_exact(2).for_each(|pair| aggregate(b'*', 2, pair, out));
+            items.as_chunks::<2>().0.iter().for_each(|pair| aggregate(b'*', 2, pair, out));
         }
         (Reply::Array(items) | Reply::Set(items) | Reply::Map(items) | Reply::Pairs(items), _) => {
             aggregate(b'*', items.len(), items, out)

@@ -78,8 +78,8 @@ fn parse(input: &[u8]) -> Option<(Head<'_>, usize)> {
         }
     }
     let head = Head { method: request.method?, target: request.path?, timeout };
-    Some((head, head_bytes.checked_add(body_bytes.unwrap_or(0))?))
-        .filter(|_| request.version == Some(1))
+    let bytes = head_bytes.checked_add(body_bytes.unwrap_or(0))?;
+    (request.version == Some(1)).then_some((head, bytes))
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin, J: Judge> Screen<S, J> {

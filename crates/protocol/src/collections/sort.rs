@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 /// More than the replicas of a key in any usual topology.
 const INLINE_ITEMS: usize = 32;
 
-type Positions = SmallVec<[usize; INLINE_ITEMS]>;
+type Positions = SmallVec<usize, INLINE_ITEMS>;
 
 /// Like `slice::sort`.
 pub fn ascending<T: Ord>(items: &mut [T]) {

@@ -34,7 +34,7 @@ pub struct Dispatch {
     silence_max: Option<Duration>,
     attempts_max: u32,
     /// The nodes already chosen in the current pass. A pass tries each node at most once.
-    asked: SmallVec<[NodeIndex; 4]>,
+    asked: SmallVec<NodeIndex, 4>,
     /// Datacenters that cannot serve the request.
     excluded: Vec<DcIndex>,
     attempts: u32,

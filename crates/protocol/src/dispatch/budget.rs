@@ -62,7 +62,7 @@ impl RetryBudget {
     pub fn earn(&self) {
         let more = |saved: u64| (saved < self.cap).then(|| self.cap.min(saved + self.earned));
         // A full budget is only read, so that threads do not contend for it.
-        let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+        let _ = self.saved.try_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
     /// Charges a retry to the budget; false if the budget is insufficient.
@@ -96,6 +96,6 @@ impl RetryBudget {
     fn spend_above(&self, reserve: u64) -> bool {
         let less =
             |saved: u64| saved.checked_sub(RETRY_COST).filter(|left| *left >= reserve * RETRY_COST);
-        self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+        self.saved.try_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }
 }

@@ -183,7 +183,7 @@ pub(super) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex>
         return Some(only.node);
     }
     let best = candidates.iter().map(class).min()?;
-    let class_members: SmallVec<[&Candidate; 3]> =
+    let class_members: SmallVec<&Candidate, 3> =
         candidates.iter().filter(|c| class(c) == best).collect();
     if let Some(node) = join_burst(&class_members) {
         return Some(node);
@@ -200,7 +200,7 @@ pub(super) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex>
 }
 
 /// The replicas in the local datacenter.
-pub(super) fn own_replicas(nodes: &impl Nodes) -> SmallVec<[Candidate; 3]> {
+pub(super) fn own_replicas(nodes: &impl Nodes) -> SmallVec<Candidate, 3> {
     let Some(own) = nodes.own_dc() else { return SmallVec::new() };
     let location = Location::Own(Holds::Replica);
     nodes

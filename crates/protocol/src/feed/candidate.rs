@@ -15,11 +15,11 @@ pub struct Candidate {
     /// The key, in the storage encoding.
     pub key: Bytes,
     /// The nodes that listed the key as changed, each with the sequence number and digest of its record.
-    pub listers: SmallVec<[(NodeIndex, Revision); 3]>,
+    pub listers: SmallVec<(NodeIndex, Revision), 3>,
     /// The nodes that did not list the key, but have the same record as those that did.
-    agreeing: SmallVec<[NodeIndex; 3]>,
+    agreeing: SmallVec<NodeIndex, 3>,
     /// The subset of `agreeing` that already had the record at the sequence numbers in the feed's cursor.
-    unchanged: SmallVec<[NodeIndex; 3]>,
+    unchanged: SmallVec<NodeIndex, 3>,
 }
 
 /// How a candidate is read.
@@ -40,7 +40,7 @@ pub fn merge(
     keys_max: usize,
 ) -> (Vec<Candidate>, Option<Bytes>) {
     let end = lists.values().filter_map(|list| list.next.as_ref()).min();
-    let mut listed = BTreeMap::<&Bytes, SmallVec<_>>::new();
+    let mut listed = BTreeMap::<&Bytes, SmallVec<_, _>>::new();
     for (node, list) in lists {
         for (key, revision) in
             list.entries.iter().take_while(|(key, _)| end.is_none_or(|end| key < end))

@@ -7,7 +7,7 @@
 
 use std::ops::{BitAnd, BitOr, Sub};
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::{PutEffect, PutInput, PutMachine};
 use crate::mutants::{Mutant, seeded_bug};
@@ -24,7 +24,7 @@ pub struct Members(u64);
 #[derive(Debug)]
 pub struct BatchMachine {
     /// Disjoint sets of members, each with its machine.
-    groups: SmallVec<[(Members, PutMachine); 1]>,
+    groups: SmallVec<(Members, PutMachine), 1>,
     latest_deadline: MonoTime,
     /// A reusable buffer. It is empty between inputs.
     effects: Vec<PutEffect>,
@@ -97,7 +97,7 @@ impl BatchMachine {
     /// A batch whose only member, number 0, was admitted with `machine`.
     pub fn new(machine: PutMachine) -> Self {
         let latest_deadline = machine.plan.deadline;
-        Self { groups: smallvec![(Members::one(0), machine)], latest_deadline, effects: Vec::new() }
+        Self { groups: [(Members::one(0), machine)].into(), latest_deadline, effects: Vec::new() }
     }
 
     /// Adds the next member, unless the batch is full, has begun, or has a different deadline. Returns whether it was added.
@@ -123,7 +123,7 @@ impl BatchMachine {
 
     /// Removes `members`, which will not be minted.
     pub fn remove(&mut self, members: Members) {
-        self.groups.retain(|(group, _)| {
+        self.groups.retain_mut(|(group, _)| {
             *group = *group - members;
             !group.is_empty()
         });

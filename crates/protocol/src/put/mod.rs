@@ -73,7 +73,7 @@ enum Stage {
 #[derive(Clone, Debug)]
 pub struct PutMachine {
     plan: PutPlan,
-    states: SmallVec<[ReplicaState; 16]>,
+    states: SmallVec<ReplicaState, 16>,
     fallbacks: Fallbacks,
     tally: Tally,
     rerelay_at: Option<MonoTime>,
@@ -102,7 +102,7 @@ impl PutMachine {
             Self::check_available(&plan)?;
         }
         let tally = Tally::new(&plan.spec);
-        let states = SmallVec::from_elem(ReplicaState::Waiting, plan.replicas.len());
+        let states = std::iter::repeat_n(ReplicaState::Waiting, plan.replicas.len()).collect();
         Ok(Self {
             fallbacks: Fallbacks::new(&plan),
             plan,
@@ -188,7 +188,7 @@ impl PutMachine {
         self.minted = true;
         self.send_local_copies(out);
         let here = self.coordinator_dc();
-        let remote: SmallVec<[DcIndex; 8]> =
+        let remote: SmallVec<DcIndex, 8> =
             self.plan.spec.dcs().filter(|dc| Some(*dc) != here).collect();
         for dc in remote {
             self.send_through_relay(dc, out);
@@ -200,7 +200,7 @@ impl PutMachine {
         let is_sloppy = !self.plan.fallbacks.is_empty();
         if (!self.relays.is_empty() || is_sloppy) && overdue_at < self.plan.deadline {
             self.rerelay_at = Some(overdue_at);
-            self.fallback_at = Some(overdue_at).filter(|_| is_sloppy);
+            self.fallback_at = is_sloppy.then_some(overdue_at);
             out.push(PutEffect::WakeAt(overdue_at));
         }
         out.push(PutEffect::WakeAt(self.plan.deadline));

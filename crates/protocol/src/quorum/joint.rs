@@ -62,7 +62,7 @@ impl QuorumSpec {
         if seeded_bug(Mutant::NextReplicasCountAlike) {
             return Self::new(level, all, local);
         }
-        let (replicas, per_dc) = (PerDc::from_slice(all), PerDc::new());
+        let (replicas, per_dc) = (PerDc::from(all), PerDc::new());
         let joint = Self { level, local, replicas, per_dc, total: 0, other_dcs: 0, sets };
         let none = Tally::new(&joint);
         assert!(joint.impossibility(&none).is_none(), "all replicas together satisfy both sets");

@@ -30,7 +30,7 @@ pub use level::{Level, LevelParseError};
 
 /// One value per datacenter, by `DcIndex`. Stored inline, because a request creates about a dozen and datacenters are usually
 /// few.
-type PerDc<T> = SmallVec<[T; 8]>;
+type PerDc<T> = SmallVec<T, 8>;
 
 /// The requirements of a consistency level for the replicas of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,8 +98,8 @@ impl QuorumSpec {
         let mut spec = Self {
             level,
             local,
-            replicas: PerDc::from_slice(replicas),
-            per_dc: PerDc::from_elem(0, replicas.len()),
+            replicas: PerDc::from(replicas),
+            per_dc: std::iter::repeat_n(0, replicas.len()).collect(),
             total: 0,
             other_dcs: 0,
             sets: Vec::new(),

@@ -14,7 +14,7 @@ use crate::ids::Incarnation;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entries {
     /// Sorted; no incarnation twice.
-    sorted: SmallVec<[(Incarnation, Entry); 1]>,
+    sorted: SmallVec<(Incarnation, Entry), 1>,
 }
 
 impl Entries {

@@ -10,7 +10,7 @@ use crate::mutants::{Mutant, seeded_bug};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) floor: u64,
-    pub(super) cells: SmallVec<[(u64, Cell); 1]>,
+    pub(super) cells: SmallVec<(u64, Cell), 1>,
 }
 
 impl Entry {

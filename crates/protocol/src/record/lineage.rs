@@ -119,8 +119,8 @@ impl Lineage {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let seen =
-            take_array(&mut bytes, DOT_BYTES)?.chunks_exact(DOT_BYTES).map(decode_dot).collect();
+        let dots = take_array(&mut bytes, DOT_BYTES)?;
+        let seen = dots.as_chunks::<DOT_BYTES>().0.iter().map(|dot| decode_dot(dot)).collect();
         if bytes.is_empty() {
             return Some(Self { seen, ..Self::default() });
         }

@@ -300,8 +300,8 @@ impl Record {
     /// instead.
     ///
     /// Cost: the common case of a single value allocates nothing.
-    pub fn distinct_values(&self, now: WallTime) -> SmallVec<[(Dot, &Cell); 1]> {
-        let mut distinct: SmallVec<[(Dot, &Cell); 1]> = SmallVec::new();
+    pub fn distinct_values(&self, now: WallTime) -> SmallVec<(Dot, &Cell), 1> {
+        let mut distinct: SmallVec<(Dot, &Cell), 1> = SmallVec::new();
         let order = |cell: &Cell| (cell.expires_at.is_none(), cell.expires_at, cell.timestamp);
         for (dot, cell) in self.values(now).filter(|(_, cell)| !self.is_outdated_copy(cell)) {
             match distinct

@@ -54,7 +54,7 @@ pub(super) struct Paxos {
     /// The timestamp of the Paxos ballot in which the stored value was accepted; zero without a value.
     accepted: Timestamp,
     promise: Option<Term>,
-    rounds: SmallVec<[RoundId; 1]>,
+    rounds: SmallVec<RoundId, 1>,
     note: Option<Note>,
 }
 

@@ -153,7 +153,7 @@ impl Flow {
         let is_unapplied = !failure.may_have_applied() || seeded_bug(Mutant::UnknownRunRepeated);
         let resumes = is_unapplied && deadline.since(now) >= RESUME_MIN;
         self.pipeline.resume_by =
-            Some(deadline).filter(|_| resumes && !seeded_bug(Mutant::RefusedRunRestartsTimeout));
+            (resumes && !seeded_bug(Mutant::RefusedRunRestartsTimeout)).then_some(deadline);
         resumes
     }
 

@@ -66,7 +66,7 @@ pub struct Run {
     /// Whether running the changes again could have another effect or outcome.
     pub(super) has_changed: bool,
     /// For each change: its outcome, the cell after it, and the replies of its operations.
-    pub(super) results: SmallVec<[(Outcome, Cell, Vec<Reply>); 1]>,
+    pub(super) results: SmallVec<(Outcome, Cell, Vec<Reply>), 1>,
 }
 
 impl Computation {

@@ -138,7 +138,7 @@ pub struct Proposal {
     changes: Batch,
     wanted: Option<Box<Computation>>,
     computed: Option<Box<Run>>,
-    attempts: SmallVec<[Attempt; 1]>,
+    attempts: SmallVec<Attempt, 1>,
     /// The join of the records that came with votes.
     learned: Record,
     /// A replica has refused Paxos ballots up to this timestamp, so the next ballot must be later.
@@ -203,7 +203,7 @@ impl Proposal {
     pub fn decide(&mut self, verdict: Option<Arc<Verdict>>) {
         let (attempt, _) = self.fixed.expect("it is the proposal of an attempt");
         self.fixed =
-            Some((attempt, Phase::Deciding)).filter(|_| !seeded_bug(Mutant::DecideUnderNewTerm));
+            (!seeded_bug(Mutant::DecideUnderNewTerm)).then_some((attempt, Phase::Deciding));
         if seeded_bug(Mutant::DecideForgetsVotes) {
             self.learned = Record::promising(attempt);
         }

@@ -56,7 +56,7 @@ pub(super) struct Group {
 pub(super) struct Member {
     pub(super) transaction: Arc<Placed>,
     pub(super) keys: Vec<usize>,
-    claims: SmallVec<[usize; 1]>,
+    claims: SmallVec<usize, 1>,
     state: State,
     /// Its result, if its values are too large to read.
     refusal: Option<Computed>,

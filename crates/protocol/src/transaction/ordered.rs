@@ -163,7 +163,7 @@ impl<E: Clone> OrderedReads<E> {
                 command.first = Some(found);
             }
             (Pass::First, _) => command.first = Some(found),
-            (Pass::Second, _) => command.second = Some(found).filter(|_| self.alone.is_none()),
+            (Pass::Second, _) => command.second = self.alone.is_none().then_some(found),
             (_, Found::Reply(reply, _)) => self.answer(Ok(std::mem::replace(reply, Reply::Null))),
             (_, Found::Failed(error)) => self.answer(Err(error.clone())),
             (_, Found::Refused) => unreachable!("the caller retries an ordinary read"),

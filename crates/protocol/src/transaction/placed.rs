@@ -40,7 +40,7 @@ pub struct Address {
 pub struct Placed {
     transaction: Arc<Transaction>,
     /// Its keyspaces, in the [order](commit_order) of their parts.
-    pub keyspaces: SmallVec<[KeyspaceId; 1]>,
+    pub keyspaces: SmallVec<KeyspaceId, 1>,
     /// The keys of the program, each with what its lock must return.
     pub keys: Vec<(Address, Needs)>,
 }

@@ -52,7 +52,7 @@ pub struct Reserved(Vec<Address>);
 #[derive(Debug)]
 struct Waiting<T> {
     transaction: Arc<Placed>,
-    claims: SmallVec<[Address; 1]>,
+    claims: SmallVec<Address, 1>,
     manner: Manner,
     item: T,
 }

@@ -65,12 +65,12 @@ impl<'a> Merged<'a> {
         }
         let values =
             record.values(WallTime::default()).filter(|(_, cell)| !record.is_outdated_copy(cell));
-        let mut values: SmallVec<[_; 2]> =
+        let mut values: SmallVec<_, 2> =
             values.map(|(dot, cell)| (origin_of(dot, cell), cell)).collect();
         sort::by_key(&mut values, |&(origin, cell)| {
             Reverse((origin, cell.expires_at.unwrap_or(WallTime::MAX), cell))
         });
-        let mut tried = SmallVec::<[ValueType; 2]>::new();
+        let mut tried = SmallVec::<ValueType, 2>::new();
         let newest = values.into_iter().find_map(|(origin, cell)| match type_of(cell)? {
             value_type if tried.contains(&value_type) => None,
             value_type @ (ValueType::Hash | ValueType::Set)
@@ -206,7 +206,7 @@ impl<'a> Merged<'a> {
 
 /// The values of `record` at `now` without merge metadata, for clients that know types: the merged collection, or all strings.
 /// Written as siblings in the order of their timestamps, they show the same value. A merged key has at most one.
-pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
+pub fn portable(record: &Record, now: WallTime) -> SmallVec<(Dot, Cell), 1> {
     if !record.is_typed() {
         return native_values(record, now);
     }
@@ -239,7 +239,7 @@ pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
 }
 
 /// The live values of an untyped record. Equal siblings count as one, with the dot and timestamp of their newest write.
-fn native_values(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
+fn native_values(record: &Record, now: WallTime) -> SmallVec<(Dot, Cell), 1> {
     let with_newest_write = |(dot, cell): (Dot, &Cell)| {
         let equal = record
             .cells()

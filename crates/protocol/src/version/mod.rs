@@ -87,7 +87,7 @@ pub struct Context {
     token: u64,
     timestamp: Timestamp,
     /// Sorted by incarnation. Three are stored inline, because most keys are written by three replicas.
-    entries: SmallVec<[(Incarnation, u64); 3]>,
+    entries: SmallVec<(Incarnation, u64), 3>,
     is_backfill: bool,
 }
 

@@ -14,7 +14,7 @@ type Member<'a> = (Cow<'a, str>, &'a RawValue);
 
 /// The members of one object.
 #[derive(Debug)]
-pub(super) struct Members<'a>(pub(super) SmallVec<[Member<'a>; 4]>);
+pub(super) struct Members<'a>(pub(super) SmallVec<Member<'a>, 4>);
 
 impl<'a> Members<'a> {
     pub(super) fn names(&self) -> impl Iterator<Item = &str> + Clone {
@@ -23,7 +23,7 @@ impl<'a> Members<'a> {
 
     /// A name that occurs more than once.
     pub(super) fn repeated(&self) -> Option<&str> {
-        let mut names: SmallVec<[&str; 4]> = self.names().collect();
+        let mut names: SmallVec<&str, 4> = self.names().collect();
         names.sort_unstable();
         names.iter().zip(names.iter().skip(1)).find(|(a, b)| a == b).map(|(name, _)| *name)
     }

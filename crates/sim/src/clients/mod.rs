@@ -139,7 +139,7 @@ impl Control {
     fn take(&self) -> bool {
         let take = |left: u32| left.checked_sub(1);
         !self.stopped.load(Ordering::Relaxed)
-            && self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+            && self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 }
 

@@ -29,7 +29,7 @@ const ENTRIES_INLINE: usize = 4;
 /// The entries of one key, newest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stack {
-    entries: SmallVec<[Entry; ENTRIES_INLINE]>,
+    entries: SmallVec<Entry, ENTRIES_INLINE>,
     /// Entries up to this sequence number were deleted by a range drop.
     floor: u64,
     /// Whether a dropped entry was reached, in which case all older ones are dropped too.
@@ -292,7 +292,7 @@ fn join(
     fetch: &dyn Fetch,
 ) -> Result<Result<Join, MergeError>, Error> {
     let mut existing = None;
-    let mut operands = SmallVec::<[Bytes; ENTRIES_INLINE]>::with_capacity(entries.len());
+    let mut operands = SmallVec::<Bytes, ENTRIES_INLINE>::with_capacity(entries.len());
     for entry in entries {
         match &entry.value {
             Value::Merge(operand) => operands.push(operand.load(fetch)?),

@@ -130,7 +130,7 @@ impl Log {
     }
 
     /// The syncs needed, in order, to make all appended records durable.
-    pub(crate) fn plan_sync(&self) -> SmallVec<[SyncStep; 1]> {
+    pub(crate) fn plan_sync(&self) -> SmallVec<SyncStep, 1> {
         let marks = self.durable.marks.lock();
         let mut steps = SmallVec::from(marks.sealed.as_slice());
         if marks.active_bytes < self.active.bytes() {

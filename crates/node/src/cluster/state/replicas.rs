@@ -10,13 +10,13 @@ use smallvec::SmallVec;
 use super::View;
 
 /// One value for each replica of a key. Three datacenters with three replicas need no allocation.
-pub type PerReplica<T> = SmallVec<[T; 9]>;
+pub type PerReplica<T> = SmallVec<T, 9>;
 
 /// The replicas of a key.
 #[derive(Clone, Debug)]
 pub struct Replicas {
     /// Replicas per datacenter, by `DcIndex`.
-    pub counts: SmallVec<[u8; 8]>,
+    pub counts: SmallVec<u8, 8>,
     /// The nodes with their datacenters, in preference order within each datacenter. Both nodes of each handover are among them.
     pub nodes: PerReplica<(NodeIndex, DcIndex)>,
     /// The pairs of old and new owner during a move. Each pair counts as one replica.
@@ -81,7 +81,8 @@ impl Replicas {
 impl View {
     /// The replicas of `partition` in `keyspace`.
     pub fn replicas(&self, keyspace: &Keyspace, partition: Partition) -> Replicas {
-        let mut counts = SmallVec::from_elem(0, self.topology.dcs().len());
+        let mut counts: SmallVec<_, _> =
+            std::iter::repeat_n(0, self.topology.dcs().len()).collect();
         let (mut nodes, mut handovers) = (PerReplica::new(), Vec::new());
         for &(dc, factor) in &*self.tables_of(keyspace) {
             let row = self.placement.replicas(partition, dc, factor).unwrap_or(&[]);
@@ -129,7 +130,7 @@ impl View {
         let (mut counts, mut all) = (vec![0; replicas.counts.len()], replicas.counts.to_vec());
         count(&mut counts, &next);
         count(&mut all, &coming);
-        replicas.nodes.extend_from_slice(&coming);
+        replicas.nodes.extend_from_slice_copy(&coming);
         let coming = coming.into_iter().map(|(node, _)| node).collect();
         replicas.next = Some(Box::new(NextReplicas { counts, all, coming, leaving }));
     }

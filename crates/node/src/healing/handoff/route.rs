@@ -26,7 +26,7 @@ impl Handoff {
         hinted: &[NodeIndex],
     ) -> Vec<NodeIndex> {
         if !self.is_remote(target) {
-            return Some(target).filter(|_| self.is_alive(target)).into_iter().collect::<Vec<_>>();
+            return if self.is_alive(target) { vec![target] } else { Vec::new() };
         }
         let mut relays = self.owners(key);
         relays.retain(|node| {

@@ -57,7 +57,7 @@ impl Purge {
         family: &Family,
         owners: impl Iterator<Item = &'a NodeIndex>,
     ) -> Duration {
-        let kept = Some(family.keep_deletions).filter(|_| !seeded_bug(Mutant::RetentionIgnored));
+        let kept = (!seeded_bug(Mutant::RetentionIgnored)).then_some(family.keep_deletions);
         self.longest_get(owners).max(kept.unwrap_or_default())
     }
 

@@ -50,7 +50,7 @@ pub(super) type RunningGet = Running<Get>;
 /// A get's mutable state outside the machine.
 #[derive(Default)]
 pub(super) struct GetState {
-    pub(super) reads: SmallVec<[PeerRead; 1]>,
+    pub(super) reads: SmallVec<PeerRead, 1>,
     /// The pieces received so far of records larger than a frame, joined per peer.
     pieces: VecMap<NodeIndex, Record>,
     /// How many replacements of peers' data directories the state machine has been told about; `None` until a peer is queried.

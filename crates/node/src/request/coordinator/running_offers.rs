@@ -54,7 +54,7 @@ pub(super) struct OfferBatch {
 /// A batch's mutable state outside the machine.
 #[derive(Default)]
 pub(super) struct BatchState {
-    pub(super) members: SmallVec<[Member; 1]>,
+    pub(super) members: SmallVec<Member, 1>,
     /// Whether the stripe has taken the members, so that no further one may join.
     pub(super) is_taken: bool,
     answered: Members,
@@ -263,7 +263,7 @@ impl RunningOffers {
 }
 
 impl Offers for RunningOffers {
-    fn close(&self) -> SmallVec<[Proposing; 1]> {
+    fn close(&self) -> SmallVec<Proposing, 1> {
         self.coordinator.close_batch(&self.operation);
         let mut run = self.lock();
         run.state.is_taken = true;

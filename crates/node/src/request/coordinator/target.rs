@@ -103,7 +103,8 @@ pub(crate) fn needs_other_dcs(
     if view.topology.dcs().len() == 1 || level.is_local() {
         return false;
     }
-    let mut counts: SmallVec<[u8; DCS_MAX]> = SmallVec::from_elem(0, view.topology.dcs().len());
+    let mut counts: SmallVec<u8, DCS_MAX> =
+        std::iter::repeat_n(0, view.topology.dcs().len()).collect();
     for (dc, factor) in keyspace.pairs(&view.topology) {
         if let Some(count) = counts.get_mut(usize::from(dc.0)) {
             *count = factor;

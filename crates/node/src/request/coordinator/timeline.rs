@@ -27,7 +27,7 @@ pub(super) struct Timeline {
     /// When the machine got its last input.
     pub(super) now: MonoTime,
     pub(super) span: Option<OpenSpan>,
-    pub(super) steps: SmallVec<[Step; STEPS_INLINE]>,
+    pub(super) steps: SmallVec<Step, STEPS_INLINE>,
     pub(super) end: Option<End>,
     recording: Recording,
 }

@@ -47,7 +47,7 @@ struct Waiting {
 /// The deadlines of one operation that have not passed. Only the earliest has a timer in [`TimerQueue`].
 #[derive(Default)]
 pub(in crate::request) struct Deadlines {
-    times: SmallVec<[MonoTime; 3]>,
+    times: SmallVec<MonoTime, 3>,
     timer: Option<TimerId>,
 }
 

@@ -27,7 +27,7 @@ pub(super) enum ValueForm {
     Tagged,
 }
 
-type Values = SmallVec<[(CellMeta, Bytes); 1]>;
+type Values = SmallVec<(CellMeta, Bytes), 1>;
 
 /// The visible values of a record.
 pub(super) fn values(
@@ -73,7 +73,7 @@ pub(super) fn visible_cells(
     now: WallTime,
     form: ValueForm,
 ) -> Result<(Vec<CellMeta>, Bytes), Failure> {
-    let (cells, mut values): (Vec<_>, SmallVec<[Bytes; 1]>) =
+    let (cells, mut values): (Vec<_>, SmallVec<Bytes, 1>) =
         values(key, record, now, form)?.into_iter().unzip();
     // The common case: one value is passed on without a copy.
     Ok((

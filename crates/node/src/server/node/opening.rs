@@ -49,7 +49,7 @@ pub(super) fn begin(
     let is_alike = matches!(opening, Opening::Whole { .. });
     if life.last_stop == LastStop::Clean && !seeded_bug(Mutant::CopiedIncarnationReused) {
         let last = (life.incarnation, std::mem::take(&mut life.minted));
-        resumable = Some(last).filter(|_| is_alike);
+        resumable = is_alike.then_some(last);
         meta.replace_incarnation(fresh)?;
         life.incarnation = fresh;
     }

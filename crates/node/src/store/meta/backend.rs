@@ -9,7 +9,6 @@
 //!
 //! Invariant: a sync is counted only if it succeeded and followed a write of the header. redb also syncs when it grows the file.
 
-use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -34,19 +33,19 @@ impl<B> Counted<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for Counted<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.inner.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.inner.sync_data()?;
         if self.is_header_unsynced.swap(false, Ordering::Relaxed) {
             self.syncs.fetch_add(1, Ordering::Relaxed);
@@ -54,12 +53,12 @@ impl<B: StorageBackend> StorageBackend for Counted<B> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.is_header_unsynced.fetch_or(offset == HEADER_OFFSET, Ordering::Relaxed);
         self.inner.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 

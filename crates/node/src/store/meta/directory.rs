@@ -6,7 +6,7 @@ use atoll_protocol::directory::{Memory, Noted, Remembered, ServingState};
 use atoll_protocol::feed::StartHistory;
 use atoll_protocol::ids::{DirectoryId, Incarnation, Name};
 use atoll_protocol::wire::Features;
-use redb::ReadableDatabase;
+use redb::{ReadableDatabase, ReadableTable};
 use serde::{Deserialize, Serialize};
 
 use super::fact::{decode, encode};

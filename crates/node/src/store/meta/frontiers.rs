@@ -6,7 +6,7 @@ use std::time::Duration;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::purge::{PartialFrontier, PurgeFrontier};
 use atoll_protocol::token::Partition;
-use redb::ReadableDatabase;
+use redb::{ReadableDatabase, ReadableTable};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -49,7 +49,7 @@ use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 use redb::backends::FileBackend;
-use redb::{Database, ReadableDatabase, StorageBackend, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -156,7 +156,7 @@ impl Meta {
         let opened = move || {
             let mut options = OpenOptions::new();
             let file = options.read(true).write(true).create(true).truncate(false).open(&path)?;
-            FileBackend::new(file).map_err(redb::Error::from)
+            Ok(FileBackend::new(file))
         };
         Self::with(opened, move || MetaError::InUse { path: shown.clone() })
     }

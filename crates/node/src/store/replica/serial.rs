@@ -22,12 +22,12 @@ use super::{MintError, Replica, ReplicaError, StoredKey, WriteOutcome, overloade
 pub type Ballot = Result<(Vote, Bytes), ReplicaError>;
 
 /// For some members of a batch, the offer that was made, or the reason why nothing was written.
-pub(crate) type OfferResults = SmallVec<[(usize, Result<Offered, MintError>); 1]>;
+pub(crate) type OfferResults = SmallVec<(usize, Result<Offered, MintError>), 1>;
 
 /// A batch of proposals whose keys belong to one stripe. The methods run on the stripe's task and must not block.
 pub(crate) trait Offers: Send + Sync {
     /// Returns the proposals that still wait. No further one may join the batch.
-    fn close(&self) -> SmallVec<[Proposing; 1]>;
+    fn close(&self) -> SmallVec<Proposing, 1>;
 
     /// The cluster version, which decides whether an offer may be an operand.
     fn cluster_version(&self) -> ClusterVersion;

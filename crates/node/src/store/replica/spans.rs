@@ -97,7 +97,7 @@ impl Inner {
                 rest.start = rest.start.max(Bytes::copy_from_slice(&token.0.to_be_bytes()));
                 rest.told = span.told;
                 if work == 0 || rest.keys_max == 0 || rest.bytes_max == 0 {
-                    let next = Some(rest.start).filter(|_| !seeded_bug(Mutant::UnreadSpansEmpty));
+                    let next = (!seeded_bug(Mutant::UnreadSpansEmpty)).then_some(rest.start);
                     return Ok(SpanLists { lists, next });
                 }
                 let (reply, records, visited) =

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use atoll_node::store::meta::{LastStop, Meta};
 use atoll_protocol::ids::Incarnation;
-use redb::{Database, ReadableDatabase, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::MIB;
 use crate::disk::{DiskFaults, Loss, SimDisk, Space};

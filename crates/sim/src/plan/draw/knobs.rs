@@ -41,7 +41,8 @@ pub(super) fn draw(prng: &mut Prng, shape: &Shape, chosen: &Selection) -> Knobs 
     let storage = draw_storage(prng, nodes);
     // Every number is drawn even if it is not used, so that one feature does not change the others.
     let mut between = |features: &[&str], low, high| {
-        Some(prng.between(low, high)).filter(|_| chosen.has_any(features))
+        let drawn = prng.between(low, high);
+        chosen.has_any(features).then_some(drawn)
     };
     let small_memtable = between(&[FULL_INDEXES, TABLE_DAMAGE], 1 << 10, SMALL_MEMTABLE_BYTES_MAX);
     let small_nodes_max = between(&[LARGE_CLUSTER], 2, u64::from(nodes.max(3) - 1));

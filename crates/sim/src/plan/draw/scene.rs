@@ -31,7 +31,7 @@ impl<'a> Scene<'a> {
         Self {
             plan,
             kinds_per_mille,
-            ailing: Some(one).filter(|_| !chosen.has(MAJORITY_LOSS) || chosen.has(SERIAL)),
+            ailing: (!chosen.has(MAJORITY_LOSS) || chosen.has(SERIAL)).then_some(one),
             damaged,
         }
     }

@@ -374,7 +374,7 @@ impl Writer {
         let Store { disk, options, reserve, .. } = &*self.store;
         let (unchecked, bytes) = (&self.unchecked_bytes_left, batch.encoded_len() as u64);
         let spend = |left: u64| left.checked_sub(bytes);
-        if unchecked.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
+        if unchecked.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
             return Ok(());
         }
         let free = disk.free_bytes();

@@ -35,7 +35,7 @@ impl HedgeBudget {
     pub(super) fn earn(&self) {
         let full = IN_ADVANCE * GETS_PER_READ;
         // The update fails only if the budget is already full.
-        let _ = self.shares.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |shares| {
+        let _ = self.shares.try_update(Ordering::Relaxed, Ordering::Relaxed, |shares| {
             (shares < full).then_some(shares + 1)
         });
     }
@@ -43,7 +43,7 @@ impl HedgeBudget {
     /// Charges for all `reads`, or for none if the balance is too low.
     pub(super) fn pay(&self, reads: u64) -> Paid {
         let spend = |shares: u64| shares.checked_sub(reads * GETS_PER_READ);
-        match self.shares.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend) {
+        match self.shares.try_update(Ordering::Relaxed, Ordering::Relaxed, spend) {
             Ok(_) => Paid::InFull,
             Err(_) if seeded_bug(Mutant::HedgeBudgetIgnored) => Paid::InFull,
             Err(_) => Paid::Nothing,

@@ -37,7 +37,7 @@ struct Group {
 
 impl Acknowledger for PeerService {
     fn acknowledge(&self, outcomes: Vec<PeerOutcome>) {
-        let mut groups: SmallVec<[Group; 4]> = SmallVec::new();
+        let mut groups: SmallVec<Group, 4> = SmallVec::new();
         for PeerOutcome { ticket, partition, result } in outcomes {
             let Ticket { operation, keyspace, planned: epoch, .. } = ticket;
             let request = Planned { keyspace, partition, epoch };

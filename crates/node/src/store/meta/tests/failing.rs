@@ -100,41 +100,41 @@ impl File {
 }
 
 impl StorageBackend for File {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().cached.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let (state, offset) = (self.0.lock(), offset as usize);
         let bytes = state.cached.get(offset..offset + out.len());
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.call(1, |state, done| {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.call(1, |state, done| {
             if done > 0 {
                 state.cached.resize(len as usize, 0);
             }
-        })
+        })?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.call(1, |state, done| {
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.call(1, |state, done| {
             if done > 0 {
                 state.synced = state.cached.clone();
             }
-        })
+        })?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if self.0.lock().refuses_writes {
-            return Err(Errno::DQUOT.into());
+            return Err(io::Error::from(Errno::DQUOT).into());
         }
         let offset = offset as usize;
-        self.call(data.len(), |state, done| {
+        Ok(self.call(data.len(), |state, done| {
             state.cached[offset..offset + done].copy_from_slice(&data[..done]);
-        })
+        })?)
     }
 
     fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, BackendError> {

@@ -33,7 +33,7 @@ use crate::mutants::{Mutant, seeded_bug};
 pub(in crate::store::replica) struct OfferJob {
     pub(in crate::store::replica) batch: Arc<dyn Offers>,
     /// The proposals that are left over from an earlier attempt; empty until the batch is closed.
-    pub(in crate::store::replica) waiting: SmallVec<[Proposing; 1]>,
+    pub(in crate::store::replica) waiting: SmallVec<Proposing, 1>,
     /// When it was queued.
     pub(in crate::store::replica) since: MonoTime,
 }

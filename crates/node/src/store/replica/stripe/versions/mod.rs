@@ -121,7 +121,7 @@ impl Stripe {
 
 /// The digest of a version vector. It is compared only with those of the same key.
 fn digest(vector: impl Iterator<Item = (Incarnation, u64)>) -> u64 {
-    let entries: SmallVec<[[[u8; 8]; 2]; 8]> =
+    let entries: SmallVec<[[u8; 8]; 2], 8> =
         vector.map(|(writer, counter)| [writer.0, counter].map(u64::to_le_bytes)).collect();
     xxh3_64(entries.as_flattened().as_flattened())
 }
