@@ -18,7 +18,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The package is installed in a chroot, which needs mounts.
       options: --init --privileged
     steps:
@@ -67,5 +67,5 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal
-      - run: cargo +1.95 run --release --locked -- demo
+      - run: rustup toolchain install 1.100 --profile minimal
+      - run: cargo +1.100 run --release --locked -- demo
