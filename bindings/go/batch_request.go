@@ -213,8 +213,8 @@ func (p *problem) isNotStarted() bool {
 
 // problemOf makes the error of a request that of an operation.
 func problemOf(err error) *problem {
-	var failure *Error
-	if !errors.As(err, &failure) {
+	failure, ok := errors.AsType[*Error](err)
+	if !ok {
 		failure = ErrInvalid.with("the request cannot be encoded").because(err)
 	}
 	return &problem{Error: *failure, RetryAfterSeconds: int((failure.RetryAfter + time.Second - 1) / time.Second)}

@@ -70,14 +70,14 @@ type Error struct {
 
 // MayHaveApplied reports whether the call that returned err may have written something.
 func MayHaveApplied(err error) bool {
-	var failure *Error
-	return errors.As(err, &failure) && failure.MayHaveApplied
+	failure, ok := errors.AsType[*Error](err)
+	return ok && failure.MayHaveApplied
 }
 
 // FailedOperation returns the index of the operation that has failed an atomic batch, if err is the error of one.
 func FailedOperation(err error) (index int, ok bool) {
-	var failure *Error
-	if !errors.As(err, &failure) || failure.operation == nil {
+	failure, ok := errors.AsType[*Error](err)
+	if !ok || failure.operation == nil {
 		return 0, false
 	}
 	return *failure.operation, true

@@ -161,7 +161,7 @@ func (o operation) decode(received reply) (result response, err error) {
 		result.Values = make([]storedValue, 1)
 		err = json.Unmarshal(received.body, &result.Values[0])
 	default:
-		result.Values = []storedValue{{element: element{ValueBase64: received.body}, Flags: uint32(received.number("Atoll-Flags"))}}
+		result.Values = []storedValue{{ValueBase64: received.body, Flags: uint32(received.number("Atoll-Flags"))}}
 		if expiry := header("Atoll-Expires-At"); expiry != "" {
 			err = result.Values[0].ExpiresAt.UnmarshalText([]byte(expiry))
 		}

@@ -1,10 +1,9 @@
 package atoll
 
 import (
-	"crypto/rand"
-	"encoding/binary"
 	"fmt"
 	"time"
+	"uuid"
 )
 
 // Option modifies an operation. One that does not apply to it fails with [ErrInvalid].
@@ -67,12 +66,4 @@ func Once(id string) Option { return Option{"request_id", id} }
 func In[T any](keyspace Keyspace[T]) Option { return Option{"keyspace", &keyspace} }
 
 // NewRequestID creates an ID for [Once]: a version 7 UUID, valid for ten minutes.
-func NewRequestID() string {
-	var id [16]byte
-	binary.BigEndian.PutUint64(id[:], uint64(time.Now().UnixMilli())<<16)
-	if _, err := rand.Read(id[6:]); err != nil {
-		panic(err) // as rand.Read itself does since Go 1.24
-	}
-	id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
-}
+func NewRequestID() string { return uuid.NewV7().String() }

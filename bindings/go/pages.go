@@ -139,8 +139,7 @@ func (k Keyspace[T]) Changes(ctx context.Context, feed Feed) iter.Seq2[Page[T], 
 			if r.body, err = json.Marshal(body); err == nil {
 				page, err = k.page(ctx, r)
 			}
-			var failure *Error
-			if r.wait > 0 && errors.As(err, &failure) && failure.RetryAfter > 0 {
+			if failure, ok := errors.AsType[*Error](err); ok && r.wait > 0 && failure.RetryAfter > 0 {
 				select {
 				case <-time.After(failure.RetryAfter):
 					continue

@@ -435,7 +435,7 @@ func sortedKeys[V any](byKey map[placedKey]V) []placedKey {
 }
 
 func holding(key string, value []byte) response {
-	return response{Key: key, Values: []storedValue{{element: element{ValueBase64: value}}}}
+	return response{Key: key, Values: []storedValue{{ValueBase64: value}}}
 }
 
 func transactionEnded() error {

@@ -175,7 +175,7 @@ func (r request) steps(texts atoll.Keyspace[string], client *atoll.Client) (resu
 	rounds := 0
 	err = texts.Transact(ctx, func(ctx context.Context, own *atoll.Transaction[string]) (err error) {
 		results = nil
-		for _, text := range strings.Split(r["operations"], ";") {
+		for text := range strings.SplitSeq(r["operations"], ";") {
 			tx := own
 			if other, rest, isPlaced := strings.Cut(text, "!"); isPlaced {
 				text, tx = rest, own.Keyspace(atoll.Open(client, other, atoll.Text()))
