@@ -1,5 +1,5 @@
 // Compiles the package twice. Every program gets one copy of each class, whether it uses `require`, `import` or both:
-// - Node loads dist/commonjs.
+// - Node loads dist/commonjs, because Jest cannot `require` an ES module by default.
 // - Bundlers load the ES modules in dist, because `require("node:http")` fails in a bundle that is an ES module.
 
 import { execSync } from "node:child_process";

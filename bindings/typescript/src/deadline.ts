@@ -41,10 +41,8 @@ export class Deadline {
 
   /** Returns the first result, or undefined after `ms` or at the deadline. */
   async race<T>(promises: Iterable<T | Promise<T>>, ms = Infinity): Promise<T | undefined> {
-    let wake = (): void => {};
-    const woken = new Promise<undefined>((resolve) => {
-      wake = () => resolve(undefined);
-    });
+    const { promise: woken, resolve } = Promise.withResolvers<undefined>();
+    const wake = (): void => resolve(undefined);
     const timer = setTimeout(wake, Math.ceil(Math.max(0, Math.min(ms, this.leftMs))));
     const forget = this.#signal && onAbort(this.#signal, wake);
     try {

@@ -70,7 +70,7 @@ export class Flight<R> {
     const { selector, request, deadline } = this;
     /** The gateway of a slow request's latest attempt, while it may get more time. */
     let watched: { gateway: Gateway; steps: number; isAlive: boolean } | undefined;
-    for (let dueAt = 0; !this.#isOver; ) {
+    for (let dueAt = 0; !this.#isOver;) {
       if (performance.now() >= dueAt && watched?.isAlive && watched.steps < SLOW_STEPS) {
         const step = { gateway: watched.gateway, steps: watched.steps + 1, isAlive: false };
         selector.isAlive(step.gateway, request.keyspace, this.#hedgeMs / 2).then((isAlive) => {

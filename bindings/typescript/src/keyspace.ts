@@ -275,7 +275,7 @@ export class Keyspace<T> {
   /** Iterates over at most `limit` keys. They are sorted only within a group. */
   async *scan({ limit = Infinity, ...options }: ScanOptions & { limit?: number } = {}): AsyncGenerator<Entry<T>, void> {
     if (!(limit >= 0)) throw invalid(`limit must be 0 or more, not ${limit}`);
-    for (let { cursor } = options, left = limit; left >= 1; ) {
+    for (let { cursor } = options, left = limit; left >= 1;) {
       const page = await this.scanPage({ ...options, cursor, pageSize: Math.min(options.pageSize ?? 1000, left) });
       yield* page.entries.slice(0, left);
       if (!page.cursor) return;

@@ -1,6 +1,6 @@
 // Operations on one key: their options, their results, and their form on the wire.
 
-import { randomUUID } from "node:crypto";
+import { randomUUIDv7 } from "node:crypto";
 import { type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
 import { Entry, type Format } from "./entry.js";
 import { AtollError, invalid } from "./errors.js";
@@ -121,8 +121,7 @@ type AnyEdit = {
 
 /** Creates an ID for the option `once`: a version 7 UUID, valid for ten minutes. */
 export function requestId(): string {
-  const time = Date.now().toString(16).padStart(12, "0");
-  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+  return randomUUIDv7();
 }
 
 export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {

@@ -117,7 +117,7 @@ export class Selector {
   async #watch(gateway: Gateway, keyspace: string): Promise<void> {
     const isWanted = (): boolean => !this.isClosed && this.#preferred.includes(gateway);
     gateway.stableProbes = 0;
-    for (let isUp = true; isUp && isWanted(); ) {
+    for (let isUp = true; isUp && isWanted();) {
       const error = await probe(gateway, keyspace, RECHECK_MS).ended;
       // These two refusals concern the client, and every gateway would give them.
       isUp = !error || error.code === "denied" || error.status === 429;

@@ -72,7 +72,7 @@ export class Update<T> {
   }
 
   async #merge(first: Entry<T>): Promise<void> {
-    for (let found = first; this.#writes < WRITES_MAX; ) {
+    for (let found = first; this.#writes < WRITES_MAX;) {
       const step = await this.#decide(found, { context: found.context });
       if (!step) return;
       const siblings = await this.#write(step);
