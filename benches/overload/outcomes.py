@@ -34,7 +34,7 @@ class Second:
     p99_ms: float | None
 
     @staticmethod
-    def of(tally: Tally) -> "Second":
+    def of(tally: Tally) -> Second:
         p50, p99 = tally.quantile(0.5), tally.quantile(0.99)
         return Second(tally.sent, tally.successes, dict(tally.errors), p50, p99)
 

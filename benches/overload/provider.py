@@ -65,7 +65,7 @@ class Provider:
                         command.settimeout(self.cluster.timeout)
                         if call := stream.read():
                             command.sendall(self._answer(json.loads(call)["servers"]).encode())
-                except (TimeoutError, ConnectionError):
+                except TimeoutError, ConnectionError:
                     continue
 
     def _answer(self, orders: list[Any]) -> str:

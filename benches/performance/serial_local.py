@@ -112,7 +112,7 @@ class Local(Atoll):
         """In seconds, for the latest point that the follower of this keyspace has recorded."""
         windows = self.report("backup", "list", keyspace, "--windows")
         marks = (window["mark"] for window in windows if window["mark"])
-        times = (datetime.fromisoformat(mark.replace("Z", "+00:00")).timestamp() for mark in marks)
+        times = (datetime.fromisoformat(mark).timestamp() for mark in marks)
         return time.time() - max(times, default=0)
 
     def prepare_restore(self) -> Callable[[], Readings]:

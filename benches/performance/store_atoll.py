@@ -175,7 +175,7 @@ class Atoll(DevCluster):
                 background.append((time.time(), background_seconds(pids)))
         report = json.loads(running.result())
         series = _checked(report)
-        start = datetime.fromisoformat(report["began"].replace("Z", "+00:00")).timestamp()
+        start = datetime.fromisoformat(report["began"]).timestamp()
         end = start + report["seconds"]
         self.cpu_after_run = _at(readings, end)
         cpu, aside = (

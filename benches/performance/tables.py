@@ -29,7 +29,7 @@ class Table:
         """Appends a row."""
         self.rows.append(cells)
 
-    def without(self, title: str) -> "Table":
+    def without(self, title: str) -> Table:
         """A copy without the column whose title starts with `title`."""
         titles = self.header.split(" | ")
         kept = [not one.startswith(title) for one in titles]

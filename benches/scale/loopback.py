@@ -28,7 +28,7 @@ class Usage:
     packets: int
     sent: int
 
-    def __sub__(self, old: "Usage") -> "Usage":
+    def __sub__(self, old: Usage) -> Usage:
         return Usage(
             self.seconds - old.seconds,
             self.cpu - old.cpu,

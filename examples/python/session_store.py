@@ -6,11 +6,9 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import atoll
 
-T = TypeVar("T")
 Fields = dict[str, str]
 
 TTL_SECONDS = 30 * 60
@@ -50,7 +48,7 @@ def merge(values: list[Fields]) -> Fields:
     return {name: text for fields in values for name, text in fields.items()}
 
 
-def retry(request: Callable[[], T]) -> T:
+def retry[T](request: Callable[[], T]) -> T:
     """Retry an idempotent request, even if its outcome is unknown."""
     deadline = time.monotonic() + RETRY_SECONDS
     while True:

@@ -62,7 +62,7 @@ class ControlPlane:
             assert process.poll() is None, log.read_text()[-3000:]
         try:
             return self.call("GET", "/readyz") == "ok"
-        except (OSError, ApiError):
+        except OSError, ApiError:
             return False
 
     def stop(self):

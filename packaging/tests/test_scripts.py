@@ -68,7 +68,9 @@ def pod(name: str, description: str) -> dict[str, object]:
     ],
 )
 def test_started_pods_are_replaced_one_at_a_time(tmp_path: Path, pods: str, replaced: str) -> None:
-    (tmp_path / "pods.json").write_text(json.dumps({"items": list(map(pod, "abc", pods.split()))}))
+    (tmp_path / "pods.json").write_text(
+        json.dumps({"items": list(map(pod, "abc", pods.split(), strict=False))})
+    )
     (tmp_path / "statefulsets.json").write_text('{"items":[{"status":{"updateRevision":"new"}}]}')
     nodes = json.dumps([{"name": name} for name in "abc"])
     result = hook(tmp_path, "rollout", "api() { :; }; replace_unready_pods", NODES=nodes)

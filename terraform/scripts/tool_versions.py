@@ -17,7 +17,7 @@ class Tool:
     minimum: str
     purpose: str
 
-    def problem(self) -> "str | None":
+    def problem(self) -> str | None:
         """Returns why the installed program cannot be used, if so."""
         name = self.command[0]
         fix = f"install version {self.minimum} or later, which {self.purpose}"

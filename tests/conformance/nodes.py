@@ -7,21 +7,18 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benches"))
 
 from clusters import Node, NodeCluster
 from relays import HOST, Loss, TcpRelay, UdpRelay, bind
 
-T = TypeVar("T")
-
 PATIENCE_SECONDS = 60
 NAMES = ("eu-1", "eu-2", "eu-3")
 KINDS = ("siblings", "merged", "serial")
 
 
-def eventually(check: Callable[[], T]) -> T:
+def eventually[T](check: Callable[[], T]) -> T:
     """Repeat check until its assertions hold."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while time.monotonic() < deadline:

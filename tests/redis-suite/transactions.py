@@ -140,7 +140,7 @@ def normalize_all(commands: Sequence[Command], replies: list[Reply]) -> list[Rep
         if content == "QUEUED":
             queued.append(command)
         elif command == ["EXEC"] and isinstance(content, list) and len(content) == len(queued):
-            content = list(map(normalize, queued, content))
+            content = list(map(normalize, queued, content, strict=True))
         normalized.append(normalize(command, (kind, content)))
     return normalized
 

@@ -17,7 +17,7 @@ class Addition(NamedTuple):
     at_most: int
     ttl: Duration | None
 
-    def after(self, first: "Addition | None") -> "Addition":
+    def after(self, first: Addition | None) -> Addition:
         """Return the addition that equals first, followed by this one."""
         both = self
         if first is not None:

@@ -7,7 +7,7 @@ both clients.
 from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
 from os import PathLike
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from ._codecs import Format
 from ._native import Connection, Lease, Request
@@ -31,8 +31,7 @@ from .errors import (
 from .operations import Change, Check, Delete, Get, GetTyped, Operation, TouchTyped
 from .results import Result, TouchedCollection, TypedVersions, Versions, Written
 
-T = TypeVar("T")
-Call: TypeAlias = Generator[Request, Any, T]
+type Call[T] = Generator[Request, Any, T]
 
 
 class Target(NamedTuple):
@@ -64,7 +63,7 @@ class Target(NamedTuple):
     def check(self, operation: Check) -> Call[None]:
         yield Request.one(self, operation._encoded)
 
-    def get_many(self, keys: Iterable[Data], form: Format[T]) -> Call[list[T | None]]:
+    def get_many[T](self, keys: Iterable[Data], form: Format[T]) -> Call[list[T | None]]:
         if isinstance(keys, str):
             raise TypeError("get_many() takes a list of keys, not one string")
         gets = [Get(key) for key in keys]
@@ -121,7 +120,7 @@ class Target(NamedTuple):
                 raise error
         return results
 
-    def apply(self, change: Change[T]) -> Call[T]:
+    def apply[T](self, change: Change[T]) -> Call[T]:
         _refuse_keyspaces([change])
         reply = (yield Request.one(self, change._encoded)) if change._encoded else None
         result: T = change._result(reply)
@@ -200,10 +199,7 @@ class BaseKeyspace:
         return other.name
 
 
-K = TypeVar("K", bound=BaseKeyspace)
-
-
-class Scope(Generic[K]):
+class Scope[K: BaseKeyspace]:
     _connection: Connection
     _keyspace_class: type[K]
 
@@ -221,7 +217,7 @@ class Scope(Generic[K]):
         return self._keyspace_class(self._connection, target)
 
 
-class Session(Scope[K]):
+class Session[K: BaseKeyspace](Scope[K]):
     """Requests that never read anything older than what the session has read or written."""
 
     def __init__(self, connection: Connection, keyspace_class: type[K]) -> None:
@@ -234,7 +230,7 @@ class Session(Scope[K]):
         return self._connection.token()
 
 
-class BaseClient(Scope[K]):
+class BaseClient[K: BaseKeyspace](Scope[K]):
     def __init__(
         self,
         profile: str | PathLike[str] | None = None,

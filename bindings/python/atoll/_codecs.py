@@ -3,20 +3,18 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Literal
 
 from .arguments import Data, to_bytes
 from .errors import DecodeError, InvalidError
 from .results import Page, TypedItem, Versions
 
-T = TypeVar("T")
-
-SiblingRule: TypeAlias = Literal["raise", "newest"] | Callable[[list[T]], T]
+type SiblingRule[T] = Literal["raise", "newest"] | Callable[[list[T]], T]
 """What a read does with concurrent values. A function receives two or more, oldest first."""
 
 
 @dataclass(frozen=True)
-class Codec(Generic[T]):
+class Codec[T]:
     """Converts values, for example Codec(User.model_dump_json, User.model_validate_json)."""
 
     encode: Callable[[T], Data]
@@ -33,7 +31,7 @@ TEXT: Codec[str] = Codec(str.encode, bytes.decode)
 BYTES: Codec[bytes] = Codec(to_bytes, bytes)
 
 
-class Format(Generic[T]):
+class Format[T]:
     """The codec and the sibling rule of a handle."""
 
     def __init__(self, codec: Codec[T], siblings: SiblingRule[T]) -> None:

@@ -2,13 +2,12 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal
-from typing import Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Literal, NamedTuple
 
 from .arguments import Data, to_bytes
 
-V = TypeVar("V")
-ByField: TypeAlias = Mapping[str, V] | Mapping[bytes, V] | Mapping[str | bytes, V]
-Number: TypeAlias = int | float | Decimal
+type ByField[V] = Mapping[str, V] | Mapping[bytes, V] | Mapping[str | bytes, V]
+type Number = int | float | Decimal
 
 
 class Changes(NamedTuple):
@@ -52,7 +51,7 @@ def _names(names: Iterable[Data]) -> list[bytes]:
     return [to_bytes(name) for name in names]
 
 
-def _pairs(pairs: ByField[V] | None, encode: Callable[[V], bytes]) -> list[tuple[bytes, bytes]]:
+def _pairs[V](pairs: ByField[V] | None, encode: Callable[[V], bytes]) -> list[tuple[bytes, bytes]]:
     if pairs is None:
         return []
     if not isinstance(pairs, Mapping):

@@ -1,5 +1,5 @@
 from os import PathLike
-from typing import Any, TypeAlias, final
+from typing import Any, final
 
 from .feeds import FeedOptions
 from .results import TypedVersions
@@ -7,15 +7,15 @@ from .results import TypedVersions
 VERSION: str
 
 # Keyspace, level, timeout, traceparent, sloppy.
-_Target: TypeAlias = tuple[str, str | None, float | None, str | None, bool]
+type _Target = tuple[str, str | None, float | None, str | None, bool]
 # One of the Raw types in src/operation.rs.
-_Operation: TypeAlias = tuple[object, ...]
+type _Operation = tuple[object, ...]
 # Question, key, field or member, count.
-_Lookup: TypeAlias = tuple[str, bytes, bytes, int]
+type _Lookup = tuple[str, bytes, bytes, int]
 # Prefix, start, end, segment, reverse.
-_Range: TypeAlias = tuple[bytes, bytes, bytes, tuple[int, int], bool]
+type _Range = tuple[bytes, bytes, bytes, tuple[int, int], bool]
 # CA, certificate, key, node CA, revocation lists.
-_Credentials: TypeAlias = tuple[bytes, bytes, bytes, bytes | None, bytes | None]
+type _Credentials = tuple[bytes, bytes, bytes, bytes | None, bytes | None]
 
 def version_of(context: str) -> int | None: ...
 def request_id() -> str: ...

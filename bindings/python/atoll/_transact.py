@@ -14,7 +14,7 @@ import random
 import time
 from collections.abc import AsyncGenerator, Coroutine, Generator, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from ._additions import HIGHEST, LOWEST, Addition
 from ._base import BaseKeyspace, Call, Target
@@ -24,9 +24,6 @@ from .arguments import Data, Duration, Level, to_bytes, to_seconds
 from .errors import AtollError, ConditionFailedError, DeadlineError, InvalidError
 from .operations import Add, Check, Delete, Expected, GetTyped, Operation, Set
 from .results import TypedVersions
-
-V_co = TypeVar("V_co", covariant=True)
-V = TypeVar("V")
 
 KEYS_MAX = 100
 KEYSPACES_MAX = 4
@@ -45,10 +42,10 @@ class Key(NamedTuple):
     data: bytes
 
 
-class Handle(Protocol[V_co]):
-    """A keyspace with or without a codec, whose view of a transaction is a V_co."""
+class Handle[V](Protocol):
+    """A keyspace with or without a codec, whose view of a transaction is a V."""
 
-    def _view_in(self, current: "Round") -> V_co: ...
+    def _view_in(self, current: Round) -> V: ...
 
 
 class Rounds:
@@ -291,7 +288,7 @@ class BaseTransaction:
     _round: Round
     _name: str
 
-    def keyspace(self, keyspace: Handle[V]) -> V:
+    def keyspace[V](self, keyspace: Handle[V]) -> V:
         """Return a view whose keys are in another serial keyspace of this client, with its codec.
 
         All views commit together, and can use up to four keyspaces.

@@ -12,9 +12,8 @@ import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
-from ._base import Call, T, Target
+from ._base import Call, Target
 from ._codecs import Format
 from ._native import Request, version_of
 from .arguments import DELETE, KEEP, Data, Decision, Duration, Level, to_bytes
@@ -29,8 +28,8 @@ from .errors import (
 from .operations import Delete, Operation
 from .results import TypedVersions, Updated, Versions
 
-Resolver: TypeAlias = Callable[[list[bytes]], Data | None]
-Decide: TypeAlias = Callable[[Versions], bytes | Decision]
+type Resolver = Callable[[list[bytes]], Data | None]
+type Decide = Callable[[Versions], bytes | Decision]
 
 # As in the Rust SDK: the writes that may leave siblings, and Versions::may_have_more.
 ROUNDS_MAX = 5
@@ -62,7 +61,7 @@ class Update:
         values = yield from self._run(decide)
         return values[-1] if values else None
 
-    def attempt(
+    def attempt[T](
         self, form: Format[T], change: Callable[[list[T]], T | Decision]
     ) -> Call[Updated[T]]:
         """Run try_update()."""

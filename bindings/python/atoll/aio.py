@@ -4,10 +4,10 @@ from asyncio import sleep
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from os import PathLike
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import Any, Self, cast
 
 from . import _loop
-from ._base import BaseClient, Call, T
+from ._base import BaseClient, Call
 from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
@@ -35,20 +35,15 @@ from .operations import (
 )
 from .results import Item, Page, Result, TypedItem, TypedVersions, Updated, Versions, Written
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-R = TypeVar("R")
-
 
 class AsyncKeyspace(FeedSource[AsyncFeed]):
     """The keys of one keyspace."""
 
     _feed_class = AsyncFeed
 
-    def with_codec(
+    def with_codec[T](
         self, codec: Codec[T], *, siblings: SiblingRule[T] = "raise"
-    ) -> "AsyncCodecKeyspace[T]":
+    ) -> AsyncCodecKeyspace[T]:
         """Return a handle that encodes and decodes values, for example with atoll.JSON.
 
         siblings says what its reads do with concurrent values: "raise" SiblingsError, return the
@@ -236,7 +231,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         )
         return (await self.apply(change, level=level)).sums
 
-    async def apply(self, change: Change[T], *, level: str | None = None) -> T:
+    async def apply[T](self, change: Change[T], *, level: str | None = None) -> T:
         """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
         return await self._run(self._at(level).apply(change))
 
@@ -356,9 +351,9 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
             raise InvalidError("once= needs atomic=True; otherwise, pass it to each Add or edit")
         return await self._run(self._at(level).batch(operations))
 
-    async def transact(
+    async def transact[R](
         self,
-        function: Callable[["AsyncTransaction"], Awaitable[R]],
+        function: Callable[[AsyncTransaction], Awaitable[R]],
         *,
         timeout: Duration | None = None,
     ) -> R:
@@ -471,7 +466,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         """
         return await self._run(load_mirror(self._at(level), prefix, bytes_max, max_staleness))
 
-    def _view_in(self, current: Round) -> "AsyncTransaction":
+    def _view_in(self, current: Round) -> AsyncTransaction:
         return AsyncTransaction(self, current)
 
     async def _items(self, pager: Pager) -> AsyncIterator[Any]:
@@ -489,7 +484,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
             return error
         return None
 
-    async def _run(self, call: Call[T]) -> T:
+    async def _run[T](self, call: Call[T]) -> T:
         try:
             request = next(call)
             while True:
@@ -503,7 +498,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
             return cast(T, finished.value)
 
 
-class AsyncCodecKeyspace(Generic[T]):
+class AsyncCodecKeyspace[T]:
     """A keyspace whose values are of type T, returned by with_codec()."""
 
     def __init__(self, raw: AsyncKeyspace, form: Format[T]) -> None:
@@ -570,9 +565,9 @@ class AsyncCodecKeyspace(Generic[T]):
         update = Update(self.raw._at(level), key, ttl, keep_ttl, remove_ttl)
         return await self.raw._run(update.attempt(self._form, change))
 
-    async def transact(
+    async def transact[R](
         self,
-        function: Callable[["AsyncCodecTransaction[T]"], Awaitable[R]],
+        function: Callable[[AsyncCodecTransaction[T]], Awaitable[R]],
         *,
         timeout: Duration | None = None,
     ) -> R:
@@ -613,7 +608,7 @@ class AsyncCodecKeyspace(Generic[T]):
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(await self.raw._run(pager.next_page()))
 
-    def _view_in(self, current: Round) -> "AsyncCodecTransaction[T]":
+    def _view_in(self, current: Round) -> AsyncCodecTransaction[T]:
         return AsyncCodecTransaction(self.raw._view_in(current), self._form)
 
 
@@ -637,7 +632,7 @@ class AsyncTransaction(BaseTransaction):
         self._round.write(self._name, key, to_bytes(value), ttl)
 
 
-class AsyncCodecTransaction(BaseTransaction, Generic[T]):
+class AsyncCodecTransaction[T](BaseTransaction):
     """A transaction whose values are of type T."""
 
     def __init__(self, raw: AsyncTransaction, form: Format[T]) -> None:
@@ -669,7 +664,7 @@ class AsyncClient(BaseClient[AsyncKeyspace]):
         """Close the connections of this process."""
         await _loop.run(self._connection, Request.close())
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         await _loop.run(self._connection, Request.connect())
         return self
 

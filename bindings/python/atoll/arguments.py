@@ -2,23 +2,23 @@
 
 from dataclasses import dataclass
 from datetime import timedelta
-from enum import Enum
-from typing import Final, TypeAlias
+from enum import Enum, StrEnum
+from typing import Final
 from uuid import UUID
 
 from .errors import InvalidError
 
-Data: TypeAlias = str | bytes | bytearray | memoryview
+type Data = str | bytes | bytearray | memoryview
 """A key or value. A str is encoded as UTF-8."""
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 """Seconds, or a timedelta."""
 
-RequestId: TypeAlias = str | UUID
+type RequestId = str | UUID
 """The result of request_id(), or another version 7 UUID."""
 
 
-class Level(str, Enum):
+class Level(StrEnum):
     """Consistency levels. Strings are accepted too, including "LOCAL_QUORUM+1"."""
 
     ONE = "ONE"

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from os import PathLike
 from time import sleep
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import Any, Self, cast
 
-from ._base import BaseClient, Call, T
+from ._base import BaseClient, Call
 from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
@@ -35,20 +35,15 @@ from .operations import (
 )
 from .results import Item, Page, Result, TypedItem, TypedVersions, Updated, Versions, Written
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-R = TypeVar("R")
-
 
 class Keyspace(FeedSource[Feed]):
     """The keys of one keyspace."""
 
     _feed_class = Feed
 
-    def with_codec(
+    def with_codec[T](
         self, codec: Codec[T], *, siblings: SiblingRule[T] = "raise"
-    ) -> "CodecKeyspace[T]":
+    ) -> CodecKeyspace[T]:
         """Return a handle that encodes and decodes values, for example with atoll.JSON.
 
         siblings says what its reads do with concurrent values: "raise" SiblingsError, return the
@@ -234,7 +229,7 @@ class Keyspace(FeedSource[Feed]):
         )
         return (self.apply(change, level=level)).sums
 
-    def apply(self, change: Change[T], *, level: str | None = None) -> T:
+    def apply[T](self, change: Change[T], *, level: str | None = None) -> T:
         """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
         return self._run(self._at(level).apply(change))
 
@@ -352,9 +347,9 @@ class Keyspace(FeedSource[Feed]):
             raise InvalidError("once= needs atomic=True; otherwise, pass it to each Add or edit")
         return self._run(self._at(level).batch(operations))
 
-    def transact(
+    def transact[R](
         self,
-        function: Callable[["Transaction"], R],
+        function: Callable[[Transaction], R],
         *,
         timeout: Duration | None = None,
     ) -> R:
@@ -467,7 +462,7 @@ class Keyspace(FeedSource[Feed]):
         """
         return self._run(load_mirror(self._at(level), prefix, bytes_max, max_staleness))
 
-    def _view_in(self, current: Round) -> "Transaction":
+    def _view_in(self, current: Round) -> Transaction:
         return Transaction(self, current)
 
     def _items(self, pager: Pager) -> Iterator[Any]:
@@ -484,7 +479,7 @@ class Keyspace(FeedSource[Feed]):
             return error
         return None
 
-    def _run(self, call: Call[T]) -> T:
+    def _run[T](self, call: Call[T]) -> T:
         try:
             request = next(call)
             while True:
@@ -498,7 +493,7 @@ class Keyspace(FeedSource[Feed]):
             return cast(T, finished.value)
 
 
-class CodecKeyspace(Generic[T]):
+class CodecKeyspace[T]:
     """A keyspace whose values are of type T, returned by with_codec()."""
 
     def __init__(self, raw: Keyspace, form: Format[T]) -> None:
@@ -565,9 +560,9 @@ class CodecKeyspace(Generic[T]):
         update = Update(self.raw._at(level), key, ttl, keep_ttl, remove_ttl)
         return self.raw._run(update.attempt(self._form, change))
 
-    def transact(
+    def transact[R](
         self,
-        function: Callable[["CodecTransaction[T]"], R],
+        function: Callable[[CodecTransaction[T]], R],
         *,
         timeout: Duration | None = None,
     ) -> R:
@@ -608,7 +603,7 @@ class CodecKeyspace(Generic[T]):
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(self.raw._run(pager.next_page()))
 
-    def _view_in(self, current: Round) -> "CodecTransaction[T]":
+    def _view_in(self, current: Round) -> CodecTransaction[T]:
         return CodecTransaction(self.raw._view_in(current), self._form)
 
 
@@ -632,7 +627,7 @@ class Transaction(BaseTransaction):
         self._round.write(self._name, key, to_bytes(value), ttl)
 
 
-class CodecTransaction(BaseTransaction, Generic[T]):
+class CodecTransaction[T](BaseTransaction):
     """A transaction whose values are of type T."""
 
     def __init__(self, raw: Transaction, form: Format[T]) -> None:
@@ -664,7 +659,7 @@ class Client(BaseClient[Keyspace]):
         """Close the connections of this process."""
         self._connection.run(Request.close())
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         self._connection.run(Request.connect())
         return self
 

@@ -1,11 +1,6 @@
 """Exceptions: one class for each error kind of the Rust SDK. All of them can be pickled."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from .results import Result, Versions
+lazy from .results import Result, Versions
 
 
 class AtollError(Exception):

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from . import _loop, _native
 from ._base import BaseKeyspace, Target
@@ -78,7 +78,7 @@ class Feed(BaseFeed):
         while True:
             yield self._take(self._page or self._fetch(retries=True))
 
-    def __iter__(self) -> "Feed":
+    def __iter__(self) -> Feed:
         return self
 
     def __next__(self) -> KeyState:
@@ -103,12 +103,12 @@ class AsyncFeed(BaseFeed):
         while True:
             yield self._take(self._page or await self._fetch(retries=True))
 
-    def __await__(self) -> Generator[Any, None, "AsyncFeed"]:
+    def __await__(self) -> Generator[Any, None, AsyncFeed]:
         if self._starts_now and not self._received:
             yield from self._fetch(retries=False).__await__()
         return self
 
-    def __aiter__(self) -> "AsyncFeed":
+    def __aiter__(self) -> AsyncFeed:
         return self
 
     async def __anext__(self) -> KeyState:
@@ -121,10 +121,7 @@ class AsyncFeed(BaseFeed):
             return self._accept(await _loop.run(self._connection, request))
 
 
-F = TypeVar("F", bound=BaseFeed)
-
-
-class FeedSource(BaseKeyspace, Generic[F]):
+class FeedSource[F: BaseFeed](BaseKeyspace):
     _feed_class: type[F]
 
     def changes(

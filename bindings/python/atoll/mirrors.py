@@ -1,15 +1,12 @@
 """In-memory copies of the keys with a prefix."""
 
 import sys
-from typing import TYPE_CHECKING
+from typing import Self
 
 from . import _native
 from ._base import Call, Target
 from .arguments import Data, Duration, check_range, seconds, to_bytes
 from .results import TypedItem, TypedVersions
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class Mirror:
@@ -43,7 +40,7 @@ class Mirror:
         """Stop the updates and free the copy."""
         self._native.close()
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exception: object) -> None:

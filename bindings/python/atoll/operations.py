@@ -5,16 +5,12 @@ In an atomic batch, keyspace= names another serial keyspace of the same client t
 
 from collections.abc import Iterable
 from types import EllipsisType
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from ._edits import ByField, Changes, Number, of_map, of_set, of_sorted_set
 from .arguments import Data, Duration, RequestId, check_range, to_bytes, to_seconds, to_text
 from .results import Added, Edited
-
-if TYPE_CHECKING:
-    from ._base import BaseKeyspace
-
-R = TypeVar("R")
+lazy from ._base import BaseKeyspace
 
 FLAGS_MAX = 2**32 - 1
 VERSION_MAX = 2**64 - 1
@@ -22,9 +18,9 @@ VERSION_MAX = 2**64 - 1
 _NEVER_MICROS = 2**64 - 1
 
 # None is the version of a missing key, so it cannot also mean "no condition".
-Expected: TypeAlias = int | EllipsisType | None
+type Expected = int | EllipsisType | None
 # A handle without a codec, or a name. None is the keyspace of the batch.
-InKeyspace: TypeAlias = "BaseKeyspace | str | None"
+type InKeyspace = BaseKeyspace | str | None
 
 
 class Operation:
@@ -198,7 +194,7 @@ class TouchTyped(Operation):
         super().__init__("touch_typed", key, ttl=ttl)
 
 
-class Change(Operation, Generic[R]):
+class Change[R](Operation):
     """An addition or an edit, whose result is an R."""
 
     def __init__(

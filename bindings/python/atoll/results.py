@@ -2,12 +2,10 @@
 
 from collections.abc import Iterator
 from dataclasses import astuple, dataclass
-from typing import Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from ._native import version_of
 from .errors import SiblingsError, WrongTypeError
-
-T = TypeVar("T")
 
 
 class Value(NamedTuple):
@@ -93,7 +91,7 @@ class Edited:
 
 
 @dataclass(frozen=True)
-class Updated(Generic[T]):
+class Updated[T]:
     """The result of try_update()."""
 
     value: T | None
@@ -103,7 +101,7 @@ class Updated(Generic[T]):
 
 
 @dataclass(frozen=True)
-class Page(Generic[T]):
+class Page[T]:
     """One page of a scan. It can be empty before the scan is complete."""
 
     items: list[T]
@@ -174,7 +172,8 @@ class SortedSetValue(TypedValue):
     data: dict[bytes, float]
 
 
-AnyValue: TypeAlias = StringValue | MapValue | SetValue | ListValue | SortedSetValue
+# Not a `type` statement, which isinstance() would reject.
+AnyValue = StringValue | MapValue | SetValue | ListValue | SortedSetValue
 """A test of .type, isinstance() or match narrows it, and with it the type of .data."""
 
 
@@ -265,7 +264,7 @@ class FeedPage:
     """Set if this page completes a pass."""
 
 
-Result: TypeAlias = Versions | TypedVersions | Written | Added | Edited | None
+type Result = Versions | TypedVersions | Written | Added | Edited | None
 
 
 def _siblings_error(versions: Versions) -> SiblingsError:

@@ -1,9 +1,8 @@
 """Clients without a profile."""
 
-import ast
 import asyncio
 import os
-import re
+import tomllib
 from pathlib import Path
 
 import atoll
@@ -13,9 +12,7 @@ PROFILE = Path(os.environ["ATOLL_PROFILE"])
 
 
 def setting(name: str) -> str | list[str]:
-    # Python 3.10 has no TOML parser.
-    found = re.search(rf'^{name} = (\[[^]]*]|".*")', PROFILE.read_text(), re.MULTILINE)
-    return ast.literal_eval(found[1])
+    return tomllib.loads(PROFILE.read_text())[name]
 
 
 @pytest.fixture

@@ -3,8 +3,9 @@
 It is outside tests/, which mypy skips. Under --strict, an ignore that hides no error fails.
 """
 
+from typing import assert_type
+
 import atoll
-from typing_extensions import assert_type
 
 
 def the_type_narrows_the_data(keys: atoll.Keyspace) -> atoll.TypedValue | None:
