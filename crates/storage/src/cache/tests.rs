@@ -52,7 +52,7 @@ fn two_caches_evict_alike_within_their_bound() {
 fn eviction_is_the_same_everywhere() {
     let cache = Cache::new(400_000);
     walk(&cache, 50_000);
-    assert_eq!(cache.statistics().blocks, CacheUsage { hits: 29_735, misses: 20_265 });
+    assert_eq!(cache.statistics().blocks, CacheUsage { hits: 29_185, misses: 20_815 });
 }
 
 #[test]

@@ -44,9 +44,14 @@ pub(super) fn collect(root: &Path, target: &str) -> io::Result<Vec<Entry>> {
     let mut crates = third_party_crates(root, target)?;
     let lua_header = folder_of(&crates, "lua-src ")?.join("lua-5.1.5/lua.h");
     let mlua = folder_of(&crates, "mlua ")?;
-    // It is published from mlua's repository, without the licence file of that.
-    if let Some(bindings) = crates.iter_mut().find(|each| each.id.starts_with("mlua-sys ")) {
-        bindings.folder = mlua;
+    let mimalloc = folder_of(&crates, "libmimalloc-sys ")?.join("mimalloc");
+    // These are published from the repositories of mlua and mimalloc, without the licence files of those.
+    for each in &mut crates {
+        match each.id.split(' ').next() {
+            Some("mlua-sys") => each.folder.clone_from(&mlua),
+            Some("mimalloc" | "libmimalloc-sys") => each.folder.clone_from(&mimalloc),
+            _ => {}
+        }
     }
     retain_linked(&mut crates, root, target, &PACKAGES)?;
     let mut text = render(root, &crates)? + &lua_notice(&lua_header)?;
