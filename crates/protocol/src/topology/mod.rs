@@ -113,7 +113,7 @@ pub use residency::{
 };
 pub use scaling::Provided;
 pub use section_edit::SectionEdit;
-pub use settings::{KeyspaceSettings, Pipelines};
+pub use settings::{KeyspaceSettings, Pipelines, Reads};
 pub use tables::Placement;
 
 /// Highest capacity of a node in hundredths: 1 000.00.

@@ -47,6 +47,9 @@ pub struct KeyspaceSettings {
     /// How a Redis database on this keyspace runs the pipelined commands of a connection. Concurrent by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pipelines: Option<Pipelines>,
+    /// Where a serial keyspace answers linearizable gets. At a quorum by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reads: Option<Reads>,
     /// In a serial keyspace, every write gets a version above this one. A restore sets it. 0 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version_floor: Option<u64>,
@@ -93,6 +96,28 @@ impl Pipelines {
     }
 }
 
+/// Where a serial keyspace answers linearizable gets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Reads {
+    /// Every get asks a majority of the replicas.
+    #[default]
+    Quorum,
+    /// One replica in each datacenter answers alone while it has leases. Monotonic clocks must run within 2% of the true rate.
+    Local,
+}
+
+impl Reads {
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::Local => "local",
+        }
+    }
+}
+
 impl KeyspaceSettings {
     /// The defaults of all settings except the TTL and the record size limit. A default is not stored.
     fn extended_defaults() -> Self {
@@ -101,6 +126,7 @@ impl KeyspaceSettings {
             record_bytes_max: None,
             comment: Some(String::new()),
             pipelines: Some(Pipelines::default()),
+            reads: Some(Reads::default()),
             version_floor: Some(0),
             keep_deletions: Some(Duration::ZERO),
             quota_bytes: Some(0),
