@@ -6,6 +6,7 @@
 mod audit;
 mod certificates;
 mod damage;
+mod local_reads;
 mod network;
 mod plan;
 mod policy;
@@ -30,6 +31,7 @@ use crate::topology::{KeyspaceSettings, Right};
 pub use audit::{AuditFilter, AuditPage, AuditRecord, GetAudit};
 pub use certificates::{GatewayCertificate, GetCertificates, NodeCertificates};
 pub use damage::AcceptLoss;
+pub use local_reads::{GetLocalReads, LocalReads};
 pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use plan::CheckEdits;
 pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
