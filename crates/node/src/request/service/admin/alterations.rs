@@ -14,7 +14,7 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{
-    ClusterVersion, Edit, KeyspaceEdit, KeyspaceSettings, Right, Topology,
+    ClusterVersion, Edit, KeyspaceEdit, KeyspaceSettings, Reads, Right, Topology,
 };
 use atoll_protocol::wire::{ChangeReport, Failure, Invalid, KeyspaceReport, PeerRequest, Reply};
 use parking_lot::Mutex;
@@ -46,7 +46,8 @@ impl AdminService {
             .check_extended()
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
         let view = self.cluster.view();
-        let versions: [Option<(ClusterVersion, &str)>; 3] = [
+        let versions: [Option<(ClusterVersion, &str)>; 4] = [
+            settings.reads.is_some().then_some((ClusterVersion::V8, "the setting `reads`")),
             settings.residency.is_some().then_some((ClusterVersion::V7, "a residency rule")),
             (settings.data_types == Some(true))
                 .then_some((ClusterVersion::V5, "a merged keyspace")),
@@ -87,6 +88,9 @@ impl AdminService {
                      with `atoll export` and `atoll load`"
                 );
                 return Err(Failure::from(Invalid::Keyspace { detail }).into());
+            }
+            if !id.is_serial() {
+                settings.map_or(Ok(()), |settings| check_non_serial(name, settings))?;
             }
             let (topology, definition) = (&view.topology, view.keyspaces.by_id(id));
             *changed.lock() = definition.cloned();
@@ -147,6 +151,18 @@ impl AdminService {
         });
         Reply::Keyspaces(seen.collect())
     }
+}
+
+/// Refuses the settings that only a serial keyspace can have.
+pub(super) fn check_non_serial(name: &Name, settings: &KeyspaceSettings) -> Result<(), Failure> {
+    if settings.reads != Some(Reads::Local) {
+        return Ok(());
+    }
+    let detail = format!(
+        "local reads need a serial keyspace, and `{name}` is of another kind; get its keys at LOCAL_QUORUM or LOCAL_ONE, or \
+         create a keyspace with --kind serial"
+    );
+    Err(Invalid::Keyspace { detail }.into())
 }
 
 /// Resolves `name` for `edit` (`None` for a change of replication factors only), and checks that `client` may change that

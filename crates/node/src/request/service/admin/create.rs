@@ -19,6 +19,7 @@ use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use super::AdminService;
+use super::alterations::check_non_serial;
 use super::creation::Creation;
 use crate::cluster::state::{ChangeError as StoreError, View};
 use crate::control::topology::ChangeError;
@@ -38,6 +39,9 @@ impl AdminService {
             let detail = "a merged keyspace needs the conflict mode siblings; use --kind merged or --kind serial instead: both \
                           have counters, maps and sets";
             return Err(Failure::from(Invalid::Keyspace { detail: detail.to_owned() }).into());
+        }
+        if !request.serial {
+            check_non_serial(&request.name, &request.settings)?;
         }
         self.check_settings(&request.settings)?;
         let env = &self.env;
