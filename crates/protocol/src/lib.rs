@@ -12,6 +12,7 @@ pub mod report;
 pub mod dispatch;
 pub mod forward;
 pub mod health;
+pub mod local_reads;
 pub mod get;
 pub mod put;
 pub mod pubsub;

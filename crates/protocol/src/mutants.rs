@@ -1234,4 +1234,39 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: one replica is down, and another one refills or has a full disk.
     RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("scenarios", "recovery::a_node_dies"),
         "the status reports a quorum while requests fail";
+
+    /// A lease that has ended and is granted again still backs older marks (`protocol/local_reads`).
+    /// Circumstance: a key is written while its holder is cut off.
+    MarkSurvivesLapse = "mark-survives-lapse", "Atoll 2027-01", "P3", Cluster,
+        "a holder that returns serves replaced values";
+
+    /// A mark counts the leases of replicas that its get has not read (`protocol/local_reads`).
+    /// Circumstance: a write reaches one replica before it grants a lease, and another after its lease has ended.
+    MarkOfAnyGrantor = "mark-of-any-grantor", "Atoll 2027-01", "P3", Tests("atoll_protocol", "local_reads::"),
+        "a local get returns a replaced value";
+
+    /// A holder counts its lease from the arrival of the reply (`protocol/local_reads`).
+    /// Circumstance: the last reply before a cut is slow.
+    LeaseFromReply = "lease-from-reply", "Atoll 2027-01", "P3", Tests("atoll_protocol", "local_reads::"),
+        "a lease outlasts its grant";
+
+    /// A grantor adds no margin for the rates of clocks (`protocol/local_reads`).
+    /// Circumstance: a slow holder is cut off from a fast grantor.
+    LeaseWithoutMargin = "lease-without-margin", "Atoll 2027-01", "P3", Tests("atoll_protocol", "local_reads::"),
+        "a lease outlasts its grant";
+
+    /// A restarted node assumes that it has granted no lease (`protocol/local_reads`).
+    /// Circumstance: a grantor restarts within a lease, and a write misses the holder.
+    RestartForgetsLeases = "restart-forgets-leases", "Atoll 2027-01", "P3", Tests("atoll_protocol", "local_reads::"),
+        "a local get returns a replaced value";
+
+    /// A grantor reports the end of a lease, and then renews it (`protocol/local_reads`).
+    /// Circumstance: only the link between a writer and a holder is cut.
+    StoppedLeaseRenewed = "stopped-lease-renewed", "Atoll 2027-01", "P3", Cluster,
+        "a holder that a write has missed keeps its marks";
+
+    /// A get that was in flight when its key was forgotten still marks it (`protocol/local_reads`).
+    /// Circumstance: a write misses a holder while that reads the key.
+    ForgetSparesGetInFlight = "forget-spares-get-in-flight", "Atoll 2027-01", "P3", Tests("atoll_protocol", "local_reads::"),
+        "a replaced record is marked";
 }

@@ -1,11 +1,19 @@
 //! Which replicas count for the level of a get.
 
 use super::{GetMachine, ReplicaState};
+use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::put::Replica;
 use crate::quorum::Tally;
 
 impl GetMachine {
+    /// The replicas that hold exactly the [joined](Self::joined) record.
+    pub fn agreeing(&self) -> impl Iterator<Item = NodeIndex> {
+        let holds = ReplicaState::Holds { digest: self.digest };
+        let all = self.plan.replicas.iter().zip(&self.states);
+        all.filter(move |(_, state)| **state == holds).map(|(replica, _)| replica.node)
+    }
+
     /// Counts the replicas that contribute to the consistency level for the current result.
     pub(super) fn counted_replicas(&self) -> Tally {
         let digest = self.digest;

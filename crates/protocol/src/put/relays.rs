@@ -115,6 +115,12 @@ impl PutMachine {
         replicas.filter(|nodes| nodes.len() > 1).flatten().collect()
     }
 
+    /// Whether `node` is a replica that has acknowledged.
+    pub fn is_acknowledged_by(&self, node: NodeIndex) -> bool {
+        let mut all = self.plan.replicas.iter().zip(&self.states);
+        all.any(|(replica, state)| replica.node == node && *state == ReplicaState::Acked)
+    }
+
     /// The replicas that have not acknowledged.
     pub fn unacknowledged(&self) -> impl Iterator<Item = NodeIndex> {
         let all = self.plan.replicas.iter().zip(&self.states);

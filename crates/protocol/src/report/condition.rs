@@ -83,6 +83,8 @@ pub enum ConditionKind {
     HintsStalled,
     /// Keys stay locked, because the decisions of their transactions cannot be read.
     LocksStuck,
+    /// The monotonic clocks of this node and of a peer run at different rates, so local reads do without their leases.
+    ClockRateWrong,
 }
 
 impl ConditionKind {
@@ -114,6 +116,7 @@ impl ConditionKind {
             Self::ReplicasDiffer => "replicas-differ",
             Self::ClaimedTwice => "claimed-twice",
             Self::ClockWrong => "clock-wrong",
+            Self::ClockRateWrong => "clock-rate-wrong",
             Self::KeyspaceDefinedTwice => "keyspace-defined-twice",
             Self::KeyspaceIdShared => "keyspace-id-shared",
             Self::AdminPortTaken => "admin-port-taken",
@@ -172,6 +175,7 @@ impl ConditionKind {
             | Self::WritesFail
             | Self::CopyStalled
             | Self::LocksStuck
+            | Self::ClockRateWrong
             | Self::ClockWrong => Severity::Degraded,
         }
     }

@@ -51,6 +51,7 @@ const LOOKUP: u16 = 41 | CRITICAL;
 const TRANSACTION_STEP: u16 = 42 | CRITICAL;
 const EXPIRY_AT_LEAST: u16 = 43;
 const CONTENDED: u16 = 47;
+const HOLDERS: u16 = 48;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -120,6 +121,8 @@ pub struct Extensions {
     /// On a put or a client's change with an expiry time: what that time means. A receiver that does not know this extension takes it
     /// as exact.
     pub expiry_bound: ExpiryBound,
+    /// On a vote, and on the reply to a read or write-back: the [holders](crate::local_reads) that may answer gets of the key alone.
+    pub holders: Option<Box<[NodeIndex]>>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -179,6 +182,7 @@ impl Extensions {
             is_transaction_step: false,
             contended_ms: None,
             expiry_bound: ExpiryBound::Exact,
+            holders: None,
         }
     }
 
@@ -226,6 +230,7 @@ impl Extensions {
             is_transaction_step,
             contended_ms,
             expiry_bound,
+            holders,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
@@ -264,7 +269,8 @@ impl Extensions {
         fields.put_flag(is_lookup.then_some(LOOKUP));
         fields.put_flag(is_transaction_step.then_some(TRANSACTION_STEP));
         fields.put_flag((*expiry_bound == ExpiryBound::AtLeast).then_some(EXPIRY_AT_LEAST));
-        put_encoded(fields, CONTENDED, contended_ms.as_ref())
+        put_encoded(fields, CONTENDED, contended_ms.as_ref())?;
+        put_encoded(fields, HOLDERS, holders.as_ref())
     }
 
     fn read(bytes: &[u8]) -> Result<Self, CodecError> {
@@ -295,6 +301,7 @@ impl Extensions {
                 TRANSACTION_STEP => extensions.is_transaction_step = true,
                 EXPIRY_AT_LEAST => extensions.expiry_bound = ExpiryBound::AtLeast,
                 CONTENDED => extensions.contended_ms = NonZeroU16::new(codec::decode(value)?),
+                HOLDERS => extensions.holders = Some(codec::decode(value)?),
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

@@ -69,6 +69,9 @@ pub struct KeyspaceSettings {
     /// Only in a topology: the last epoch that lowered `keep_deletions`, and the lowest value that it was ever lowered to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keep_deletions_lowered: Option<(Epoch, Duration)>,
+    /// Only in a topology: set if the keyspace has or ever had local reads. A restarted node may then have granted leases for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) had_local_reads: Option<bool>,
     /// Settings of later releases. Tools display and back them up; a node refuses them.
     #[serde(flatten)]
     pub(crate) unknown: BTreeMap<String, Value>,
@@ -133,6 +136,7 @@ impl KeyspaceSettings {
             data_types: Some(false),
             residency: None,
             keep_deletions_lowered: None,
+            had_local_reads: None,
             unknown: BTreeMap::new(),
         }
     }
@@ -177,7 +181,13 @@ impl KeyspaceSettings {
     #[doc(hidden)]
     #[must_use]
     pub fn extended(&self) -> Self {
-        Self { ttl: None, record_bytes_max: None, keep_deletions_lowered: None, ..self.clone() }
+        Self {
+            ttl: None,
+            record_bytes_max: None,
+            keep_deletions_lowered: None,
+            had_local_reads: None,
+            ..self.clone()
+        }
     }
 
     /// The edits for the TTL and the record size limit, the two settings that every release reads.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::KeyspaceSettings;
+use super::{KeyspaceSettings, Reads};
 use crate::codec::CodecError;
 use crate::collections::VecMap;
 use crate::ids::{Epoch, KeyspaceId};
@@ -81,6 +81,26 @@ impl Topology {
         self.extended_settings(keyspace).is_some_and(KeyspaceSettings::is_merged)
     }
 
+    /// Whether holders may answer the linearizable gets of a keyspace alone.
+    #[doc(hidden)]
+    pub fn has_local_reads(&self, keyspace: KeyspaceId) -> bool {
+        keyspace.is_serial()
+            && self.extended_settings(keyspace).is_some_and(|its| its.reads == Some(Reads::Local))
+    }
+
+    /// Whether a keyspace has local reads, or had them in an earlier epoch.
+    #[doc(hidden)]
+    pub fn ever_had_local_reads(&self, keyspace: KeyspaceId) -> bool {
+        keyspace.is_serial()
+            && self.extended_settings(keyspace).is_some_and(|its| its.had_local_reads.is_some())
+    }
+
+    /// The keyspaces that have or ever had local reads.
+    #[doc(hidden)]
+    pub fn keyspaces_with_leases(&self) -> impl Iterator<Item = KeyspaceId> {
+        self.settings.0.iter().filter_map(|(id, settings)| settings.had_local_reads.map(|_| *id))
+    }
+
     /// The storage quota of a keyspace in bytes.
     #[doc(hidden)]
     pub fn quota(&self, keyspace: KeyspaceId) -> Option<u64> {
@@ -137,6 +157,9 @@ impl Topology {
             let lowest =
                 changed.keep_deletions_lowered.map_or(keep, |(_, lowest)| keep.min(lowest));
             changed.keep_deletions_lowered = Some((self.epoch(), lowest));
+        }
+        if changed.reads == Some(Reads::Local) {
+            changed.had_local_reads = Some(true);
         }
         assert!(changed.released_edits().is_empty(), "each setting is stored in one place");
         self.remove_settings(keyspace);

@@ -127,3 +127,12 @@ fn the_kind_merged_is_permanent() {
     assert!(set(&typed, r#"{"comment":"carts"}"#).unwrap().is_merged(CARTS));
     assert!(set(&typed, r#"{"data_types":false}"#).is_err());
 }
+
+#[test]
+fn a_topology_remembers_local_reads() {
+    let local = set(&open(RELEASED[0]), r#"{"reads":"local"}"#).unwrap();
+    let quorum = set(&local, r#"{"reads":"quorum","had_local_reads":null}"#).unwrap();
+    let reopened = Topology::from_document(&quorum.to_document().unwrap()).unwrap();
+    assert_eq!(reopened.keyspaces_with_leases().collect::<Vec<_>>(), [CARTS]);
+    assert!(reopened.extended_settings(CARTS).unwrap().extended().is_empty());
+}

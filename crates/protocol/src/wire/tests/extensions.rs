@@ -51,6 +51,7 @@ const ALL: Extensions = Extensions {
     is_lookup: false,
     order: Order::Forward,
     expiry_bound: ExpiryBound::Exact,
+    holders: None,
 };
 
 pub(super) fn call() -> Call {
@@ -184,6 +185,15 @@ fn the_admission_extensions_keep_their_bytes() {
     let meta = Request::Status.encode_meta(&extensions).unwrap();
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
     assert_eq!(meta[4..], [32, 0, 4, 0, 0, 0, 7, 0, 0, 0, 33, 0, 0, 0, 0, 0, 34, 0, 0, 0, 0, 0]);
+}
+
+#[test]
+fn named_holders_keep_their_bytes() {
+    let holders = Some([crate::ids::NodeIndex(3)].into());
+    let extensions = Extensions { holders, ..Extensions::NONE };
+    let meta = Request::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
+    assert_eq!(meta[4..], [48, 0, 10, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0]);
 }
 
 #[test]
