@@ -1076,4 +1076,34 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a paused node accepts the links of a dead process and of its successor at once.
     LinkNumberedLate = "link-numbered-late", "Atoll 2026-12", "P11", Tests("scenarios", "regressions::the_link_of_a_dead_process"),
         "a sound data directory is refilled";
+
+    /// An accept ends with a majority, although its votes name other holders (`request/coordinator`).
+    /// Circumstance: a local get follows a write at once.
+    WriteSkipsHolder = "write-skips-holder", "Atoll 2027-01", "P3", Cluster,
+        "a local get misses an acknowledged write";
+
+    /// A quorum get ends although its replies name other holders (`request/coordinator`).
+    /// Circumstance: a write has reached a majority, but not a holder.
+    GetSkipsHolder = "get-skips-holder", "Atoll 2027-01", "P3", Cluster,
+        "a local get goes back behind another get";
+
+    /// A page of a scan or feed does not wait for holders (`request/coordinator`).
+    /// Circumstance: a write has reached a majority, but not a holder.
+    PageSkipsHolder = "page-skips-holder", "Atoll 2027-01", "P3", Cluster,
+        "a local get misses a change that a feed has delivered";
+
+    /// A holder relies on a mark although its record has changed (`request/coordinator`).
+    /// Circumstance: a write has reached a holder, but no majority.
+    MarkIgnoresRecord = "mark-ignores-record", "Atoll 2027-01", "P3", Cluster,
+        "a local get returns an undecided value";
+
+    /// A holder reports that it has forgotten a mark, and keeps it (`cluster/leases`).
+    /// Circumstance: a holder answers calls, but cannot store a write.
+    HolderKeepsMark = "holder-keeps-mark", "Atoll 2027-01", "P3", Cluster,
+        "a holder with a slow or full disk serves replaced values";
+
+    /// A holder renews its leases although it serves no gets (`cluster/leases`).
+    /// Circumstance: the clients of a keyspace with local reads stop.
+    RenewalsNeverEnd = "renewals-never-end", "Atoll 2027-01", "P9", Cluster,
+        "writes wait for regions that do not read";
 }

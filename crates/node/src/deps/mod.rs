@@ -11,6 +11,7 @@ use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
 
+use crate::cluster::leases::Leases;
 use crate::cluster::net::Peers;
 use crate::cluster::state::Cluster;
 use crate::mutants::{Mutant, seeded_bug};
@@ -60,6 +61,8 @@ pub struct Deps {
     pub peers: Arc<Peers>,
     /// The cluster as this node knows it.
     pub cluster: Arc<Cluster>,
+    /// The leases and marks of local reads.
+    pub leases: Arc<Leases>,
     /// This node's replica.
     pub replica: Replica,
     /// The replica's purge frontiers.

@@ -44,14 +44,17 @@ pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
     let own = (NodeIndex(0), DcIndex(0));
     let nodes = topology.nodes().len();
     let cluster = Arc::new(Cluster::new(own, topology, keyspaces, meta.clone()));
+    let conditions = Conditions::new(env.clone());
+    let peers = Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0));
     Deps {
+        leases: Leases::new(&env, &tasks, &conditions, &cluster, &peers),
         storage_tasks: tasks.clone(),
         tasks,
         workers: Workers::new(env.clone()),
         counters: Counters::default(),
-        conditions: Conditions::new(env.clone()),
+        conditions,
         tracer: Tracer::new(env.clone(), TraceSettings::default(), Arc::default()),
-        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0)),
+        peers,
         cluster,
         frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
         closing: Closing::Never,

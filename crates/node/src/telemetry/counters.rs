@@ -50,6 +50,10 @@ counters! {
     SerialAccepts = "serial_accepts", Count, "atoll.serial.accepts" "{round}";
     /// Times that this node waited for another proposer of a serial key.
     SerialContentions = "serial_contentions", Count, "atoll.serial.contentions" "{round}";
+    /// Linearizable gets in keyspaces with local reads that this node answered alone.
+    LocalGets = "local_gets", Count, "atoll.serial.local_gets" "{get}";
+    /// Linearizable gets in keyspaces with local reads for which this node asked a quorum.
+    QuorumGets = "quorum_gets", Count, "atoll.serial.quorum_gets" "{get}";
     /// Transactions that this node has driven to a commit, including recognized retries.
     TransactionsCommitted = "transactions_committed", Count, "atoll.transactions.committed" "{transaction}";
     /// Transactions that wrote nothing because of a condition, a bound or a limit.

@@ -118,6 +118,11 @@ impl Cluster {
         self.view.load_full()
     }
 
+    /// Whether leases for local reads of `keyspace` may exist.
+    pub(crate) fn ever_had_local_reads(&self, keyspace: KeyspaceId) -> bool {
+        keyspace.is_serial() && self.view.load().topology.ever_had_local_reads(keyspace)
+    }
+
     /// All other members.
     pub(crate) fn others(&self) -> impl Iterator<Item = NodeIndex> + Clone {
         self.view().topology.node_indices().filter(|node| *node != self.own)

@@ -72,6 +72,13 @@ impl Replicas {
             && self.membership(node) != Membership::Leaving
     }
 
+    /// The holders for local reads: the first replica in each datacenter. There are none while the replicas change.
+    pub fn holders(&self) -> impl Iterator<Item = (NodeIndex, DcIndex)> {
+        let is_stable = self.handovers.is_empty() && self.next.is_none();
+        let by_dc = self.nodes.chunk_by(|one, other| one.1 == other.1);
+        by_dc.filter_map(move |in_dc| in_dc.first().copied().filter(|_| is_stable))
+    }
+
     /// The replicas that have all records.
     pub fn complete(&self) -> impl Iterator<Item = (NodeIndex, DcIndex)> {
         self.nodes.iter().copied().filter(|(node, _)| self.is_complete(*node))

@@ -111,13 +111,17 @@ impl Moves {
         match request {
             MoveRequest::Progress => MoveReply::Progress(self.progress().await),
             MoveRequest::Seal(partitions) => {
-                MoveReply::Sealed(seal::seal(&self.inner.deps, partitions).await)
+                let sealed = seal::seal(&self.inner.deps, partitions).await;
+                seal::outlast_leases(&self.inner.deps).await;
+                MoveReply::Sealed(sealed)
             }
             MoveRequest::KeyspaceProgress => {
                 MoveReply::KeyspaceProgress(self.with_transfers(Self::keyspace_progress).await)
             }
             MoveRequest::SealKeyspace(keyspace, since) => {
-                MoveReply::KeyspaceSealed(self.seal_keyspace(keyspace, since))
+                let is_sealed = self.seal_keyspace(keyspace, since);
+                seal::outlast_leases(&self.inner.deps).await;
+                MoveReply::KeyspaceSealed(is_sealed)
             }
             MoveRequest::KeyspaceCopied(keyspace) => {
                 MoveReply::KeyspaceCopied(self.inner.keyspace_copies.copied(keyspace))

@@ -41,6 +41,12 @@ pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Ve
     sealed
 }
 
+/// Waits until no holder of local reads has a lease from this node for an earlier topology. Such a lease is as good as a read that a
+/// seal refuses, so the seal must not be confirmed before.
+pub(super) async fn outlast_leases(deps: &Deps) {
+    deps.leases.outlast(deps.cluster.view().topology.epoch()).await;
+}
+
 async fn seal_batch(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
     let Deps { cluster, replica, .. } = deps;
     if deps.standing_for_peers() != ServingState::Serving && !seeded_bug(Mutant::EmptySource) {

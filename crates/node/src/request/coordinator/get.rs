@@ -41,6 +41,9 @@ impl Coordinator {
         let answer = Box::new(answer);
         if is_linearizable {
             self.count_get();
+            if get.may_be_local() {
+                return self.get_near(get, answer);
+            }
             return self.get_serial(get, answer);
         }
         if let Some(ttl) = get.ttl.filter(|_| get.target.kind == Kind::Merged) {
@@ -80,7 +83,10 @@ impl Coordinator {
     pub(crate) fn begin_get(&self, slot: OperationSlot, get: Get, answer: Answer<GetAnswer>) {
         match self.admit_get(&get) {
             Ok(machine) => {
-                RunningGet::new(self.clone(), slot, get, machine, answer).take(GetInput::Start);
+                let running = RunningGet::new(self.clone(), slot, get, machine, answer);
+                let mut run = running.lock();
+                run.state.local_reads = self.begin_beside_holders(&running.operation);
+                running.handle(&mut run, GetInput::Start);
             }
             Err(failure) => {
                 let basis = self.basis_to_replan(&get.target, &failure, get.deadline);

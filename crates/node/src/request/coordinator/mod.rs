@@ -13,6 +13,7 @@
 //!    their effects. An operation is not a task: the thread that receives an answer moves it on.
 //! 4. Gets with the same replicas are read together, and need a machine only if their replicas differ or are late (`batch`).
 //! 5. Paxos offers with the same replicas share one operation (`offer.rs`).
+//! 6. With local reads, a holder answers gets alone (`local_get.rs`), and other requests wait for the holders (`holders.rs`).
 //!
 //! Invariants
 //! - An operation is owned here, not by the client's connection: a client that goes away loses only its
@@ -26,6 +27,7 @@ mod offer;
 mod forward;
 mod candidates;
 mod get;
+mod local_get;
 mod batch;
 mod linearizable;
 mod put;
@@ -34,9 +36,12 @@ mod operations;
 mod speculate;
 mod touch;
 mod detached_get;
+mod get_holders;
 mod running_get;
+mod offer_holders;
 mod offer_copies;
 mod running_offers;
+mod holders;
 mod copies;
 mod running_put;
 mod missed;
@@ -65,7 +70,7 @@ use std::time::Duration;
 use atoll_protocol::collections::sort;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
-use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
+use atoll_protocol::quorum::{Level, Membership, QuorumSpec, Responder, Shortfall, Tally};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, Invalid};
@@ -73,6 +78,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::cluster::leases::Leases;
 use crate::cluster::net::Peers;
 use crate::cluster::state::{Cluster, Impairment, PerReplica, Replicas};
 use crate::deps::Deps;
@@ -97,7 +103,10 @@ pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
 pub(crate) use failure::{not_applied, overloaded, unavailable};
 pub(super) use forward::{Forward, Message, Reached, Route};
+pub(super) use get_holders::ReadDigest;
+pub(super) use holders::{Lagging, Revealing};
 pub(super) use linearizable::ChangingGets;
+pub(super) use local_get::AskHolder;
 pub use operations::Operations;
 pub(super) use report::Subject;
 pub(super) use request::PutParams;
@@ -126,6 +135,7 @@ struct Inner {
     env: Env,
     cluster: Arc<Cluster>,
     peers: Arc<Peers>,
+    leases: Arc<Leases>,
     replica: Replica,
     handoff: Handoff,
     operations: Arc<Operations>,
@@ -171,6 +181,7 @@ impl Coordinator {
             env,
             cluster,
             peers,
+            leases: deps.leases.clone(),
             replica,
             handoff,
             operations,
@@ -369,4 +380,26 @@ pub(crate) fn quorum_of(
         Some(next) => QuorumSpec::joint(level, (counts, &next.counts), &next.all, local),
     };
     spec.map_err(|error| Invalid::Level { detail: error.to_string() }.into())
+}
+
+/// Returns how far the nodes selected by `counts` fall short of `level`, if they do. As in a get, the old and new owner of a
+/// moving partition count as one replica, and only if both are selected.
+pub(super) fn shortfall(
+    replicas: &Replicas,
+    level: Level,
+    local: DcIndex,
+    counts: &dyn Fn(NodeIndex) -> bool,
+) -> Option<Shortfall> {
+    let Ok(spec) = quorum_of(replicas, level, local) else {
+        return Some(Shortfall { dc: Some(local), needed: 1, have: 0 });
+    };
+    let mut tally = Tally::new(&spec);
+    for &(node, dc) in &replicas.nodes {
+        if counts(node)
+            && replicas.partner(node).is_none_or(|partner| partner < node && counts(partner))
+        {
+            tally.ack(Responder { dc, membership: replicas.membership(node) });
+        }
+    }
+    spec.shortfall(&tally)
 }

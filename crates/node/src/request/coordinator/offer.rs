@@ -80,6 +80,7 @@ impl Coordinator {
             stored: target.stored.clone(),
             partition: target.partition,
             proposal: proposal.clone(),
+            deadline: params.deadline,
             answer: Some(answer),
             on_offer,
             sent: None,

@@ -110,7 +110,9 @@ impl RunningOffers {
             None => (*id, Bytes::new()),
         };
         let is_tracked = inner.peers.has_receipts(to);
+        // An accept may wait for a holder, even where its level needs no other datacenter.
         extensions.is_asynchronous = is_tracked
+            && !target.has_local_reads()
             && run
                 .machine
                 .machines(members)

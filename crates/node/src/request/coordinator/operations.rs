@@ -78,13 +78,15 @@ impl Operations {
         }
     }
 
-    /// Replica `from` has voted alike on the Paxos prepares or accepts `offers`. `record` is its own, or empty.
+    /// Replica `from` has voted alike on the Paxos prepares or accepts `offers`. `record` is its own, or empty. `named` are
+    /// the holders that it names.
     pub fn on_voted(
         &self,
         from: NodeIndex,
         offers: impl Iterator<Item = OperationId>,
         vote: Vote,
         record: Bytes,
+        named: &[NodeIndex],
     ) {
         let (vote, record) = match (!record.is_empty()).then(|| Record::decode(record)).transpose()
         {
@@ -96,7 +98,7 @@ impl Operations {
             let others = std::iter::from_fn(|| offers.next_if(|(next, _)| *next == number));
             let members = others.map(|(_, member)| member).chain([first]).collect();
             if let Some(batch) = self.batch(number) {
-                batch.take_votes(from, members, vote, record.as_ref());
+                batch.take_votes(from, members, vote, record.as_ref(), named);
             }
         }
     }

@@ -13,7 +13,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use atoll_protocol::collections::VecMap;
+use atoll_protocol::collections::{VecMap, VecSet};
 use atoll_protocol::get::{
     GetEffect, GetError, GetInput, GetMachine, GetOutcome, ReadReason, batch,
 };
@@ -31,11 +31,12 @@ use super::Coordinator;
 use super::detached_get::FromBatch;
 use super::driver::{Machine, Operation, Run, Running};
 use super::failure::get_failure;
+use super::get_holders::BesideHolders;
 use super::replan::Attempt;
 use super::report::Subject;
 use super::request::{Get, GetAnswer};
 use super::timeline::{CallKind, CallOutcome};
-use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
+use crate::cluster::net::{Answered, CallError, ReadAnswer, ReadCall, SendFailure};
 use crate::runtime::read_memory::{RecordCharge, SMALL_BYTES};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::counters::Counter;
@@ -62,6 +63,10 @@ pub(super) struct GetState {
     is_cold: bool,
     /// The memory of the first large record that it has read. The other replicas usually have the same.
     memory: Option<RecordCharge>,
+    /// The holders that replies have named.
+    pub(super) named: VecSet<NodeIndex>,
+    /// Set for a linearizable get in a keyspace with local reads.
+    pub(super) local_reads: Option<Box<BesideHolders>>,
 }
 
 /// A read that was sent to a peer.
@@ -153,7 +158,7 @@ impl Operation for Get {
                 counters.add(Counter::SpeculativeReadsWon, won.into());
                 let record = run.machine.joined().clone();
                 let touched_at = run.machine.touched_at();
-                run.answer(Ok(GetAnswer { record, answered, touched_at }));
+                get.answer_after_holders(run, GetAnswer { record, answered, touched_at });
             }
             GetEffect::Finish(Err(error @ GetError::Unavailable(_))) => {
                 get.retry_if_expiring(run);
@@ -165,7 +170,7 @@ impl Operation for Get {
 
     fn on_closed(get: &RunningGet, run: &mut Run<Self>) {
         run.state.reads.clear();
-        (run.state.batch, run.state.memory) = (None, None);
+        (run.state.batch, run.state.memory, run.state.local_reads) = (None, None, None);
         get.hint_missed_extension(&run.machine);
     }
 }
@@ -271,7 +276,9 @@ impl RunningGet {
         let (this, since) = (self.clone(), run.timeline.now);
         let call = inner.peers.invoke(to, &request, *deadline);
         let call = call.planned(target.planned()).extensions(&extensions);
-        let begun = inner.peers.begin_extended_read(call, move |reply| this.take_answer(to, reply));
+        let begun = inner
+            .peers
+            .begin_extended_read(call, move |reply, named| this.take_answer(to, reply, named));
         match begun {
             Ok(call) => {
                 run.state.reads.push(PeerRead { node: to, since, call: Some(call) });
@@ -283,7 +290,7 @@ impl RunningGet {
     }
 
     /// Handles a peer's reply. If it is one piece of a large record, requests the remainder.
-    fn take_answer(self: &Arc<Self>, from: NodeIndex, answer: ReadAnswer) {
+    fn take_answer(self: &Arc<Self>, from: NodeIndex, answer: ReadAnswer, named: &[NodeIndex]) {
         if matches!(answer, Err(CallError::Lost)) && self.retry_on_new_link(from) {
             return;
         }
@@ -291,6 +298,7 @@ impl RunningGet {
             matches!(&answer, Ok((PeerReply::Record, bytes)) if bytes.len() >= PIECE_BYTES_MIN);
         let answer = peer_answer(from, answer, self.operation.target.keyspace.conflict);
         let mut run = self.lock();
+        run.state.named.extend(named.iter().copied());
         let before = run.state.pieces.remove(&from);
         let input = match (answer, before) {
             (GetInput::Record { record, .. }, before) if is_long || before.is_some() => {
@@ -400,8 +408,10 @@ impl RunningGet {
                 }
             }
             let call = inner.peers.invoke(to, &request, *deadline);
-            match call.planned(target.planned()).payload(piece).await {
-                Ok((PeerReply::Repaired, _)) => {}
+            match call.planned(target.planned()).payload(piece).in_full().await {
+                Ok(Answered { reply: PeerReply::Repaired, extensions, .. }) => {
+                    self.lock().state.named.extend(extensions.holders.into_iter().flatten());
+                }
                 Err(CallError::NotSent) if inner.peers.is_full(to) => {
                     return GetInput::Full { from: to };
                 }

@@ -31,6 +31,7 @@ use tokio::sync::oneshot;
 use super::Target;
 use super::driver::{Machine, Operation, Run, Running};
 use super::failure::put_failure;
+use super::offer_holders::OfferHolders;
 use super::report::Subject;
 use super::request::PutParams;
 use super::slots::OperationSlot;
@@ -64,6 +65,7 @@ pub(super) struct BatchState {
     pub(super) packed: Option<(Members, Bytes)>,
     /// The offers that a relay was sent as a delta, with the replicas that it forwards them to.
     pub(super) sent_as_delta: Vec<(usize, NodeIndex, Vec<NodeIndex>)>,
+    pub(super) holders: OfferHolders,
 }
 
 /// The offer of one key.
@@ -72,6 +74,7 @@ pub(super) struct Member {
     pub(super) stored: StoredKey,
     pub(super) partition: Partition,
     pub(super) proposal: Arc<Mutex<Proposal>>,
+    pub(super) deadline: MonoTime,
     pub(super) answer: Option<oneshot::Sender<Result<Acknowledged, Failure>>>,
     /// Told when the local replica has made the offer.
     pub(super) on_offer: Option<oneshot::Sender<()>>,
@@ -90,7 +93,7 @@ impl BatchState {
         self.members.get(index).expect("the machine has only members of the batch")
     }
 
-    fn member_mut(&mut self, index: usize) -> &mut Member {
+    pub(super) fn member_mut(&mut self, index: usize) -> &mut Member {
         self.members.get_mut(index).expect("the machine has only members of the batch")
     }
 
@@ -145,6 +148,10 @@ impl Operation for OfferBatch {
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(result) => {
                 let result = result.map_err(|error| put_failure(error, target, params.level));
+                let result = result.map(counted);
+                if let Ok(acknowledged) = &result {
+                    batch.await_holders(run, members, acknowledged);
+                }
                 answer(run, members, result);
             }
         }
@@ -192,11 +199,18 @@ impl RunningOffers {
         members: Members,
         vote: Vote,
         record: Option<&Record>,
+        named: &[NodeIndex],
     ) {
         let mut run = self.lock();
         let is_sent =
             |index: &usize| run.state.members.get(*index).is_some_and(|it| it.sent.is_some());
         let members = members.indices().filter(is_sent).collect::<Members>();
+        run.state.holders.note_named(members, named);
+        for receipt in run.state.holders.take_receipts(members, from) {
+            if matches!(vote, Vote::Granted | Vote::Outvoted(_)) {
+                _ = receipt.send(());
+            }
+        }
         if vote != Vote::Granted || record.is_some() {
             for member in members.indices().map(|index| run.state.member(index)) {
                 if let Vote::Ended(time) = vote {
@@ -345,18 +359,16 @@ impl Offers for RunningOffers {
     }
 }
 
+/// A proposer needs only the number of votes. It builds the context for each of its changes itself.
+fn counted(PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
+    Acknowledged { context: Bytes::new(), siblings: 1, acked, held }
+}
+
 /// Gives `result` to those of `members` that still wait.
-fn answer(run: &mut Run<OfferBatch>, members: Members, result: Result<PutOutcome, Failure>) {
-    // A proposer needs only the number of votes. It builds the context for each of its changes itself.
-    let counted = |PutOutcome { acked, held }| Acknowledged {
-        context: Bytes::new(),
-        siblings: 1,
-        acked,
-        held,
-    };
+fn answer(run: &mut Run<OfferBatch>, members: Members, result: Result<Acknowledged, Failure>) {
     for index in members.indices() {
         if let Some(answer) = run.state.member_mut(index).answer.take() {
-            drop(answer.send(result.clone().map(counted)));
+            drop(answer.send(result.clone()));
         }
     }
     run.state.answered = run.state.answered | members;

@@ -77,6 +77,16 @@ impl Target {
         self.view.topology.epoch()
     }
 
+    /// Whether holders may answer linearizable gets of the key alone.
+    pub(super) fn has_local_reads(&self) -> bool {
+        self.view.topology.has_local_reads(self.keyspace.id)
+    }
+
+    /// The holder of the key in `dc`, if the keyspace has local reads.
+    pub(super) fn holder_in(&self, dc: DcIndex) -> Option<NodeIndex> {
+        self.replicas.holders().find(|(_, its)| *its == dc).map(|(holder, _)| holder)
+    }
+
     /// The rules for Redis operations and edits of the key.
     pub(crate) fn rules(&self, if_absent: IfAbsent) -> Rules {
         Rules::new(&self.keyspace, self.kind, if_absent, &self.key)

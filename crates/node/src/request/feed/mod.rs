@@ -28,11 +28,12 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::transaction::transaction_of;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
 use super::changes::KeyChanges;
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, Lagging, Revealing};
 use super::place;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
@@ -127,6 +128,7 @@ impl Feeds<'_> {
         let (candidates, end) = merge(&lists, plan.feed.states_max as usize);
         let reached = candidates.last().map_or(&selection.range.start, |last| &last.key).clone();
         let resolved = self.resolve(plan, &lists, candidates).await?;
+        self.clear_holders(plan, &resolved.changed).await?;
         let replaced = self.coordinator.operations().replaced_since(replacements);
         if replaced.iter().any(|node| lists.contains_key(node)) {
             return Err(self.coordinator.not_serving("a replica lost its data during the request"));
@@ -152,6 +154,17 @@ impl Feeds<'_> {
         cursor.note_latest(before, &lists, plan.view.topology.cluster_version());
         let examined = lists.values().map(|list| list.examined).max().unwrap_or(0);
         Ok(Page { changed: resolved.changed, cursor, mark, examined })
+    }
+
+    /// Waits until no holder of local reads can return an older state of a `changed` key.
+    async fn clear_holders(&self, plan: &Plan<'_>, changed: &[Changed]) -> Result<(), Failure> {
+        let (view, keyspace) = (plan.view.clone(), plan.feed.keyspace.clone());
+        let visible = changed.iter().filter(|it| transaction_of(&it.stored.user_key()).is_none());
+        let states = visible.map(|changed| (changed.stored.as_bytes(), changed.digest));
+        let lagging = Lagging::of_page(&view, &keyspace, plan.feed.level, states);
+        let request =
+            Revealing { view, keyspace, began: self.deps.env.mono(), deadline: plan.deadline };
+        self.coordinator.clear_page(request, plan.feed.level, lagging).await
     }
 
     fn own_clock(&self) -> Clock {

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
-use atoll_protocol::quorum::{Level, Responder, Shortfall, Tally};
+use atoll_protocol::quorum::{Level, Shortfall};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::wire::{Failure, Invalid};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::Feed;
 use crate::cluster::state::{Replicas, View};
-use crate::request::coordinator::{Target, quorum_of};
+use crate::request::coordinator::{Target, quorum_of, shortfall};
 use crate::store::replica::StoredKey;
 
 /// The capacity of the [`QuorumChecks`] cache. A feed needs one entry, and at `QUORUM` one more for each datacenter.
@@ -152,26 +152,4 @@ impl<'a> Plan<'a> {
         };
         self.feed.checks.get_or_run(check, || shortfalls.next())
     }
-}
-
-/// Returns how far the nodes selected by `counts` fall short of `level`, if they do. As in a get, the old and new owner of a
-/// moving partition count as one replica, and only if both are selected.
-fn shortfall(
-    replicas: &Replicas,
-    level: Level,
-    local: DcIndex,
-    counts: Counts<'_>,
-) -> Option<Shortfall> {
-    let Ok(spec) = quorum_of(replicas, level, local) else {
-        return Some(Shortfall { dc: Some(local), needed: 1, have: 0 });
-    };
-    let mut tally = Tally::new(&spec);
-    for &(node, dc) in &replicas.nodes {
-        if counts(node)
-            && replicas.partner(node).is_none_or(|partner| partner < node && counts(partner))
-        {
-            tally.ack(Responder { dc, membership: replicas.membership(node) });
-        }
-    }
-    spec.shortfall(&tally)
 }

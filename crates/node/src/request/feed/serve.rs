@@ -111,8 +111,12 @@ impl Feeds<'_> {
                 let keep_deletions =
                     self.deps.cluster.view().topology.keep_deletions(selection.keyspace);
                 let since = resolve(since);
+                let keyspace = selection.keyspace;
                 let changed =
                     replica.changed_keys(selection, since, keys_max as usize, deadline).await?;
+                if !self.deps.leases.confirm_listing(keyspace, planned).await {
+                    return Err(ReplicaError::Moved);
+                }
                 Answer::List(List {
                     position,
                     since,

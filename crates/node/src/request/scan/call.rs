@@ -36,9 +36,10 @@ impl Scans<'_> {
             };
             let listed = deps.env.until(deadline, listed).await?.ok()?;
             let mut partitions = spans.iter().flat_map(Span::partitions);
-            return partitions
+            let counts = partitions
                 .all(|partition| deps.cluster.admits(keyspace, partition, planned))
-                .then_some(listed);
+                && deps.env.until(deadline, deps.leases.confirm_listing(keyspace, planned)).await?;
+            return counts.then_some(listed);
         }
         let (single, payload) = match spans {
             [span] if span.first == span.last => (Some(span), Bytes::new()),

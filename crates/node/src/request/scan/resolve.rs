@@ -17,7 +17,7 @@ use super::listers::ReplicaList;
 use super::listing::Lists;
 use super::window::Window;
 use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, Scans, place};
-use crate::request::coordinator::{Get, Target};
+use crate::request::coordinator::{Get, Lagging, Revealing, Target};
 use crate::store::replica::{LOCKED_DIGEST, StoredKey};
 use crate::telemetry::Arrival;
 
@@ -42,6 +42,12 @@ impl Scans<'_> {
         filling: &Filling,
     ) -> Result<ScanPage, Failure> {
         let (target, lists) = self.list_everywhere(scan, window, filling).await?;
+        // A key that the first list lacks is read by a get.
+        let firsts = lists.parts.iter().filter_map(|(_, lists)| lists.first());
+        let listed = firsts.flat_map(|(list, _)| &list.entries).map(|it| (&it.key[..], it.digest));
+        let lagging = Lagging::of_page(&target.view, &scan.keyspace, scan.level, listed);
+        let request = Revealing::of(&target, self.deps.env.mono(), scan.deadline);
+        self.coordinator.clear_page(request, scan.level, lagging).await?;
         let order: Order = filling.order;
         let malformed =
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };

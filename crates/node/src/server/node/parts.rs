@@ -8,6 +8,7 @@ use atoll_protocol::topology::Topology;
 use atoll_storage::Engine;
 
 use super::{Pacing, StartState};
+use crate::cluster::leases::Leases;
 use crate::cluster::net::{Faults, Peers, Transport};
 use crate::cluster::state::Cluster;
 use crate::control::autoscale::ScalingParts;
@@ -86,22 +87,26 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
     let (life, partitions) = (parts.life.life.clone().into(), topology.partitions());
     let replica = Replica::start(env.clone(), &storage_tasks, engine.clone(), partitions, life);
     let keyspaces = parts.keyspaces.clone();
-    let cluster = Cluster::new(parts.own, topology.clone(), keyspaces, meta.clone());
+    let cluster = Arc::new(Cluster::new(parts.own, topology.clone(), keyspaces, meta.clone()));
     // The store's sequence number is reported to peers.
     let stored = engine.clone();
     let sequence = move || stored.sequence();
     let frontiers = FrontierStore::new(env.clone(), replica.clone(), meta.clone());
     frontiers.load_partial().unwrap_or_else(|error| env.exit(&error.to_string()));
+    let conditions = Conditions::new(env.clone());
+    let peers =
+        Arc::new(Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence));
     Deps {
+        leases: Leases::new(env, &tasks, &conditions, &cluster, &peers),
         tasks,
         storage_tasks,
         workers: Workers::new(env.clone()),
         counters: replica.counters().clone(),
-        conditions: Conditions::new(env.clone()),
+        conditions,
         tracer: parts.tracer.clone(),
         meta: meta.clone(),
-        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence)),
-        cluster: Arc::new(cluster),
+        peers,
+        cluster,
         frontiers,
         closing: parts.closing,
         replica,

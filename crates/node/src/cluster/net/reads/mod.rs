@@ -18,7 +18,7 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{self, Envelope, PeerNotice, PeerReply, PeerRequest};
+use atoll_protocol::wire::{self, Envelope, Extended, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::peers::Peers;
@@ -52,14 +52,17 @@ impl Peers {
         deadline: MonoTime,
         then: impl FnOnce(ReadAnswer) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
-        self.begin_extended_read(self.invoke(to, request, deadline).planned(planned), then)
+        self.begin_extended_read(
+            self.invoke(to, request, deadline).planned(planned),
+            |answer, _| then(answer),
+        )
     }
 
-    /// [`begin_read`](Peers::begin_read) with extensions and a payload.
+    /// [`begin_read`](Peers::begin_read) with extensions and a payload. `then` also gets the holders that the reply names.
     pub(crate) fn begin_extended_read(
         self: &Arc<Self>,
         request: Invocation<'_>,
-        then: impl FnOnce(ReadAnswer) + Send + 'static,
+        then: impl FnOnce(ReadAnswer, &[NodeIndex]) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
         let link = request.link().ok_or(SendFailure::Closed)?;
         let (peers, to, deadline) = (self.clone(), request.to, request.deadline);
@@ -67,10 +70,15 @@ impl Peers {
         self.reads_of(to).begin(began);
         let complete = move |frame: Option<Frame>| {
             peers.reads_of(to).end();
-            let Some(frame) = frame else { return then(Err(CallError::Lost)) };
+            let Some(frame) = frame else { return then(Err(CallError::Lost), &[]) };
             peers.note_read(to, began);
-            let reply = wire::from_frame(&frame).map_err(|_| CallError::Malformed);
-            then(reply.map(|reply| (reply, frame.payload)));
+            match wire::from_extended_frame(&frame).and_then(Extended::refuse_critical) {
+                Ok(Extended { message, extensions, .. }) => then(
+                    Ok((message, frame.payload)),
+                    extensions.holders.as_deref().unwrap_or_default(),
+                ),
+                Err(_) => then(Err(CallError::Malformed), &[]),
+            }
         };
         let id = self.calls.register(link.id, Box::new(complete));
         let sent = request.send(&link, id, began);

@@ -13,6 +13,7 @@ use super::share::{Role, Share};
 use crate::cluster::net::variant;
 use crate::control::rebalance::Moves;
 use crate::control::rebalance::plan::Copied;
+use crate::control::rebalance::seal::outlast_leases;
 use crate::control::rebalance::take_over::{SEAL_MAX, UNSEALED};
 use crate::control::rebalance::transfers::Transfers;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -74,6 +75,7 @@ impl Moves {
         let _alone = self.inner.exclusive.lock().await;
         // Reject outdated requests locally too, because this node may itself be a current replica.
         joint.retain(|&(keyspace, since)| self.seal_keyspace(keyspace, since));
+        outlast_leases(&self.inner.deps).await;
         comparison.resume(&joint);
         let groups = group_by_shares(&joint, transfers);
         let remaining = comparison.remaining(groups.iter().flat_map(|(shares, _)| *shares));

@@ -3,7 +3,9 @@
 //! A get waits only for the tasks that are already ready to run, so a batch holds what the last socket reads delivered. Each request
 //! thread has its own queue, which the operation slots bound.
 //!
-//! Invariant: replicas are read after every get of the batch has arrived.
+//! Invariants
+//! - Replicas are read after every get of the batch has arrived.
+//! - A replica that would name a holder of local reads leaves the key to a get of its own.
 
 mod running;
 
@@ -85,6 +87,7 @@ impl Coordinator {
         let replicas = &get.target.replicas;
         let is_plain = get.at_least.is_none() && get.ttl.is_none() && get.arrival.trace.is_none();
         is_plain
+            && !get.target.has_local_reads()
             && replicas.handovers.is_empty()
             && replicas.next.is_none()
             && get.local == self.inner.cluster.own_dc()
@@ -122,6 +125,7 @@ impl Coordinator {
             Some((record, Some(digest))) => Held::Cached(record, digest),
             Some((record, None)) => Held::Record(record),
         };
-        self.admits_own(target).then_some(held)
+        let named = self.inner.leases.named(target.keyspace.id, target.partition);
+        (self.admits_own(target) && named.is_empty()).then_some(held)
     }
 }

@@ -122,7 +122,7 @@ impl Batch {
         let planned = members.first()?.get.target.planned();
         let call = peers.invoke(to, &request, self.plan.deadline).planned(planned);
         let call = call.payload(batch::encode_request(form, keys));
-        let call = peers.begin_extended_read(call, move |reply| this.on_reply(to, reply));
+        let call = peers.begin_extended_read(call, move |reply, _| this.on_reply(to, reply));
         call.ok().map(SharedCall::new)
     }
 

@@ -1,21 +1,23 @@
 //! The table of named methods, and the handlers of the administrative ones, which `protocol::wire::methods` defines.
 
+use atoll_protocol::codec::decode_payload;
 use atoll_protocol::pubsub::{Batch, InterestUpdate, RelayedInterest};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{ClusterVersion, LinkChange};
-use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
     AcceptLoss, AddNode, AlterKeyspace, Build, CheckEdits, ClusterIdentity, CreateKeyspace,
     FinalizeUpgrade, GetAudit, GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest,
-    GetKeyspaceSettings, GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetResidency,
-    GetTablesInUse, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync, ResidencyReport,
-    SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
+    GetKeyspaceSettings, GetKeyspaceSizes, GetLocalReads, GetNetwork, GetPolicy, GetReplication,
+    GetResidency, GetTablesInUse, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync,
+    ResidencyReport, SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
 };
+use atoll_protocol::wire::{Invalid, NodeReply};
 
 use super::alterations::Alteration;
 use super::calls::{Context, Handler, NodeHandler, Route, call_params, from_peer};
 use crate::build;
+use crate::cluster::leases::{Exclude, Forget, Renew, Stop};
 use crate::cluster::net::PeerMethod;
 use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::{ChangeError, MayVote};
@@ -23,6 +25,7 @@ use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
 use crate::request::changes::{AskDriver, DriveTransaction, NoteReader, StorePart};
 use crate::request::console_logins::UseToken;
+use crate::request::coordinator::{AskHolder, ReadDigest};
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
 use crate::request::reports::{Reports, ShortReport};
@@ -61,6 +64,23 @@ pub(super) const METHODS: &[Route] = &[
     Route::on_every_node::<GetTablesInUse>(),
     Route::on_every_node::<GetReplication>(),
     Route::on_every_node::<UseToken>(),
+    Route::on_every_node::<GetLocalReads>(),
+    from_peer!(|renew: Renew, call| {
+        call.reports.parts.deps.leases.grant(call.from, call.planned, &renew)
+    }),
+    from_peer!(|stop: Stop, call| call.reports.parts.deps.leases.stop(&stop)),
+    from_peer!(|exclude: Exclude, call| call.reports.parts.deps.leases.exclude(&exclude)),
+    from_peer!(|_: Forget, call| {
+        let keys: Vec<_> = decode_payload(&call.payload)
+            .map_err(|error| Invalid::Message { detail: error.to_string() })?;
+        call.reports.parts.deps.leases.forget(&keys);
+    }),
+    from_peer!(|_: ReadDigest, call| {
+        call.reports.coordinator.own_digest(call.payload, call.deadline).await
+    }),
+    from_peer!(|ask: AskHolder, call| {
+        call.reports.coordinator.get_for_peer(ask, call.payload, call.deadline).await?
+    }),
     from_peer!(|report: ShortReport, call| call.reports.own_short(report).await),
     from_peer!(|poll: PollSizes, call| call.reports.sizes.exchange.serve(poll).await),
     from_peer!(|get: GetUndelivered, call| call.reports.parts.handoff.undelivered(get.until)),
@@ -207,6 +227,13 @@ impl NodeHandler for GetReplication {
             own.result = Ok(reports.coordinator.replication_links());
         }
         merge_replication(replies, &parts.facts.node, &reports.cluster.view().topology);
+    }
+}
+
+impl NodeHandler for GetLocalReads {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
+        let leases = reports.parts.deps.leases.clone();
+        reports.compute(move || leases.report()).await
     }
 }
 

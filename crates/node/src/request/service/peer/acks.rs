@@ -33,6 +33,8 @@ struct Group {
     route: Route,
     first: OperationId,
     others: Vec<OperationId>,
+    /// The holders of local reads that the votes name.
+    holders: Option<Box<[NodeIndex]>>,
 }
 
 impl Acknowledger for PeerService {
@@ -49,18 +51,22 @@ impl Acknowledger for PeerService {
                 }
             };
             self.close_span(&ticket, None);
-            let route = Route::of(&ticket);
+            let (route, holders) = (Route::of(&ticket), self.holders_in(keyspace, partition));
             if let PeerAnswer::Voted(vote, record) = answer
                 && (vote != Vote::Granted || !record.is_empty())
             {
                 // If the vote cannot be sent, abstain instead. That notice carries no record, so even a full outbox accepts it.
-                if !self.send_ack(route, (&PeerNotice::Voted { operation, vote }).into(), record) {
+                let mut voted = Extended::from(PeerNotice::Voted { operation, vote });
+                voted.extensions.holders = holders;
+                if !self.send_ack(route, voted.as_ref(), record) {
                     self.send_ack(route, (&route.refusal(operation)).into(), Bytes::new());
                 }
-            } else if let Some(group) = groups.iter_mut().find(|group| group.accepts(route)) {
+            } else if let Some(group) =
+                groups.iter_mut().find(|group| group.accepts(route) && group.holders == holders)
+            {
                 group.others.push(operation);
             } else {
-                groups.push(Group { route, first: operation, others: Vec::new() });
+                groups.push(Group { route, first: operation, others: Vec::new(), holders });
             }
         }
         groups.into_iter().for_each(|group| self.send_group(group));
@@ -111,10 +117,11 @@ impl PeerService {
         sent.is_ok()
     }
 
-    fn send_group(&self, Group { route, first, others }: Group) {
+    fn send_group(&self, Group { route, first, others, holders }: Group) {
         let notice = route.success(first);
         let mut ack = Extended::from(&notice);
         ack.extensions.other_operations = (!others.is_empty()).then(|| others.into());
+        ack.extensions.holders = holders;
         self.send_ack(route, ack, Bytes::new());
     }
 
@@ -163,7 +170,8 @@ mod tests {
     #[test]
     fn a_full_group_is_a_small_frame() {
         let route = Route { coordinator: NodeIndex(1), class: Class::Request, serial: None };
-        let mut group = Group { route, first: OperationId(u64::MAX), others: Vec::new() };
+        let mut group =
+            Group { route, first: OperationId(u64::MAX), others: Vec::new(), holders: None };
         while group.accepts(route) {
             group.others.push(group.first);
         }

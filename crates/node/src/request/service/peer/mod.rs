@@ -35,13 +35,13 @@ use super::admin::{AdminService, PeerCall};
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
-use crate::cluster::net::{PeerLink, Peers};
+use crate::cluster::net::{PeerLink, PeerMethod, Peers};
 use crate::cluster::state::{Audience, Cluster};
 use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::changes::{KeyChanges, ScriptId};
-use crate::request::coordinator::{Coordinator, answer_of, overloaded};
+use crate::request::coordinator::{AskHolder, Coordinator, answer_of, overloaded};
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
 use crate::runtime::env::Env;
@@ -54,7 +54,7 @@ use apply::Incoming;
 use asker::Asker;
 use cancelled::Cancelled;
 use gossip_order::{GossipOrder, Stamp};
-use read::answer_read;
+use read::{answer_read, serial_key};
 
 /// Serves other nodes.
 pub(super) struct PeerService {
@@ -160,7 +160,9 @@ impl PeerService {
         }
         if let Some((reply, payload)) = self.answer_from_memory(from, &request, &extensions, &frame)
         {
-            return to.tell(peers, (&reply).into(), payload);
+            let mut reply = Extended::from(&reply);
+            reply.extensions.holders = serial_key(&request).and_then(|key| self.holders_of(key));
+            return to.tell(peers, reply, payload);
         }
         let request = match request {
             PeerRequest::Propose { request, keyspace, hops } if self.is_ready_for(frame.epoch) => {
@@ -181,7 +183,9 @@ impl PeerService {
             };
             let with =
                 Asked { from: &to.from, payload: frame.payload, params, planned: frame.epoch };
-            let (reply, payload) = service.answer_extended(request, extensions, with).await;
+            let key = serial_key(&request).map(|(keyspace, key)| (keyspace, key.clone()));
+            let (mut reply, payload) = service.answer_extended(request, extensions, with).await;
+            reply.extensions.holders = key.and_then(|(id, key)| service.holders_of((id, &key)));
             if let PeerReply::Tree(reply) = &reply.message
                 && service.peers.has_receipts(to.from.peer)
             {
@@ -272,7 +276,8 @@ impl PeerService {
             }
             PeerNotice::Voted { operation, vote } => {
                 let offers = extensions.operations(operation);
-                self.coordinator.operations().on_voted(from.peer, offers, vote, payload);
+                let named = extensions.holders.as_deref().unwrap_or_default();
+                self.coordinator.operations().on_voted(from.peer, offers, vote, payload, named);
             }
             PeerNotice::Gossip(gossip) => self.hear_gossip(from, stamp, gossip, extensions),
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),
@@ -407,11 +412,12 @@ impl PeerService {
     async fn answer_call(&self, call: wire::Call, asked: Asked<'_>) -> (PeerReply, Bytes) {
         let Asked { from: link, payload, params: RequestParams { deadline, .. }, planned } = asked;
         let (reports, pubsub, from) = (&*self.reports, &self.pubsub, link.peer);
-        // A feed call may be a long poll, so it reserves nothing while it runs.
-        let is_feed = call.method == atoll_protocol::feed::peer::METHOD;
+        // A feed call may be a long poll, so it reserves nothing while it runs. The caller of a holder has reserved the record.
+        let has_records =
+            [atoll_protocol::feed::peer::METHOD, AskHolder::NAME].contains(&&*call.method);
         let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
         let (reply, payload) = call.serve().await;
-        (reply, if is_feed { self.count_unsent(link, payload) } else { payload })
+        (reply, if has_records { self.count_unsent(link, payload) } else { payload })
     }
 
     fn cache_script(&self, id: Option<ScriptId>, source: &[u8]) -> PeerReply {

@@ -70,6 +70,7 @@ impl PeerService {
         };
         // A partition may have been handed over and dropped meanwhile.
         check_admitted()?;
-        Ok(answer)
+        let counts = self.parts.deps.leases.confirm_listing(keyspace, epoch).await;
+        counts.then_some(answer).ok_or(ReplicaError::Moved)
     }
 }

@@ -8,10 +8,11 @@ mod tests;
 use std::num::NonZeroU64;
 
 use atoll_protocol::get::batch::{self, Form, Held};
-use atoll_protocol::ids::{Epoch, KeyspaceId};
+use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Invalid, Known, PeerReply};
+use atoll_protocol::token::{Partition, Token};
+use atoll_protocol::wire::{Invalid, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::apply::Planned;
@@ -54,7 +55,28 @@ impl PeerService {
                 if record.len() <= room { Held::Record(record) } else { Held::Unknown }
             })
         };
-        self.check_admitted(request).ok().map(|()| held.unwrap_or(Held::Absent))
+        self.check_admitted(request).ok()?;
+        // A batch names no holders, so its coordinator has to read such a key again.
+        self.holders_in(keyspace, request.partition).is_none().then(|| held.unwrap_or(Held::Absent))
+    }
+
+    /// The holders to name in a reply about a key that this node has read or stored.
+    pub(super) fn holders_of(
+        &self,
+        (keyspace, key): (KeyspaceId, &Bytes),
+    ) -> Option<Box<[NodeIndex]>> {
+        let token =
+            self.cluster.ever_had_local_reads(keyspace).then(|| Token::of(keyspace, key))?;
+        self.holders_in(keyspace, self.replica.partitions().partition_of(token))
+    }
+
+    pub(super) fn holders_in(
+        &self,
+        keyspace: KeyspaceId,
+        partition: Partition,
+    ) -> Option<Box<[NodeIndex]>> {
+        let named = self.parts.deps.leases.named(keyspace, partition);
+        (!named.is_empty()).then(|| named.into_iter().collect())
     }
 
     /// Whether the record of a key has `digest`. An error counts as a mismatch, and the full read that follows reports it.
@@ -105,6 +127,15 @@ impl PeerService {
         }
         stored
     }
+}
+
+/// The key of a read or write-back, if it is serial.
+pub(super) fn serial_key(request: &PeerRequest) -> Option<(KeyspaceId, &Bytes)> {
+    let (PeerRequest::Read { keyspace, key, .. } | PeerRequest::Repair { keyspace, key }) = request
+    else {
+        return None;
+    };
+    keyspace.is_serial().then_some((*keyspace, key))
 }
 
 /// Builds the reply to a peer's read from the `stored` record and the version `known` to the peer.
