@@ -44,6 +44,12 @@ pub const KNOWN_FAULTS: &[&str] = &[
 /// The names of the rare branches ("situations") that runs count for coverage.
 pub const KNOWN: &[&str] = &[
     "audit record checked",
+    "get answered by a holder",
+    "lease.exclude received",
+    "lease.forget received",
+    "lease.get received",
+    "lease.stop received",
+    "local reads switched under faults",
     "clean stop",
     "crash during start",
     "damaged disk replaced",

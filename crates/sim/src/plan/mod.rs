@@ -265,6 +265,8 @@ pub struct DataFeatures {
     /// The number of serial keyspaces that these transactions use, up to 3. With 0 they use one too, but their restores and their
     /// stored records are not checked.
     pub transaction_keyspaces: u32,
+    /// The number of further clients that read a few keys of the serial keyspace. If it is not 0, that keyspace has local reads.
+    pub local_readers: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use a siblings database if there are none.
     pub redis_clients: u32,
     /// The number of nodes whose Redis gateway gets pipelines, if the serial keyspace is a database.

@@ -46,6 +46,8 @@ pub struct State {
     /// Keyspaces whose creation was acknowledged, as defined on the acknowledging node at that time.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
     pub(crate) pubsub: MessageLog,
+    /// The number of calls for the leases of local reads that nodes have received.
+    pub(crate) lease_calls: u64,
     /// What scans, feeds and backups have shown of the keyspaces whose keys are not in the history.
     pub(crate) snapshots: BTreeMap<Name, Vec<Snapshot>>,
     /// The founders of a cluster that started during an upgrade, whose upgrade must therefore stay reversible. The list is

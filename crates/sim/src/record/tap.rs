@@ -129,6 +129,11 @@ impl TapLink {
                         .extend(known.map(|known| (frame.request, known.checksum)));
                     None
                 }
+                Ok(PeerRequest::Call(call)) if call.method.starts_with("lease.") => {
+                    self.recorder.state().lease_calls += 1;
+                    self.recorder.reach(&format!("{} received", call.method));
+                    None
+                }
                 Ok(PeerRequest::Call(call)) => {
                     self.transactions.lock().on_call_received(&self.recorder, &call, frame.request);
                     None

@@ -48,6 +48,7 @@ impl Admin {
             + workload.data.keyspace_changes
             + workload.data.backups
             + workload.data.redis_clients
+            + workload.data.local_readers
             + workload.data.counter_clients
             + workload.data.publish_burst
             + workload.data.feeds

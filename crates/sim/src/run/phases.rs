@@ -47,7 +47,8 @@ use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
 use super::serial::{
-    Counters, Linked, Serial, check_serial, settle_doubts, settle_transactions, start_serial,
+    Counters, Linked, Serial, check_serial, settle_doubts, settle_leases, settle_transactions,
+    start_serial,
 };
 use super::status::check_status_of_reads;
 use super::steady::{end_steady, start_steady};
@@ -416,6 +417,7 @@ fn settle(world: &mut World, healed: MonoTime, repaired: MonoTime) {
     let settled = world.exec.now().after(SETTLE).max(stalled);
     world.run_until(settled, |_| false);
     settle_transactions(world);
+    settle_leases(world);
     settle_pubsub(world, healed);
     settle_audit(world, healed);
     settle_key_index(world, repaired);

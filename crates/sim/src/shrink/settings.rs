@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 42] = [
+    let changes: [(&str, Simplification); 43] = [
         ("no steady traffic", |plan| plan.knobs.steady_puts = None),
         ("no flood", |plan| plan.knobs.flood = None),
         ("no limited links", |plan| plan.knobs.wan = None),
@@ -46,6 +46,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("transactions in one keyspace", |plan| {
             plan.workload.data.transaction_keyspaces = plan.workload.data.linked_keyspaces().min(1)
         }),
+        ("no local reads", |plan| plan.workload.data.local_readers = 0),
         ("no transactions", |plan| plan.workload.data.transaction_clients = 0),
         ("no serial clients", |plan| plan.workload.data.serial_clients = 0),
         ("no readers of other keyspaces", |plan| plan.workload.data.reads_all_keyspaces = false),

@@ -28,6 +28,7 @@ mod incidents;
 mod keyspaces;
 mod large;
 mod lifecycle;
+mod local_reads;
 mod network;
 mod overload;
 mod processes;

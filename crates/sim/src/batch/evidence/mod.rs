@@ -81,6 +81,8 @@ const WITNESSES: &[(&str, &str)] = &[
     ("senders-share-delta-base", "I70 concurrent edits travel as deltas"),
     ("new-leader-skips-count", "I59 dead records are purged after a change of leader"),
     ("locks-not-swept", "I80/P12 no lock stays"),
+    ("write-skips-holder", "I88/P3 a local get sees all that was revealed"),
+    ("renewals-never-end", "I89 leases cost nothing unless they are used"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

@@ -15,8 +15,9 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FEEDS, LOSSY_READS, LOST_NODE,
-    MIXED, MOVES, PUBSUB, PURGES, Plan, REDIS, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
+    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FEEDS, LOCAL_READS, LOSSY_READS,
+    LOST_NODE, MIXED, MOVES, PUBSUB, PURGES, Plan, REDIS, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
+    Tier,
 };
 
 use super::candidates::{Candidate, Finder, reached};
@@ -49,6 +50,14 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("term-outlives-incarnation", &[SERIAL]),
     ("retry-is-new", &[SERIAL]),
     ("lease-renewal-unnoticed", &[SERIAL]),
+    ("write-skips-holder", &[LOCAL_READS]),
+    ("get-skips-holder", &[LOCAL_READS, "isolate_one"]),
+    ("page-skips-holder", &[LOCAL_READS, "partial_partition", "disk_stall"]),
+    ("mark-ignores-record", &[LOCAL_READS]),
+    ("holder-keeps-mark", &[LOCAL_READS, "disk_stall"]),
+    ("mark-survives-lapse", &[LOCAL_READS, "isolate_one"]),
+    ("stopped-lease-renewed", &[LOCAL_READS, "partial_partition"]),
+    ("renewals-never-end", &[LOCAL_READS]),
     ("keyspace-newest-wins", &[MIXED]),
     ("lost-keyspace-forgotten", &[MIXED]),
     ("keyspace-not-stored", &[MIXED]),

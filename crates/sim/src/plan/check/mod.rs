@@ -260,6 +260,7 @@ impl Check {
         self.range("workload.data.feeds", workload.data.feeds, 0..=16);
         self.range("workload.data.publish_burst", workload.data.publish_burst, 0..=100);
         self.range("workload.data.serial_clients", workload.data.serial_clients, 0..=CLIENTS_MAX);
+        self.range("workload.data.local_readers", workload.data.local_readers, 0..=CLIENTS_MAX);
         let linked = workload.data.transaction_keyspaces;
         self.range("workload.data.transaction_keyspaces", linked, 0..=3);
         self.range("workload.sessions", workload.sessions, 0..=CLIENTS_MAX);

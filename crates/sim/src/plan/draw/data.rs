@@ -3,9 +3,10 @@
 use atoll_prng::Prng;
 
 use super::features::{
-    BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, HINTS_ALONE, LOSSY_READS, PUBSUB, PURGES, QUOTAS, REDIS,
-    REQUEST_IDS, RESIDENCY, SCANS, SERIAL, SLOPPY, TOUCHES,
+    BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, HINTS_ALONE, LOCAL_READS, LOSSY_READS, PUBSUB, PURGES,
+    QUOTAS, REDIS, REQUEST_IDS, RESIDENCY, SCANS, SERIAL, SLOPPY, TOUCHES,
 };
+use super::knobs::either_sign;
 use super::selection::Selection;
 use super::workload::small;
 use crate::plan::{Mix, Plan};
@@ -19,6 +20,9 @@ const RECREATES_PER_MILLE: u32 = 400;
 /// The maximum request deadline without anti-entropy. Hints are then created early, some while an earlier one is being delivered.
 const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 
+/// How far the rates of clocks may be off in a plan with local reads: the 2% that leases allow.
+const LEASE_DRIFT_PPM_MAX: u64 = 20_000;
+
 impl Plan {
     pub(super) fn draw_data(&mut self, chosen: &Selection) {
         self.draw_keyspaces(chosen);
@@ -31,6 +35,9 @@ impl Plan {
         }
         if let Some(mut prng) = self.details(chosen, COLD_KEYS) {
             self.draw_cold_keys(&mut prng);
+        }
+        if let Some(mut prng) = self.details(chosen, LOCAL_READS) {
+            self.draw_local_reads(&mut prng);
         }
         let workload = &mut self.workload;
         if chosen.has(HINTS_ALONE) {
@@ -63,6 +70,15 @@ impl Plan {
         self.workload.data.publish_burst = self.count(chosen, PUBSUB, 2..=8);
         self.workload.data.quota_values = self.count(chosen, QUOTAS, 4..=12);
         self.workload.data.resident_pause_ms = self.count(chosen, RESIDENCY, 20..=100);
+    }
+
+    fn draw_local_reads(&mut self, prng: &mut Prng) {
+        self.workload.data.local_readers = small(prng, 3, 6);
+        if prng.per_mille(400) {
+            for drift in &mut self.knobs.drift_ppm {
+                *drift = i32::try_from(either_sign(prng, LEASE_DRIFT_PPM_MAX)).unwrap_or(0);
+            }
+        }
     }
 
     fn draw_readers(&mut self, chosen: &Selection) {

@@ -3,11 +3,11 @@
 use super::features::{
     ALTERATIONS, BACKUPS, BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL,
     DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, HINTS_ALONE, LARGE_CLUSTER,
-    LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
-    MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
-    PURGES, QUOTAS, REDIS, REGROUPING, RESIDENCY, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS,
-    SERIAL, SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS,
-    TOUCHES, WAN,
+    LARGE_DC, LOCAL_READS, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS,
+    MANY_CORES, MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC,
+    POWER_CUTS, PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, RESIDENCY, RESTARTS, RESTORE,
+    RETIRED_NODES, SECOND_FAULTS, SERIAL, SICK, SKEWED_CLOCKS, STALLS, STEADY_TRAFFIC,
+    TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
 };
 
 /// Why two features are not combined: they or their workloads contradict each other, or Atoll promises nothing for the pair.
@@ -62,6 +62,10 @@ const EXCLUSIONS: &[(Names, &[Names], Conflict)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
+    (&[LOCAL_READS], &[&[MIXED]],
+        Conflict("local reads need cluster version 8")),
+    (&[LOCAL_READS], &[&[SICK]],
+        Conflict("a faulty holder stalls writes, and a frozen one may serve stale values (decision 0115)")),
 ];
 
 /// The excluded pairs among the features that `has` selects.

@@ -136,4 +136,6 @@ features! {
     DISK_STALL = "disk_stall", 170, [];
     /// Wall clocks jump, or are corrected.
     CLOCK_STEPS = "clock_steps", 350, [];
+    /// The serial keyspace has local reads, more clients read it, and clocks may run 2% fast or slow. Drawn only beside [`SERIAL`].
+    LOCAL_READS = "local_reads", 530, [SERIAL];
 }

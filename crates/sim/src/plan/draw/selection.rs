@@ -10,7 +10,7 @@ use atoll_prng::Prng;
 use super::exclusions::{self, Conflict};
 use super::features::{
     BACKUPS, BAD_LINKS, CLONE, CORRUPTION, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FEATURES, FEEDS,
-    Feature, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE,
+    Feature, LARGE_CLUSTER, LARGE_DC, LOCAL_READS, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE,
     MAJORITY_LOSS, MANY_PARTITIONS, MIXED, MOVES, OVERLOAD, PARTITIONS, PUBSUB, PURGES, QUOTAS,
     REDIS, RESIDENCY, RESTORE, RETIRED_NODES, SERIAL, SICK, SICK_DISK, TABLE_DAMAGE, THREE_REGIONS,
     WAN,
@@ -56,6 +56,7 @@ impl Selection {
             let mut prng = Prng::stream(seed, &format!("plan/features/{name}"));
             if !prng.per_mille(per_mille * density / 100)
                 || (tier == Tier::Quic && COSTLY.contains(&name))
+                || (name == LOCAL_READS && !chosen.has(SERIAL))
             {
                 continue;
             }
@@ -159,6 +160,7 @@ impl Selection {
             (self.has_any(&[WAN, LOST_DC, RESIDENCY, "dc_split"]), shape.dcs.len() >= 2),
             // Doubts need cluster version 8, and a feed does not report that a key has gone back.
             (self.has(SERIAL) && self.has(MAJORITY_LOSS), !self.has_any(&[MIXED, FEEDS])),
+            (self.has(LOCAL_READS), replicas >= 2),
             // A sole replica purges without a message, so the recorder would miss it.
             (self.has(PURGES), replicas - self.given_up(shape) >= 2),
             (loses_disks || self.has(TABLE_DAMAGE), replicas >= 3),

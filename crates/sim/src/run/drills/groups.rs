@@ -190,6 +190,6 @@ pub(super) fn check_none_resolved(world: &mut World) -> Option<()> {
     })
 }
 
-fn round_trip(world: &World) -> Duration {
+pub(super) fn round_trip(world: &World) -> Duration {
     Duration::from_millis(world.plan().shape.rtt_ms)
 }

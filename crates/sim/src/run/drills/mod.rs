@@ -13,6 +13,7 @@ mod doubts;
 mod drivers;
 mod founders;
 mod groups;
+mod local_reads;
 mod newcomers;
 mod purge_leaders;
 mod quotas;
@@ -141,6 +142,10 @@ pub enum Drill {
     ForgottenKeyspace,
     /// The only datacenter of a resident keyspace is removed as lost.
     LostHome,
+    /// Clients in three datacenters of equal size mostly read a keyspace with local reads.
+    LocalReads,
+    /// Three datacenters hold leases for a key that the first node writes. This many writes stall because of the plan's faults.
+    WritesBesideHolders(usize),
 }
 
 impl Drill {
@@ -201,6 +206,10 @@ impl Drill {
             Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,
             Self::ForgottenKeyspace => doubts::forget_keyspace,
             Self::LostHome => super::residency::lose_home,
+            Self::LocalReads => local_reads::read_mostly,
+            Self::WritesBesideHolders(stalls) => {
+                return run_script(world, |world| local_reads::write_beside_holders(world, stalls));
+            }
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::NewcomerBesideFullDisk => newcomers::start_beside_full_disk,

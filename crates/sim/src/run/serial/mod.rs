@@ -12,6 +12,7 @@ mod unfinished;
 mod linked;
 mod counters;
 mod leases;
+mod local_reads;
 mod deletes;
 mod siblings;
 mod workload;
@@ -44,6 +45,7 @@ pub(super) use consent::{CONSENT, await_doubts};
 pub(super) use counters::Counters;
 use deletes::Deletes;
 pub(super) use linked::{Linked, request_of};
+pub(super) use local_reads::{LEASES_BOUNDED, set_reads, settle_leases};
 use pipelines::Pipelines;
 use siblings::Collections;
 pub(super) use transactions::{Load, Transactions};
@@ -95,6 +97,7 @@ pub(super) fn start_serial(world: &mut World, linked: Linked) -> Serial {
         world.run_until(world.exec.now().after(PATIENCE), World::has_one_topology);
     }
     let span = Duration::from_millis(world.plan().safety_ms);
+    local_reads::start(world, span);
     let pipelines = Pipelines::start(world, span);
     let cluster = fetch_cluster(world);
     let workload = Arc::new(Workload::new(world.plan(), span));
