@@ -1,5 +1,5 @@
-//! Creates Redis databases, for `atoll redis create`, `atoll app create` and `atoll dev env`: first the keyspace, then its pipeline
-//! mode, and then its number. No client therefore sees a new database in another mode.
+//! Creates Redis databases, for `atoll redis create`, `atoll app create` and `atoll dev env`: first the keyspace, then its
+//! settings, and then its number. No client therefore sees a new database in another mode.
 //!
 //! Invariant: after a failure in between, repeating the command finishes it.
 
@@ -11,7 +11,7 @@ use atoll_client::admin::{
 };
 use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::topology::{Datacenters, Pipelines};
+use atoll_protocol::topology::{Datacenters, Pipelines, Reads};
 use atoll_protocol::types::Kind;
 
 /// The mode of a new database of any kind. It is stored, because a keyspace without the setting has concurrent pipelines.
@@ -74,18 +74,22 @@ pub(crate) async fn create_default(
         .find(|number| existing.iter().all(|report| report.database.number != *number))
         .unwrap_or(u16::MAX);
     let keyspace = ensure_keyspace(client, new).await?;
-    set_pipelines(client, &keyspace, NEW_PIPELINES).await?;
+    set_modes(client, &keyspace, Some(NEW_PIPELINES), None).await?;
     define(client, number, keyspace, DatabaseModes::default()).await
 }
 
-/// Sets the pipeline mode of the database on `keyspace`.
-pub(crate) async fn set_pipelines(
+/// Sets those modes of the database on `keyspace` that are keyspace settings. `None` keeps one.
+pub(crate) async fn set_modes(
     client: &Client,
     keyspace: &KeyspaceDefinition,
-    mode: Pipelines,
+    pipelines: Option<Pipelines>,
+    reads: Option<Reads>,
 ) -> Result<(), Error> {
     let mut settings = KeyspaceSettings::default();
-    settings.pipelines = Some(mode);
+    (settings.pipelines, settings.reads) = (pipelines, reads);
+    if settings.is_empty() {
+        return Ok(());
+    }
     let params = AlterKeyspace::new(keyspace.name.clone(), settings);
     client.alter_keyspace(&params).await.map(drop)
 }

@@ -15,7 +15,7 @@ pub use atoll_protocol::token::Grouping;
 pub use atoll_protocol::topology::{
     AcrossKeys, Database, DatabaseEdit, DatabaseModes, Edit as TopologyEdit, IfAbsent,
     KeyspaceEdit, KeyspaceSettings, PasswordEdit, PasswordHash, PasswordId, PasswordReport,
-    Pipelines, Right, Topology,
+    Pipelines, Reads, Right, Topology,
 };
 pub use atoll_protocol::wire::methods::{AlterKeyspace, Build, CreateKeyspace, KeyspaceSize};
 pub use atoll_protocol::wire::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_client::admin::KeyspaceSettings;
-use atoll_protocol::topology::Pipelines;
+use atoll_protocol::topology::{Pipelines, Reads};
 use atoll_protocol::units::{parse_positive_span, parse_size};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -22,6 +22,9 @@ pub(super) struct SettingsArgs {
     /// Whether a Redis database on this keyspace runs pipelined commands for different keys in order; see `atoll redis create`
     #[arg(long, value_name = "MODE", value_parser = pipelines_parser())]
     pipelines: Option<Pipelines>,
+    /// With local, a serial keyspace answers most linearizable gets within the client's datacenter. Writes then wait for every datacenter that reads, and clocks must run within 2% of the true rate. A new keyspace defaults to quorum
+    #[arg(long, value_name = "MODE", value_parser = reads_parser())]
+    reads: Option<Reads>,
     /// In a serial keyspace, make all new versions and fencing numbers exceed this one
     #[arg(long, value_name = "VERSION")]
     version_floor: Option<u64>,
@@ -42,6 +45,7 @@ impl From<SettingsArgs> for KeyspaceSettings {
         settings.record_bytes_max = args.record_bytes_max;
         settings.comment = args.comment;
         settings.pipelines = args.pipelines;
+        settings.reads = args.reads;
         settings.version_floor = args.version_floor;
         settings.keep_deletions = args.keep_deletions;
         settings.quota_bytes = args.quota;
@@ -51,9 +55,19 @@ impl From<SettingsArgs> for KeyspaceSettings {
 }
 
 pub(in crate::cli) fn pipelines_parser() -> impl TypedValueParser<Value = Pipelines> {
-    let modes = [Pipelines::Ordered, Pipelines::Concurrent];
-    PossibleValuesParser::new(modes.map(Pipelines::name))
-        .map(move |name| modes.into_iter().find(|mode| mode.name() == name).unwrap_or_default())
+    mode_parser([Pipelines::Ordered, Pipelines::Concurrent], Pipelines::name)
+}
+
+pub(in crate::cli) fn reads_parser() -> impl TypedValueParser<Value = Reads> {
+    mode_parser([Reads::Quorum, Reads::Local], Reads::name)
+}
+
+fn mode_parser<T: Copy + Default + Send + Sync + 'static>(
+    modes: [T; 2],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    PossibleValuesParser::new(modes.map(name))
+        .map(move |text| modes.into_iter().find(|mode| name(*mode) == text).unwrap_or_default())
 }
 
 /// A TTL, or no expiry.

@@ -6,17 +6,17 @@ use atoll_admin::plan::syntax::parse_replicas;
 use atoll_client::admin::{AcrossKeys, DatabaseModes, DatabaseReport, IfAbsent, Topology};
 use atoll_client::{Client, KeyspaceDefinition, Level, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::topology::Pipelines;
+use atoll_protocol::topology::{Pipelines, Reads};
 use atoll_protocol::types::Kind;
 use atoll_protocol::units::parse_positive_span;
 use clap::Args;
 
-use super::pipelines::{self, PipelineModes};
+use super::behaviour::{Behaviour, Behaviours};
 use super::{table, to_json};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
 use crate::cli::keyspace::residency::{self, ResidencyArg};
-use crate::cli::keyspace::settings::pipelines_parser;
+use crate::cli::keyspace::settings::{pipelines_parser, reads_parser};
 use crate::cli::keyspace::{access_note, kind};
 use crate::cli::output::{Console, ReportFormat};
 use crate::databases::{self, NewKeyspace};
@@ -52,6 +52,9 @@ pub(super) struct CreateArgs {
     /// With concurrent, a connection's commands for different keys run at the same time, which is faster, but they can overtake each other [default: ordered, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = pipelines_parser())]
     pipelines: Option<Pipelines>,
+    /// With local, a serial database answers most reads within the client's datacenter, and they stay linearizable. Writes then wait for every datacenter that reads, and clocks must run within 2% of the true rate [default: quorum, or unchanged]
+    #[arg(long, value_name = "MODE", value_parser = reads_parser())]
+    reads: Option<Reads>,
     /// Consistency level of reads; LOCAL_ONE is fast, but may return old values [default: that of writes, or unchanged]
     #[arg(long, value_name = "LEVEL")]
     read_level: Option<Level>,
@@ -84,7 +87,7 @@ pub(super) async fn create(
     }
     let kind: Kind = match databases::find(client, &name).await.map_err(Error::read)? {
         Some(found) => {
-            let kind: Kind = PipelineModes::read(client).await?.kind(&found.definition);
+            let kind = Behaviours::read(client).await?.of(&found.definition).kind;
             args.check_existing(&found.definition, kind)?;
             args.rule.check_existing(client, &name).await?;
             kind
@@ -93,6 +96,7 @@ pub(super) async fn create(
         None if args.available => Kind::Siblings,
         None => args.kind.unwrap_or(Kind::Serial),
     };
+    args.check_reads(kind)?;
     let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
     let new = NewKeyspace {
         name,
@@ -103,20 +107,20 @@ pub(super) async fn create(
     };
     let keyspace = databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     // Before the number, so that no client sees a new database in another mode.
-    let mode = args.apply_pipelines(client, &keyspace, existing).await?;
+    let behaviour = args.apply_settings(client, &keyspace, kind, existing).await?;
     let report = databases::define(client, number, keyspace, modes).await.map_err(Error::change)?;
     if current.is_none() {
         residency::announce(client, &args.keyspace, console).await;
-        notes(&report.keyspace, kind, &client.topology().await.map_err(Error::read)?)
+        notes(&report.keyspace, behaviour, &client.topology().await.map_err(Error::read)?)
             .for_each(|note| console.talk(note));
     }
     if let Ok(Some(keyspace)) = databases::find(client, &args.keyspace).await {
         console.talk(access_note(&keyspace));
     }
-    console.talk(pipelines::explain(kind, mode));
+    behaviour.explain().for_each(|note| console.talk(note));
     match args.reach.output.output {
-        ReportFormat::Json => console.json(&to_json(&report, kind, mode)),
-        ReportFormat::Table => console.data(table(&[(&report, kind, mode)])),
+        ReportFormat::Json => console.json(&to_json(&report, behaviour)),
+        ReportFormat::Table => console.data(table(&[(&report, behaviour)])),
     }
 }
 
@@ -138,31 +142,51 @@ pub(in crate::cli) async fn create_default(
     };
     let report = databases::create_default(client, existing, new).await.map_err(Error::change)?;
     let number = report.database.number;
-    let kind = PipelineModes::read(client).await?.kind(&report.keyspace);
+    let behaviour = Behaviours::read(client).await?.of(&report.keyspace);
     console.talk(format!("created database {number} with keyspace `{name}`"));
-    notes(&report.keyspace, kind, &client.topology().await.map_err(Error::read)?)
+    notes(&report.keyspace, behaviour, &client.topology().await.map_err(Error::read)?)
         .for_each(|note| console.talk(note));
     Ok(number)
 }
 
 impl CreateArgs {
-    /// Sets the requested or default pipeline mode, and returns the one in effect.
-    async fn apply_pipelines(
+    /// Stores the requested or default settings of the keyspace, and returns those in effect.
+    async fn apply_settings(
         &self,
         client: &Client,
         keyspace: &KeyspaceDefinition,
+        kind: Kind,
         existing: &[DatabaseReport],
-    ) -> Result<Pipelines, Error> {
-        let wanted = match existing.iter().find(|report| report.keyspace.id == keyspace.id) {
-            None => self.pipelines.or(Some(databases::NEW_PIPELINES)),
+    ) -> Result<Behaviour, Error> {
+        // Before the change, which the next node that is asked may not know yet.
+        let before = Behaviours::read(client).await?.of(keyspace);
+        let (pipelines, reads) = match existing
+            .iter()
+            .find(|report| report.keyspace.id == keyspace.id)
+        {
+            None => (self.pipelines.or(Some(databases::NEW_PIPELINES)), self.reads),
+            Some(report) if report.database.number == self.number => (self.pipelines, self.reads),
             // The node will refuse a second number, so the existing database must not change.
-            Some(report) => self.pipelines.filter(|_| report.database.number == self.number),
+            Some(_) => (None, None),
         };
-        let Some(wanted) = wanted else {
-            return Ok(PipelineModes::read(client).await?.of(keyspace));
-        };
-        databases::set_pipelines(client, keyspace, wanted).await.map_err(Error::change)?;
-        Ok(wanted)
+        let reads = reads.filter(|_| kind == Kind::Serial);
+        databases::set_modes(client, keyspace, pipelines, reads).await.map_err(Error::change)?;
+        Ok(Behaviour {
+            kind,
+            pipelines: pipelines.unwrap_or(before.pipelines),
+            reads: reads.or(before.reads),
+        })
+    }
+
+    /// The node refuses this too, but only after the keyspace was created.
+    fn check_reads(&self, kind: Kind) -> Result<(), Error> {
+        if self.reads != Some(Reads::Local) || kind == Kind::Serial {
+            return Ok(());
+        }
+        Err(Error::usage(
+            format!("--reads local needs a serial database, but this one is {}", kind.name()),
+            "omit --reads: the other kinds already answer within the client's datacenter",
+        ))
     }
 
     fn modes(&self, current: DatabaseModes) -> DatabaseModes {
@@ -207,13 +231,13 @@ impl CreateArgs {
 
 fn notes(
     keyspace: &KeyspaceDefinition,
-    kind: Kind,
+    Behaviour { kind, reads, .. }: Behaviour,
     topology: &Topology,
 ) -> impl Iterator<Item = String> + use<> {
     let name = &keyspace.name;
     let kind = match kind {
-        Kind::Serial => (topology.dcs().len() > 1).then(|| {
-            format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --kind siblings", round_trips(keyspace, topology))
+        Kind::Serial => (topology.dcs().len() > 1 && reads != Some(Reads::Local)).then(|| {
+            format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for data that is mostly read, see --reads local; for sessions and caches, use a database with --kind siblings", round_trips(keyspace, topology))
         }),
         Kind::Siblings => Some("this is a siblings database: requests do not wait for other regions; counters, locks, lists and scripts are refused; --kind merged has counters".to_owned()),
         Kind::Merged => Some("this is a merged database: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),

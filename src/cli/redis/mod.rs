@@ -2,15 +2,14 @@
 
 mod create;
 mod import;
-mod pipelines;
+mod behaviour;
 
 pub(super) use create::create_default;
 
 use std::collections::BTreeSet;
 
-use atoll_client::admin::{Change, DatabaseEdit, DatabaseReport};
+use atoll_client::admin::{Change, DatabaseEdit, DatabaseReport, Reads};
 use atoll_client::{Client, Role};
-use atoll_protocol::topology::Pipelines;
 use atoll_protocol::types::Kind;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -18,8 +17,8 @@ use serde_json::json;
 use super::common::ReachArgs;
 use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
-use super::output::{Align, Columns, Console, ReportFormat};
-use pipelines::PipelineModes;
+use super::output::{Align, Columns, Console, NOTHING, ReportFormat};
+use behaviour::{Behaviour, Behaviours};
 
 /// Manage the databases of Redis and memcached clients
 #[derive(Debug, Args)]
@@ -77,21 +76,16 @@ async fn list(
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let modes = PipelineModes::read(client).await?;
-    let rows: Vec<_> = databases
-        .iter()
-        .map(|report| (report, modes.kind(&report.keyspace), modes.of(&report.keyspace)))
-        .collect();
+    let behaviours = Behaviours::read(client).await?;
+    let rows: Vec<_> =
+        databases.iter().map(|report| (report, behaviours.of(&report.keyspace))).collect();
     match format {
         ReportFormat::Json => console.json(
-            &rows
-                .iter()
-                .map(|(report, kind, mode)| to_json(report, *kind, *mode))
-                .collect::<Vec<_>>(),
+            &rows.iter().map(|(report, behaviour)| to_json(report, *behaviour)).collect::<Vec<_>>(),
         ),
         ReportFormat::Table => {
             console.data(table(&rows))?;
-            let notes = rows.iter().map(|(_, kind, mode)| pipelines::explain(*kind, *mode));
+            let notes = rows.iter().flat_map(|(_, behaviour)| behaviour.explain());
             BTreeSet::from_iter(notes).into_iter().for_each(|note| console.talk(note));
             Ok(())
         }
@@ -122,9 +116,8 @@ async fn remove(
 
 fn cells(
     DatabaseReport { database, keyspace }: &DatabaseReport,
-    kind: Kind,
-    pipelines: Pipelines,
-) -> [String; 7] {
+    Behaviour { kind, pipelines, reads }: Behaviour,
+) -> [String; 8] {
     let modes = database.modes;
     let level = modes.read_level.unwrap_or(kind.level()).to_string();
     [
@@ -135,21 +128,23 @@ fn cells(
         modes.if_absent.name(),
         &level,
         pipelines.name(),
+        reads.map_or(NOTHING, Reads::name),
     ]
     .map(str::to_owned)
 }
 
-fn to_json(report: &DatabaseReport, kind: Kind, pipelines: Pipelines) -> serde_json::Value {
-    let [_, keyspace, _, across_keys, if_absent, read_level, pipelines] =
-        cells(report, kind, pipelines);
+fn to_json(report: &DatabaseReport, behaviour: Behaviour) -> serde_json::Value {
+    let [_, keyspace, _, across_keys, if_absent, read_level, pipelines, _] =
+        cells(report, behaviour);
+    let Behaviour { kind, reads, .. } = behaviour;
     json!({
         "number": report.database.number, "keyspace": keyspace, "kind": kind.json_value(),
         "across_keys": across_keys, "if_absent": if_absent, "read_level": read_level,
-        "pipelines": pipelines, "data_types": kind == Kind::Merged,
+        "pipelines": pipelines, "reads": reads, "data_types": kind == Kind::Merged,
     })
 }
 
-fn table(rows: &[(&DatabaseReport, Kind, Pipelines)]) -> String {
+fn table(rows: &[(&DatabaseReport, Behaviour)]) -> String {
     let mut table = Columns::new(&[
         ("NUMBER", Align::Right),
         ("KEYSPACE", Align::Left),
@@ -158,7 +153,8 @@ fn table(rows: &[(&DatabaseReport, Kind, Pipelines)]) -> String {
         ("IF ABSENT", Align::Left),
         ("READ LEVEL", Align::Left),
         ("PIPELINES", Align::Left),
+        ("READS", Align::Left),
     ]);
-    rows.iter().for_each(|(report, kind, pipelines)| table.row(cells(report, *kind, *pipelines)));
+    rows.iter().for_each(|(report, behaviour)| table.row(cells(report, *behaviour)));
     table.render(0)
 }
