@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use atoll_node::request::service::{NodeStatistics, Topic};
 use atoll_node::server::config::GatewayConfig;
+use atoll_protocol::topology::Reads;
 use atoll_protocol::types::{Kind, Reply};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -188,17 +189,20 @@ fn atoll(Figures { config, node, databases, key_counts, .. }: &Figures, fields: 
     }
 }
 
-fn describe(Database { open, pipelines, .. }: &Database) -> String {
+fn describe(Database { backend, open, pipelines, .. }: &Database) -> String {
     let kind = open.kind;
     let modes = open.database.modes;
+    let (topology, _) = backend.host.topology();
+    let reads = topology.extended_settings(open.keyspace.id).and_then(|settings| settings.reads);
     format!(
-        "keyspace={},kind={},across_keys={},if_absent={},read_level={},pipelines={}{}",
+        "keyspace={},kind={},across_keys={},if_absent={},read_level={},pipelines={}{}{}",
         open.keyspace.name,
         kind.json_value(),
         modes.across_keys.name(),
         modes.if_absent.name(),
         modes.read_level.unwrap_or(kind.level()),
         pipelines.name(),
+        if reads == Some(Reads::Local) { ",reads=local" } else { "" },
         if kind == Kind::Merged { ",data_types=yes" } else { "" }
     )
 }

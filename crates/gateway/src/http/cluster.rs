@@ -28,6 +28,8 @@ pub(super) struct Keyspace {
     conflict: &'static str,
     /// Whether counters, maps and sets merge across datacenters.
     data_types: bool,
+    /// Where a serial keyspace answers linearizable gets: `quorum` or `local`; null for the other kinds.
+    reads: Option<&'static str>,
     /// Replicas by datacenter.
     replication_factor: BTreeMap<String, u8>,
     /// The default TTL; null if values do not expire.
@@ -178,6 +180,10 @@ async fn visible_keyspaces(
         name: definition.name.to_string(),
         conflict: definition.conflict_name(),
         data_types: topology.is_merged(definition.id),
+        reads: definition.id.is_serial().then(|| {
+            let settings = topology.extended_settings(definition.id);
+            settings.and_then(|settings| settings.reads).unwrap_or_default().name()
+        }),
         replication_factor: definition
             .replication_factor
             .iter()
