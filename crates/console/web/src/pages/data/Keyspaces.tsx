@@ -69,13 +69,18 @@ export function Keyspaces({ all, chosen, admin, rules }: Props) {
                 .join(", "),
           },
           ...(rules.length > 0 ? [residency] : []),
-          { title: "Kind", cell: (row) => KINDS[conflictMode(row)] ?? row.conflict },
+          { title: "Kind", cell: describeKind },
           { title: "Default TTL", cell: (row) => (row.ttl_seconds ? seconds(row.ttl_seconds) : "none") },
           { title: "Record limit", cell: (row) => bytes(row.record_bytes_max) },
         ]}
       />
     </Card>
   );
+}
+
+function describeKind(keyspace: Keyspace) {
+  const kind = KINDS[conflictMode(keyspace)] ?? keyspace.conflict;
+  return keyspace.reads === "local" ? `${kind}, local reads` : kind;
 }
 
 function describeResidency(rule: ResidencyOverview | undefined) {
