@@ -8,14 +8,15 @@ use std::time::Duration;
 use atoll_client::admin::LinkFault;
 use atoll_client::{Client, Role};
 use atoll_protocol::units::{parse_positive_span, parse_rate};
-use clap::{Args, Subcommand};
+use clap::{ArgAction, Args, Subcommand};
 
 use super::common::{ConnectArgs, ReportArg};
 use super::context::connect;
 use super::exit::Error;
+use super::flags::flag;
 use super::output::{Console, ReportFormat};
 use crate::dev::{
-    FaultError, FaultOrder, FaultReport, apply, limit_rate, parse_percent, print_reports,
+    FaultError, FaultOrder, FaultReport, Ways, apply, limit_rate, parse_percent, print_reports,
 };
 
 /// Break and heal the links of a cluster that allows it
@@ -86,6 +87,9 @@ struct SidesArgs {
     /// Node or datacenter on the other side [default: all other nodes]
     #[arg(value_name = "NODE|DC")]
     other: Option<String>,
+    /// Affect only what the first side sends to the other
+    #[arg(long = "one-way", action = ArgAction::SetTrue, value_parser = flag(Ways::Both, Ways::One))]
+    ways: Ways,
 }
 
 /// How to ask and print.
@@ -99,14 +103,15 @@ struct HowArgs {
 
 /// `atoll fault …`.
 pub(super) async fn fault(args: FaultArgs, console: &mut Console) -> Result<(), Error> {
-    let set = |SidesArgs { one, other }, fault| FaultOrder::Set { one, other, fault };
+    let set = |SidesArgs { one, other, ways }, fault| FaultOrder::Set { one, other, ways, fault };
     let (order, how) = match args.command {
         FaultCommand::Partition { sides, how } => (set(sides, LinkFault::Block), how),
         FaultCommand::Delay { delay, sides, how } => (set(sides, LinkFault::Delay(delay)), how),
         FaultCommand::Loss { loss, sides, how } => (set(sides, LinkFault::LossPerMille(loss)), how),
-        FaultCommand::Rate { rate, sides: SidesArgs { one, other }, how } => {
-            let send =
-                async |client: &Client| limit_rate(client, &one, other.as_deref(), rate).await;
+        FaultCommand::Rate { rate, sides: SidesArgs { one, other, ways }, how } => {
+            let send = async |client: &Client| {
+                limit_rate(client, &one, other.as_deref(), ways, rate).await
+            };
             return run(how, send, console).await;
         }
         FaultCommand::Heal { how } => (FaultOrder::Heal, how),

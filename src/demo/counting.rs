@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use super::DemoError;
 use super::cluster::{DemoCluster, LOST, RETRY_MAX};
 use super::reporter::Reporter;
-use crate::dev::{FaultOrder, apply};
+use crate::dev::{FaultOrder, Ways, apply};
 
 /// The merged keyspace.
 const COUNTERS: &str = "counters";
@@ -58,7 +58,12 @@ async fn count_apart(site: &DemoCluster<'_>, admin: &Client) -> Result<(), Strin
     admin.create_keyspace(keyspace).await.map_err(|error| error.to_string())?;
     // Adding 0 waits until each datacenter knows the keyspace.
     try_join_all(site.dcs().map(|dc| add(site, dc, 0))).await?;
-    let cut = FaultOrder::Set { one: LOST.to_owned(), other: None, fault: LinkFault::Block };
+    let cut = FaultOrder::Set {
+        one: LOST.to_owned(),
+        other: None,
+        ways: Ways::Both,
+        fault: LinkFault::Block,
+    };
     order_all(site, admin, &cut).await?;
     for _ in 0..ADDITIONS {
         try_join_all(site.dcs().map(|dc| add(site, dc, 1))).await?;

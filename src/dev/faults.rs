@@ -6,7 +6,7 @@
 //!    off by the very fault.
 //!
 //! Invariants
-//! - Both ends of a link are told the same, so that a fault works in both directions.
+//! - Both ends of a link are told the same, so that a fault works in both directions. A one-way fault goes only to the first side.
 //! - `delay` adds to the emulated WAN, in each direction; `heal` takes back everything but the WAN.
 
 use std::collections::BTreeMap;
@@ -42,9 +42,20 @@ pub enum FaultOrder {
         one: String,
         /// The other side; `None` is all other nodes.
         other: Option<String>,
+        /// The directions that are affected.
+        ways: Ways,
         /// What happens on the links.
         fault: LinkFault,
     },
+}
+
+/// The directions of a link that a fault affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ways {
+    /// What either side sends.
+    Both,
+    /// Only what the first side sends to the other.
+    One,
 }
 
 /// Why a fault is not set.
@@ -122,20 +133,24 @@ pub(super) fn plan(
     topology: &Topology,
     order: &FaultOrder,
 ) -> Result<Vec<(Name, FaultCommand)>, FaultError> {
-    let (one, other, fault) = match order {
+    let (one, other, ways, fault) = match order {
         FaultOrder::Show => return Ok(for_all(topology, &FaultCommand::Show)),
         FaultOrder::Heal => return Ok(for_all(topology, &FaultCommand::Heal)),
-        FaultOrder::Set { one, other, fault } => (one, other, *fault),
+        FaultOrder::Set { one, other, ways, fault } => (one, other, *ways, *fault),
     };
-    let links = far_ends(topology, one, other.as_deref())?.into_iter();
+    // A block also drops what a node receives.
+    let is_one_way_cut = (ways, fault) == (Ways::One, LinkFault::Block);
+    let fault = if is_one_way_cut { LinkFault::LossPerMille(PER_MILLE_MAX) } else { fault };
+    let links = far_ends(topology, one, other.as_deref(), ways)?.into_iter();
     Ok(links.map(|(node, nodes)| (node, FaultCommand::Set { nodes, fault })).collect())
 }
 
-/// Each node of both sides with the nodes of the opposite side, in the order of the topology.
+/// Each sending node with the nodes of the opposite side, in the order of the topology.
 fn far_ends(
     topology: &Topology,
     one: &str,
     other: Option<&str>,
+    ways: Ways,
 ) -> Result<Vec<(Name, Vec<Name>)>, FaultError> {
     let near = expand(topology, one)?;
     let far = match other {
@@ -143,6 +158,12 @@ fn far_ends(
         None => everybody_else(topology, &near),
     };
     let mut links: BTreeMap<Name, Vec<Name>> = links_between(&near, &far);
+    if ways == Ways::One {
+        links.retain(|node, ends| {
+            ends.retain(|end| far.contains(end));
+            near.contains(node) && !ends.is_empty()
+        });
+    }
     if links.is_empty() {
         let other = other.unwrap_or("all other nodes").to_owned();
         return Err(FaultError::NoLink { one: one.to_owned(), other });
@@ -174,9 +195,10 @@ pub(crate) async fn limit_rate(
     client: &Client,
     one: &str,
     other: Option<&str>,
+    ways: Ways,
     bytes_per_second: NonZeroU64,
 ) -> Result<Vec<FaultReport>, FaultError> {
-    let links = far_ends(&fetch_topology(client).await?, one, other)?;
+    let links = far_ends(&fetch_topology(client).await?, one, other, ways)?;
     let calls = futures_util::stream::iter(links).map(|(node, nodes)| async move {
         let answer = client.call_node(&node, &LimitRate::new(nodes, bytes_per_second)).await;
         (node, answer)

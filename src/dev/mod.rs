@@ -51,7 +51,7 @@ mod tests;
 pub use cluster::{DevCluster, DevOptions};
 pub use error::{DevError, Missing};
 pub(crate) use faults::limit_rate;
-pub use faults::{FaultError, FaultOrder, FaultReport, apply, parse_percent, print_reports};
+pub use faults::{FaultError, FaultOrder, FaultReport, Ways, apply, parse_percent, print_reports};
 pub use grow::{NewNode, add, add_to, forget};
 pub use layout::Layout;
 pub use life::{NodeState, Restart, RunState, Verb};

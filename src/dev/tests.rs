@@ -13,7 +13,7 @@ use atoll_protocol::wire::{
     SpeculationStatus,
 };
 
-use super::faults::{FaultError, FaultOrder, grouped, parse_percent, plan};
+use super::faults::{FaultError, FaultOrder, Ways, grouped, parse_percent, plan};
 use super::life::NodeState;
 use super::life::{Action, Input, NodeLife, REST, Restart, RunState, Verb};
 use super::names::{expand, links_between};
@@ -78,6 +78,7 @@ fn a_partition_tells_every_node_of_both_sides() {
     let order = |one: &str, other: Option<&str>| FaultOrder::Set {
         one: one.to_owned(),
         other: other.map(str::to_owned),
+        ways: Ways::Both,
         fault: LinkFault::Block,
     };
     let told = plan(&three_dcs(), &order("eu", Some("us-2"))).unwrap();
@@ -95,6 +96,26 @@ fn a_partition_tells_every_node_of_both_sides() {
     assert!(matches!(own_link, Err(FaultError::NoLink { .. })));
     let everybody = plan(&three_dcs(), &FaultOrder::Heal).unwrap();
     assert_eq!(everybody.len(), 9);
+}
+
+#[test]
+fn a_one_way_partition_loses_what_the_first_side_sends() {
+    let told = |one: &str, other: &str| {
+        let (one, other) = (one.to_owned(), Some(other.to_owned()));
+        plan(
+            &three_dcs(),
+            &FaultOrder::Set { one, other, ways: Ways::One, fault: LinkFault::Block },
+        )
+    };
+    let loses = |node: &str, nodes: &[&str]| {
+        (
+            name(node),
+            FaultCommand::Set { nodes: names(nodes), fault: LinkFault::LossPerMille(1_000) },
+        )
+    };
+    assert_eq!(told("us-2", "eu").unwrap(), [loses("us-2", &["eu-1", "eu-2", "eu-3"])]);
+    assert_eq!(told("eu", "eu-1").unwrap(), [loses("eu-2", &["eu-1"]), loses("eu-3", &["eu-1"])]);
+    assert!(matches!(told("eu-1", "eu-1"), Err(FaultError::NoLink { .. })));
 }
 
 #[test]
