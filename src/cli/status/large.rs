@@ -12,8 +12,8 @@ use atoll_client::admin::{
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState};
 
 use super::nodes::{changes, heading, reference, rtt_to, title};
-use super::replication;
 use super::storage::note;
+use super::{local_reads, replication};
 use crate::cli::output::{Columns, Mark, NOTHING, columns, round_trip, size};
 use crate::cli::summary::{HINT, Rack, WORST_MAX, by_rack, group_by, remarks};
 
@@ -41,6 +41,7 @@ pub(super) fn nodes(cluster: &Status) -> Vec<(Mark, String)> {
         lines
             .push(plain(format!("  these are the {WORST_MAX} of {count} links with the most lag")));
     }
+    lines.extend(local_reads::lines(&cluster.local_reads).into_iter().map(plain));
     lines.extend([String::new(), HINT.to_owned()].map(plain));
     lines
 }

@@ -4,6 +4,7 @@
 mod activity;
 mod large;
 mod nodes;
+mod local_reads;
 mod replication;
 mod storage;
 

@@ -7,7 +7,7 @@ use atoll_admin::status::{DcReplicas, Status};
 use atoll_client::admin::{NodeReport, Topology};
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState, SuspicionStatus};
 
-use super::replication;
+use super::{local_reads, replication};
 use crate::cli::output::{Align, Columns, Mark, NOTHING, counted, round_trip, size, span};
 
 /// What a terminal shows, each line with whether it is about something that is not well.
@@ -32,7 +32,8 @@ pub(super) fn lines(cluster: &Status) -> Vec<(Mark, String)> {
         lines.extend(reports.zip(&mut rows).map(|(report, row)| (mark(report), row)));
     }
     let links = replication::lines(&cluster.report.replication());
-    lines.extend(links.into_iter().map(|line| (Mark::Well, line)));
+    let tables = links.into_iter().chain(local_reads::lines(&cluster.local_reads));
+    lines.extend(tables.map(|line| (Mark::Well, line)));
     let problems = problems.into_iter().map(|problem| (Mark::Bad, problem));
     let notes = cluster.notices().into_iter().chain(changes(cluster)).chain(notes(cluster));
     let remarks = problems.chain(notes.map(|note| (Mark::Well, note)));

@@ -694,3 +694,40 @@ fn the_first_change_needs_all_voters() {
                   Restore us-2 before you stop another voter.";
     assert_eq!(status_of(&decided(view()), &["us-2"]).notices(), [advice]);
 }
+
+#[test]
+fn local_reads_are_summed_by_datacenter_and_shown_only_with_the_option() {
+    use atoll_protocol::wire::NodeReply;
+    use atoll_protocol::wire::methods::LocalReads;
+    let mut status = status(&[]);
+    let text = |status: &Status| {
+        let lines = nodes::lines(status).into_iter().map(|(_, line)| line);
+        lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>()
+    };
+    assert!(!text(&status).contains(&"Local reads".to_owned()));
+    assert!(serde_json::to_value(status.document()).unwrap().get("local_reads").is_none());
+
+    let reply = |node: &str, result| NodeReply::new(name(node), name(&node[..2]), result);
+    let holder = |node, local_gets, quorum_gets| {
+        let mut report = LocalReads::new(name("prices"));
+        (report.partitions, report.local_gets, report.quorum_gets) = (8, local_gets, quorum_gets);
+        (report.leases_from, report.left_out) = (vec![name("us-2")], vec![name("us-1")]);
+        reply(node, Ok(vec![report]))
+    };
+    status.local_reads = atoll_admin::status::DcLocalReads::sum(&[
+        holder("eu-1", 90, 10),
+        holder("eu-2", 60, 40),
+        reply("us-1", Err("down".to_owned())),
+        reply("us-2", Ok(vec![LocalReads::new(name("prices"))])),
+    ]);
+    let none = crate::cli::output::NOTHING;
+    let rows = [
+        format!("prices eu 200 75.0% 2 eu-1, eu-2 {none}"),
+        format!("prices us 0 {none} 0 {none} us-1"),
+    ];
+    assert!(text(&status).ends_with(&rows), "{:?}", text(&status));
+    let document = serde_json::to_value(status.document()).unwrap();
+    assert_eq!(document["local_reads"][0]["local_share"], 0.75);
+    assert_eq!(document["local_reads"][0]["holders"][1]["leases_from"][0], "us-2");
+    assert!(document["local_reads"][1]["local_share"].is_null());
+}

@@ -6,7 +6,7 @@ use atoll_protocol::wire::ADMIN_LISTENER;
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState};
 use serde::Serialize;
 
-use super::{DcReplicas, Status};
+use super::{DcLocalReads, DcReplicas, Status};
 use crate::operator::PendingFactors;
 use crate::report::{ClusterProblem, DcReplication, ProblemSeverity};
 use crate::text::{micros, millis};
@@ -27,6 +27,8 @@ struct StatusJson<'a> {
     factor_changes: &'a [PendingFactors],
     #[serde(skip_serializing_if = "Vec::is_empty")]
     residency: Vec<ResidencyJson<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    local_reads: &'a [DcLocalReads],
 }
 
 #[derive(Serialize)]
@@ -148,6 +150,7 @@ impl Status {
             nodes: self.answers.statuses.iter().map(|report| node(report, self)).collect(),
             conditions: conditions.collect(),
             factor_changes: &self.factor_changes,
+            local_reads: &self.local_reads,
             residency: self
                 .report
                 .residency()

@@ -2,6 +2,7 @@
 
 mod document;
 mod lines;
+mod local_reads;
 mod replicas;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use crate::operator::{PendingFactors, pending_factors};
 use crate::report::{
     Answers, ClusterProblem, ClusterReport, Liveness, ProblemGroup, access_by_index, cut_off_nodes,
 };
+pub use local_reads::{DcLocalReads, Holder};
 pub use replicas::DcReplicas;
 
 /// Timeout for querying another datacenter directly: a handshake and three requests across an ocean.
@@ -54,6 +56,8 @@ pub struct Status {
     pub dcs: Vec<DcReplicas>,
     /// Replication factor changes in progress.
     pub factor_changes: Vec<PendingFactors>,
+    /// By keyspace and datacenter; empty if no keyspace has local reads.
+    pub local_reads: Vec<DcLocalReads>,
     problems: Vec<ClusterProblem>,
     listeners: BTreeMap<Name, Vec<ListenerStatus>>,
 }
@@ -73,21 +77,27 @@ impl Status {
         }
         let (get_network, get_upgrade) = (GetNetwork::default(), GetUpgrade::default());
         let get_residency = GetResidency::default();
-        let (answers, listeners, network, upgrade, residency) = tokio::join!(
+        let (answers, listeners, network, upgrade, residency, settings) = tokio::join!(
             Answers::fetch(client),
             client.listeners(),
             client.call(&get_network),
             client.call(&get_upgrade),
-            client.call(&get_residency)
+            client.call(&get_residency),
+            client.keyspace_settings()
         );
         let answers = answers?;
-        let listeners = listeners?;
+        let (listeners, settings) = (listeners?, settings?);
         let mut status = Self::new(&view, &topology, answers);
-        let direct = status.query_unreachable_dcs(connect).await;
+        // A connection allows only eight cluster-wide queries at once, so this one cannot join those above.
+        let (local_reads, direct) = tokio::join!(
+            local_reads::fetch(client, &settings),
+            status.query_unreachable_dcs(connect)
+        );
         if !direct.is_empty() {
             direct.into_iter().for_each(|answers| status.answers.merge(answers));
             status = Self::new(&view, &topology, status.answers);
         }
+        status.local_reads = local_reads?;
         status.report.network = network?;
         status.set_residency(residency?);
         status.set_upgrade(upgrade?);
@@ -124,6 +134,7 @@ impl Status {
             report,
             answers,
             factor_changes: Vec::new(),
+            local_reads: Vec::new(),
             listeners: BTreeMap::new(),
         }
     }
