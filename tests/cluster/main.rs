@@ -27,6 +27,7 @@
 //! | `files` | a load accounts for every row, and an export file is complete |
 //! | `batches` | each item has its result; a touch reaches all replicas |
 //! | `leases` | a cancelled acquisition is undone; `lease run` supervises all processes of its command |
+//! | `local_reads` | gets stay in their region, and never return a replaced value |
 //! | `faults` | only on nodes that allow them, only for admins |
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
 //! | `topology` | nodes join, move and leave while the others serve |
@@ -114,6 +115,7 @@ mod grants;
 mod residency;
 mod serial;
 mod leases;
+mod local_reads;
 
 mod client_limits;
 mod console;

@@ -16,7 +16,7 @@ pub(crate) struct Connection(BufReader<Box<dyn Stream>>);
 
 /// A RESP value. It is displayed with its type: `+OK`, `*[$text :1 nil$]`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Reply {
+pub(crate) struct Reply {
     pub(super) head: String,
     pub(super) items: Vec<Reply>,
 }
@@ -130,7 +130,7 @@ impl Connection {
         Reply { head, items }
     }
 
-    pub(super) async fn call(&mut self, command: &str) -> Reply {
+    pub(crate) async fn call(&mut self, command: &str) -> Reply {
         self.send(encode(command)).await;
         self.reply().await
     }

@@ -19,7 +19,7 @@ link = [{ between = ["eu", "us"], rtt = "160ms" }]
 "#;
 
 /// A connection in `dc` that has logged in, and selected the database of `variable`.
-async fn connect(cluster: &DevCluster, dc: &str, variable: &str) -> Connection {
+pub(crate) async fn connect_dev(cluster: &DevCluster, dc: &str, variable: &str) -> Connection {
     let exports = atoll(&cluster.cli(), &format!("dev env --dir dev --dc {dc}")).await;
     let text = exports.text();
     let line = text.lines().find(|line| line.contains(&format!(" {variable}="))).unwrap();
@@ -37,7 +37,7 @@ async fn connect(cluster: &DevCluster, dc: &str, variable: &str) -> Connection {
 async fn the_databases_have_the_modes_of_production() {
     let cluster = DevCluster::start(Seats::one().await, TOPOLOGY, &[]).await;
     let cli = cluster.cli();
-    let mut available = connect(&cluster, "eu", "ATOLL_REDIS_AVAILABLE").await;
+    let mut available = connect_dev(&cluster, "eu", "ATOLL_REDIS_AVAILABLE").await;
     available
         .check("SET a 1 NX => -ERR…--if-absent local…\nMSET a 1 b 2 => -…--across-keys each…")
         .await;
@@ -64,7 +64,7 @@ async fn a_distant_node_knows_a_change_when_its_command_returns() {
     let cluster = DevCluster::start(Seats::all().await, TOPOLOGY, &["--wan"]).await;
     cluster.connected().await;
     let cli = cluster.cli();
-    let mut redis = connect(&cluster, "us", "ATOLL_REDIS").await;
+    let mut redis = connect_dev(&cluster, "us", "ATOLL_REDIS").await;
     atoll(&cli, "redis create 2 near --kind siblings --dc eu").await;
     redis.check("SELECT 2 => +OK\nSET a 1 NX => -ERR…--if-absent local…").await;
     atoll(&cli, "redis create 2 near --if-absent local --dc eu").await;

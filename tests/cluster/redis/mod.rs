@@ -27,6 +27,7 @@ pub(crate) mod connection;
 use std::process::Command;
 
 use self::connection::Connection;
+pub(crate) use self::development::connect_dev;
 pub(crate) use self::moving::restore_backup_2;
 use crate::grants::run;
 use crate::harness::{
