@@ -17,7 +17,7 @@ const (
 	keyspace    = "serial"
 )
 
-// Each has one node at first, and one replica of each key. Clients in different datacenters use different proposers.
+// Each has one node at first, and one replica of each key, unless -replicas says otherwise. Clients in different datacenters use different proposers.
 var datacenters = []string{"ap", "eu", "us"}
 
 // The round-trip times of topology/three-dcs.toml.
@@ -40,6 +40,8 @@ type cluster struct {
 	supervisor *exec.Cmd
 	// Only in an upgrade.
 	releases *releases
+	// If set, each fault waits for it.
+	beforeFault func(context.Context) error
 	// A gateway of each datacenter, in their order.
 	urls     []string
 	password string
@@ -55,7 +57,10 @@ type node struct {
 func (c *cluster) start(ctx context.Context, mutant string) error {
 	topology := "cluster = '" + clusterName + "'\npartitions = 16\n"
 	for _, dc := range datacenters {
-		topology += fmt.Sprintf("[[dc]]\nname = '%s'\nreplication_factor = 1\n[[node]]\nid = '%[1]s-1'\ndc = '%[1]s'\nrack = 'a'\n", dc)
+		topology += fmt.Sprintf("[[dc]]\nname = '%s'\nreplication_factor = %d\n", dc, *replicas)
+		for index := range *replicas {
+			topology += fmt.Sprintf("[[node]]\nid = '%s-%d'\ndc = '%[1]s'\nrack = '%[3]c'\n", dc, index+1, 'a'+index)
+		}
 	}
 	topology += c.moreNodes
 	start := "dev --topology topology.toml"

@@ -16,9 +16,14 @@ var faults = []string{"partition", "kill", "pause", "add a node", "empty a disk"
 // also asks stale proposers for the keys of w, unless that is nil.
 func (c *cluster) injectFaults(ctx context.Context, faults []string, w *workload, span time.Duration, random *rand.Rand) error {
 	for began, cycle := time.Now(), 2; cycle == 2 || time.Since(began) < span; cycle++ {
-		extra := fmt.Sprintf("%s-%d", datacenters[random.Intn(len(datacenters))], cycle)
+		extra := fmt.Sprintf("%s-%d", datacenters[random.Intn(len(datacenters))], cycle+*replicas-1)
 		for _, fault := range faults {
 			pause(ctx, 2*time.Second)
+			if c.beforeFault != nil {
+				if err := c.beforeFault(ctx); err != nil {
+					return err
+				}
+			}
 			nodes, err := c.nodes()
 			if err != nil {
 				return err
@@ -46,11 +51,27 @@ func (c *cluster) inject(ctx context.Context, w *workload, fault string, victim 
 		}
 	}
 	begin, end := []string{"dev kill " + victim.ID}, []string{"dev start " + victim.ID}
+	place := slices.Index(datacenters, victim.DC)
+	other, third := datacenters[(place+1)%len(datacenters)], datacenters[(place+2)%len(datacenters)]
+	cutOff, heal := "fault partition "+victim.DC, []string{"fault heal"}
+	readsAt := func(mode string) string {
+		return fmt.Sprintf("keyspace alter %s --reads %s --dc %s", keyspace, mode, other)
+	}
 	switch fault {
 	case "cut a link":
 		// Both ends still reach the third datacenter.
-		other := datacenters[(slices.Index(datacenters, victim.DC)+1)%len(datacenters)]
-		begin, end = []string{"fault partition " + victim.DC + " " + other}, []string{"fault heal"}
+		begin, end = []string{cutOff + " " + other}, heal
+	case "cut off a region":
+		begin, end = []string{cutOff}, heal
+	case "lose what a region sends":
+		begin, end = []string{cutOff + " --one-way"}, heal
+	case "lose what a region receives":
+		begin, end = []string{"fault partition --one-way " + other + " " + victim.DC, "fault partition --one-way " + third + " " + victim.DC}, heal
+	case "turn local reads off":
+		begin, end = []string{readsAt("quorum")}, []string{readsAt("local")}
+	case "turn them off behind a cut":
+		// The region that is cut off does not learn of the change.
+		begin, end = []string{cutOff, readsAt("quorum")}, append(heal, readsAt("local"))
 	case "partition":
 		askStaleProposers := func() {}
 		if w != nil {

@@ -32,6 +32,8 @@ var (
 	across       = flag.Bool("across", false, "check -transactions across a global keyspace and one in eu, and lose whole regions")
 	upgradeFrom  = flag.String("upgrade-from", "", "absolute path of the previous release: check -transactions through a rolling upgrade")
 	orders       = flag.Bool("orders", false, "check that orders keep the stock exact through ten kills")
+	local        = flag.Bool("local", false, "check -transactions beside many gets in a keyspace with local reads")
+	replicas     = flag.Int("replicas", 1, "with -local, the nodes and replicas in each datacenter: 1 to 3")
 	unusableMax  = flag.Duration("unusable-max", 3*time.Second, "with -orders and -across, the longest time for which a kill may block a key")
 )
 
@@ -57,11 +59,15 @@ func run(ctx context.Context, dir string) error {
 		return errors.New("-upgrade-from takes only -seconds, -seed and -wan")
 	case *across && (*viaRedis || *reads || *pipelines || *orders || *upgradeFrom != ""):
 		return errors.New("-across takes only -seconds, -seed, -wan, -unusable-max and -mutant")
+	case *local && (*viaRedis || *reads || *pipelines || *orders || *across || *upgradeFrom != ""):
+		return errors.New("-local takes only -seconds, -seed, -wan, -replicas and -mutant")
+	case *replicas < 1 || *replicas > 3 || *replicas > 1 && !*local:
+		return errors.New("-replicas takes 1 to 3, and needs -local")
 	case *reads:
 		return checkReads(ctx, dir)
 	case *pipelines:
 		return checkPipelines(ctx, dir)
-	case *transactions || *across || *upgradeFrom != "":
+	case *transactions || *across || *local || *upgradeFrom != "":
 		return checkTransactions(ctx, dir)
 	case *orders:
 		return checkOrders(ctx, dir)

@@ -44,9 +44,11 @@ type bank struct {
 	isUpgrading atomic.Bool
 	// Only with -across.
 	border *border
+	// Only with -local.
+	local *localReads
 
 	mutex      sync.Mutex
-	generation [groupSlots]int
+	generation [groupSlots + witnesses]int
 	unknowns   map[string]int
 	// The pipelines in flight on each group.
 	pipelines map[string]int
@@ -78,6 +80,9 @@ func checkTransactions(ctx context.Context, dir string) error {
 	if *across {
 		b.border = newBorder(b)
 	}
+	if *local {
+		b.local = newLocalReads(b)
+	}
 	if err := b.recordAll(ctx); err != nil {
 		return err
 	}
@@ -96,6 +101,9 @@ func checkTransactions(ctx context.Context, dir string) error {
 	if *across {
 		required = append(required, "transfer across: ok", "transfer across: condition failed", "atomic read across: ok")
 		borderErr = b.border.judge(ctx)
+	}
+	if *local {
+		required = append(required, "get: ok", "Redis GET: ok", "get after a write: ok", answeredLocally)
 	}
 	switch {
 	case *mutant != "" && results[porcupine.Illegal] > 0:
@@ -140,8 +148,15 @@ func (b *bank) recordAll(ctx context.Context) error {
 	}
 	random := rand.New(rand.NewSource(*seed))
 	var steps []func(context.Context) error
-	for id := range bankClients {
-		steps = append(steps, b.newTeller(id, rand.New(rand.NewSource(random.Int63()))).step)
+	if *local {
+		if err := b.cluster.run(ctx, "keyspace alter "+keyspace+" --reads local"); err != nil {
+			return err
+		}
+		steps = b.local.steps(random)
+	} else {
+		for id := range bankClients {
+			steps = append(steps, b.newTeller(id, rand.New(rand.NewSource(random.Int63()))).step)
+		}
 	}
 	if err := repeatDuring(ctx, steps, func(ctx context.Context) error {
 		span := time.Duration(*seconds) * time.Second
@@ -150,6 +165,9 @@ func (b *bank) recordAll(ctx context.Context) error {
 		}
 		if *across {
 			return b.border.injectFaults(ctx, span, random)
+		}
+		if *local {
+			return b.local.injectFaults(ctx, span, random)
 		}
 		return b.cluster.injectFaults(ctx, append([]string{"cut a link"}, faults...), nil, span, random)
 	}); err != nil {
@@ -272,12 +290,17 @@ func (t *teller) useOneKey(group string) {
 	default:
 		p = t.change(group, p.key, put, put, remove)
 	}
+	t.sendOne("single key", group, p)
+}
+
+// sendOne records an HTTP request for one key.
+func (t *teller) sendOne(kind, group string, p part) {
 	key, call := keyName(group, p.key), t.now()
 	reply, etag := t.single.send(t.id, key, p.request, t.seen[key].etag)
 	if reply.outcome == applied {
 		t.seen[key] = sighting{p.value + reply.value, etag}
 	}
-	t.record("single key", group, call, []part{p}, verdict{outcome: reply.outcome, values: [groupKeys]string{reply.value}})
+	t.record(kind, group, call, []part{p}, verdict{outcome: reply.outcome, values: [groupKeys]string{reply.value}})
 }
 
 // transact records an atomic batch and all its retries as one operation.

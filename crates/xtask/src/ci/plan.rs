@@ -122,6 +122,13 @@ fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
     if scope == Scope::All {
         let porcupine = r#"tests/linearizability/run "$TARGET_DIR/debug/atoll""#;
         steps.push(Step::new("porcupine", porcupine).needs(OPTIMIZED));
+        for (name, options) in [
+            ("porcupine-local", "-wan"),
+            ("porcupine-local-mutant", "-wan -seconds 1 -mutant write-skips-holder"),
+            ("porcupine-local-nine", "-replicas 3"),
+        ] {
+            steps.push(Step::new(name, format!("{porcupine} -local {options}")).needs(OPTIMIZED));
+        }
         // The upgrade test has built the last release.
         let upgrade =
             format!(r#"{porcupine} -wan -upgrade-from "$TARGET_DIR"/released/f64c48b9*/atoll"#);

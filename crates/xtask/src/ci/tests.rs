@@ -86,8 +86,8 @@ fn slow_checks_run_only_if_asked_for() {
         added(Scope::All, Scope::Full),
         "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
          git-dependency live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
-         porcupine porcupine-upgrade redis-seeds redis-suite release serial-seeds sick-seeds ten-steps \
-         upgrade-test"
+         porcupine porcupine-local porcupine-local-mutant porcupine-local-nine porcupine-upgrade \
+         redis-seeds redis-suite release serial-seeds sick-seeds ten-steps upgrade-test"
     );
 }
 
