@@ -208,6 +208,7 @@ fn facts(report: &Report) -> String {
             grouped(cluster.repaired),
             grouped(cluster.missed),
         ));
+        line.extend(cluster.local_share().map(|share| format!("\nlocal gets {share}")));
     }
     line
 }

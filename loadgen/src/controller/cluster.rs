@@ -20,7 +20,7 @@ use crate::plan::Plan;
 use crate::report::{Cluster, LinkTime};
 
 /// The timeout of a status query.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval between two counts of the nodes, and its growth per node: every node answers each query.
 const COUNT_INTERVALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(50));

@@ -20,11 +20,13 @@ use crate::error::Error;
 use crate::interrupt;
 use crate::judge::judge;
 use crate::plan::Plan;
-use crate::report::Report;
+use crate::report::{Cluster, Report};
 use crate::slo::Objective;
 use crate::system;
+use local_reads::Counters;
 use workers::Workers;
 
+mod local_reads;
 mod cluster;
 mod workers;
 mod events;
@@ -64,13 +66,15 @@ pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
     wait_to_connect(&plan).await?;
     let tasks = TaskTracker::new();
     let mut workers = interrupt::before_start(Workers::start(&plan, &tasks)).await?;
-    let before = control.status().await;
+    let (before, counters) = tokio::join!(control.status(), Counters::read(&control));
     let start = start_time(&plan)?;
     let measured = start + Duration::from_secs_f64(plan.warmup_seconds);
     workers.begin(start).await?;
     let zero = clock::instant_of(measured);
     let watch = nodes::Watch::start(nodes, clock::instant_of(start), zero, &tasks);
     let census = control.count_nodes(&plan, clock::instant_of(start), &tasks);
+    let warmup_end = (plan.warmup_seconds > 0.0).then_some(zero);
+    let baseline = counters.map(|counters| counters.into_baseline(&control, warmup_end, &tasks));
     let events = events::start(events, zero);
     let mut progress = progress::RunProgress::new(&plan, title);
     let mut merge = Merge::new(plan.processes);
@@ -82,8 +86,13 @@ pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
     progress.finish();
     let traces = watch.stop();
     let nodes_up = census.stop().await;
+    let local_reads = match baseline {
+        Some(baseline) => baseline.finish(&control).await,
+        None => None,
+    };
     let events = events.finish(&plan.target.endpoints).await;
     let cluster = cluster::compare(before, control.status().await);
+    let cluster = cluster.map(|cluster| Cluster { local_reads, ..cluster });
     let verification = workers.finish().await?;
     tasks.close();
     tasks.wait().await;

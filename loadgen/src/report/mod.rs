@@ -21,5 +21,6 @@ pub(crate) use files::{load, make as make_folder, write, write_sweep};
 pub(crate) use hgrm::parse as parse_hgrm;
 pub(crate) use hlog::parse as parse_hlog;
 pub(crate) use schema::{
-    Cluster, Event, LinkTime, NodeSecond, NodeTrace, Report, SCHEMA, Sweep, SweepStep, Verdict,
+    Cluster, Event, LinkTime, LocalReads, NodeSecond, NodeTrace, Report, SCHEMA, Sweep, SweepStep,
+    Verdict,
 };

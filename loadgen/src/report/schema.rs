@@ -16,6 +16,7 @@ use crate::plan::Plan;
 use crate::search::{Judgement, Range};
 use crate::slo::Objective;
 use crate::system::Machine;
+use crate::units::grouped;
 
 /// The schema identifier that this version writes and accepts.
 pub(crate) const SCHEMA: &str = "atoll-loadgen/1";
@@ -135,6 +136,18 @@ pub(crate) struct Cluster {
     pub(crate) missed: u64,
     /// The round-trip times between datacenters, as reported by the nodes at the end of the run.
     pub(crate) links: Vec<LinkTime>,
+    /// Only if a keyspace has local reads. Unlike the other counters, these leave out the warm-up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) local_reads: Option<LocalReads>,
+}
+
+/// The linearizable gets in keyspaces with local reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LocalReads {
+    /// Those that one replica answered alone.
+    pub(crate) local_gets: u64,
+    /// Those that asked a quorum.
+    pub(crate) quorum_gets: u64,
 }
 
 /// Round trips from the nodes of one datacenter to those of another, or among its own.
@@ -187,6 +200,16 @@ pub(crate) struct SweepStep {
     pub(crate) scheduling: f64,
     /// The directory of this step's report.
     pub(crate) folder: String,
+}
+
+impl Cluster {
+    /// Such as `96.5% of 12 000`; `None` if there were no gets in keyspaces with local reads.
+    pub(crate) fn local_share(&self) -> Option<String> {
+        let LocalReads { local_gets, quorum_gets } = self.local_reads?;
+        let gets = local_gets + quorum_gets;
+        let percent = 100.0 * local_gets as f64 / gets as f64;
+        (gets > 0).then(|| format!("{percent:.1}% of {}", grouped(gets)))
+    }
 }
 
 impl Event {

@@ -1,4 +1,4 @@
-//! Starts a single-node `atoll dev` cluster, and runs `loadgen` against it.
+//! Starts a small `atoll dev` cluster, and runs `loadgen` against it.
 //!
 //! The `atoll` binary belongs to another package, so Cargo does not provide its path. `cargo test --workspace` builds it next to
 //! `loadgen`; if it is missing, this module builds it.
@@ -40,11 +40,16 @@ pub(crate) struct Outcome {
 }
 
 impl Cluster {
-    /// Starts a cluster and waits until it is ready.
+    /// Starts one node and waits until it is ready.
     pub(crate) fn start() -> Self {
+        Self::start_with("")
+    }
+
+    /// The same with further entries of the topology file.
+    pub(crate) fn start_with(more: &str) -> Self {
         let folder = TempDir::new().unwrap();
         let (topology, dir) = (folder.path().join("one.toml"), folder.path().join("dev"));
-        fs::write(&topology, TOPOLOGY).unwrap();
+        fs::write(&topology, [TOPOLOGY, more].concat()).unwrap();
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let started = runtime.block_on(DevCluster::start(atoll(), &topology, &dir, &[]));
         Self { _cluster: started.unwrap(), folder }

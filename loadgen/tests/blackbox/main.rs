@@ -275,3 +275,29 @@ fn sweep(cluster: &Cluster) {
     assert!(!cluster.read("sweep/step-01-50/report.json").is_empty());
     assert!(!cluster.read("sweep/step-02-50/report.json").is_empty());
 }
+
+#[test]
+#[ignore = "slow"]
+fn local_gets_are_reported_only_with_local_reads() {
+    // An only replica answers alone anyway, which is not counted.
+    let cluster = Cluster::start_with("[[node]]\nid = 'eu-2'\ndc = 'eu'\nrack = 'b'\n");
+    let run = |out| {
+        let line = "run --keyspace prices --mix get=1 --keys 5 --closed 1 --ops 100 --warmup 0s";
+        let words: Vec<_> =
+            line.split(' ').chain(["--force", "-o", "json", "--out", out]).collect();
+        cluster.loadgen(&words).expect(0).json()["cluster"]["local_reads"].clone()
+    };
+    cluster.atoll(&["keyspace", "create", "prices", "--kind", "serial", "--rf", "eu=2"]);
+    cluster.loadgen(&["load", "--keyspace", "prices", "--keys", "5", "--out", "load"]).expect(0);
+    assert!(run("quorum").is_null());
+    cluster.atoll(&["keyspace", "alter", "prices", "--reads", "local"]);
+    let gets =
+        |of: &Value| of["local_gets"].as_u64().unwrap() + of["quorum_gets"].as_u64().unwrap();
+    let (first, second) = (gets(&run("first")), gets(&run("second")));
+    let status: Value = serde_json::from_str(&cluster.atoll(&["status", "-o", "json"])).unwrap();
+    // A hedged get counts twice.
+    assert!(first >= 100 && second >= 100, "{first}, {second}");
+    assert!(first + second <= gets(&status["local_reads"][0]), "{first}, {second}: {status}");
+    let shown = cluster.loadgen(&["show", "second"]).expect(0).text();
+    assert!(shown.contains(&format!("% of {second}")), "{shown}");
+}

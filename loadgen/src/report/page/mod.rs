@@ -142,6 +142,7 @@ fn counts(report: &Report) -> Value {
     if let Some(cluster) = &report.cluster {
         counts.push(json!(["hedged reads", cluster.speculative]));
         counts.push(json!(["replicas repaired", cluster.repaired]));
+        counts.extend(cluster.local_share().map(|share| json!(["local gets", share])));
     }
     if let Some(read) = &report.verification {
         counts.push(json!([
