@@ -78,14 +78,16 @@ def one_datacenter(nodes: int) -> str:
     )
 
 
-def three_regions(rtt_ms: int) -> str:
-    """A topology for `DevCluster` with one node in each of `REGIONS`, and equal distances."""
+def three_regions(rtt_ms: int | dict[tuple[str, str], int]) -> str:
+    """A topology for `DevCluster` with one node in each of `REGIONS`. One number is for all links."""
+    if isinstance(rtt_ms, int):
+        rtt_ms = {(one, other): rtt_ms for one, other in combinations(REGIONS, 2)}
     lines = ['cluster = "bench"']
     for dc in REGIONS:
         lines += ["[[dc]]", f'name = "{dc}"', "replication_factor = 1"]
         lines += ["[[node]]", f'id = "{dc}-1"', f'dc = "{dc}"', 'rack = "a"']
-    for pair in combinations(REGIONS, 2):
-        lines += ["[[link]]", f"between = {json.dumps(pair)}", f'rtt = "{rtt_ms}ms"']
+    for pair, ms in rtt_ms.items():
+        lines += ["[[link]]", f"between = {json.dumps(pair)}", f'rtt = "{ms}ms"']
     return "\n".join(lines)
 
 
