@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 17] = [
+const PAGES: [&str; 18] = [
     "README.md",
     "docs/start/quick-start.md",
     "docs/develop/keyspaces.md",
@@ -19,6 +19,7 @@ const PAGES: [&str; 17] = [
     "docs/develop/data-modelling.md",
     "docs/clients/python.md",
     "docs/develop/serial.md",
+    "docs/develop/local-reads.md",
     "docs/develop/transactions.md",
     "docs/develop/data-types.md",
     "docs/develop/feeds.md",
