@@ -995,6 +995,81 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     UnchosenLockTrusted = "unchosen-lock-trusted", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),
         "a transaction computes on a value that was replaced";
 
+    /// A probe uses the term that its proposer has (`protocol/serial/batch`).
+    /// Circumstance: a lock that arrives after the probe.
+    ProbeKeepsTerm = "probe-keeps-term", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "an aborted transaction is acknowledged";
+
+    /// A round confirms a lock behind its probe (`protocol/serial/proposal`).
+    /// Circumstance: a late lock and a probe in one batch.
+    ProbingRoundConfirms = "probing-round-confirms", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "an aborted transaction is acknowledged";
+
+    /// A key whose probe has been purged confirms a lock (`protocol/serial/proposal`).
+    /// Circumstance: a very late lock of a new key.
+    PurgeUndoesProbe = "purge-undoes-probe", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "an aborted transaction is acknowledged";
+
+    /// A confirmed claim is purged at its deadline (`protocol/record/paxos`).
+    /// Circumstance: a decision that stays staged for ten minutes.
+    PurgeDropsEvidence = "purge-drops-evidence", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "an acknowledged transaction is lost";
+
+    /// A lock is confirmed on another cell than the guessed one (`protocol/serial/step`).
+    /// Circumstance: a stale local replica.
+    GuessIgnoresCell = "guess-ignores-cell", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a lost update";
+
+    /// A probe counts a lock that is not confirmed (`protocol/serial/step`).
+    /// Circumstance: a driver dies after a wrong guess.
+    ProbeCountsAnyLock = "probe-counts-any-lock", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a lost update";
+
+    /// A resolver probes only the keys that are written (`protocol/transaction/driver/staging`).
+    /// Circumstance: a driver dies after a wrong guess of a checked key.
+    ProbesOmitReadKeys = "probes-omit-read-keys", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a transaction commits although its check fails";
+
+    /// A resolver probes no claims (`protocol/transaction/driver/staging`).
+    /// Circumstance: the driver of a retry dies.
+    ProbesOmitClaims = "probes-omit-claims", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a transaction applies twice";
+
+    /// A resolver discards a staged decision without probes (`protocol/transaction/driver/staging`).
+    /// Circumstance: a driver dies after its answer.
+    StagedIsAborted = "staged-is-aborted", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "an acknowledged transaction is lost";
+
+    /// A resolver takes a staged decision for a committed one (`protocol/transaction/driver/deciding`).
+    /// Circumstance: a driver dies before all its locks are taken.
+    StagedIsCommitted = "staged-is-committed", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a transaction applies in part";
+
+    /// A driver finishes while its decision is staged (`protocol/transaction/driver/staging`).
+    /// Circumstance: it dies after the first finish.
+    FinishRemovesEvidence = "finish-removes-evidence", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a transaction applies in part";
+
+    /// A driver answers before its staged decision is chosen (`protocol/transaction/driver/staging`).
+    /// Circumstance: that offer is lost.
+    AnswerBeforeStaged = "answer-before-staged", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "an acknowledged transaction is lost";
+
+    /// A driver takes a lock without a reply for an unconfirmed one (`protocol/transaction/driver/staging`).
+    /// Circumstance: a lost reply, and a resolver.
+    UnknownLockIsUnconfirmed = "unknown-lock-is-unconfirmed", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a transaction that has failed takes effect";
+
+    /// A driver tells a get the cell of its staged decision (`protocol/transaction/driver`).
+    /// Circumstance: a get beside an attempt with a wrong guess.
+    GetSeesStagedCell = "get-sees-staged-cell", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a read of a write that never commits";
+
+    /// The replies of the first computation survive a wrong guess (`protocol/transaction/decision`).
+    /// Circumstance: a stale local replica.
+    GuessedRepliesCount = "guessed-replies-count", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::tests::staged"),
+        "a wrong result";
+
     /// A claim replaces that of another group (`protocol/serial/step`).
     /// Circumstance: a retry at another driver.
     ClaimOverwritesClaim = "claim-overwrites-claim", "Atoll 2027-01", "P12", Tests("atoll_protocol", "transaction::"),

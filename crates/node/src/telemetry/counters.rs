@@ -62,6 +62,8 @@ counters! {
     TransactionRetries = "transaction_retries", Count, "atoll.transactions.retries" "{attempt}";
     /// Groups of transactions that this node has driven, including groups of one.
     TransactionGroups = "transaction_groups", Count, "atoll.transactions.groups" "{group}";
+    /// Those of them that have committed together with their locks.
+    TransactionsStaged = "transactions_staged", Count, "atoll.transactions.staged" "{group}";
     /// Locks and decisions that this node has begun to resolve, because of a deadlock or a dead driver.
     TransactionsResolved = "transactions_resolved", Count, "atoll.transactions.resolved" "{attempt}";
     /// Requests that failed because their key stayed locked.

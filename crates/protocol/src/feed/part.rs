@@ -40,7 +40,7 @@ impl Hidden {
         let group = Lock::new(id, verdict.attempt);
         match verdict.state {
             PartState::Prepared if seeded_bug(Mutant::PreparedPartSkipped) => Self::Nothing,
-            PartState::Prepared => Self::Prepared(group),
+            PartState::Staged | PartState::Prepared => Self::Prepared(group),
             _ if record.promise().is_some() => Self::Undecided(group),
             _ => Self::Part(group),
         }

@@ -22,6 +22,10 @@ const LOCK: u8 = 3;
 const CLAIM: u8 = 4;
 const VERDICT: u8 = 5;
 
+/// The flags of a lock or a claim.
+const WAITS: u8 = 1;
+const CONFIRMED: u8 = 2;
+
 /// The flag of a decision that backups ignore.
 const IGNORED: u8 = 1;
 
@@ -55,6 +59,8 @@ pub struct Claim {
     pub holder: Holder,
     /// The claim and the group's decision are kept at least until then.
     pub(crate) kept_until: WallTime,
+    /// Whether it counts for the group's staged decision. It is then kept until that is final.
+    pub is_confirmed: bool,
 }
 
 /// The result that all retries of one transaction get.
@@ -94,6 +100,8 @@ pub struct Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum PartState {
+    /// It has committed if all its keys have their confirmed locks, and the IDs of its results their confirmed claims.
+    Staged = 0,
     /// It takes the outcome of the part in the nearest earlier keyspace.
     Prepared = 1,
     /// Its cells may be written.
@@ -130,6 +138,8 @@ pub enum CheckedCell {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Note {
     Lock(Arc<Holder>),
+    /// A lock that counts for a staged decision.
+    Confirmed(Arc<Holder>),
     Claim(Arc<Claim>),
     Verdict(Arc<Verdict>),
 }
@@ -142,20 +152,21 @@ impl Holder {
         Self { lock, driver, waits: false }
     }
 
-    fn encode(&self, kind: u8, out: Out<'_>) {
+    fn encode(&self, kind: u8, flags: u8, out: Out<'_>) {
         encode_head(kind, self.lock.attempt, out);
         out(&self.lock.id.to_le_bytes());
         if let Some(NodeIndex(driver)) = self.driver {
             out(&driver.to_le_bytes());
-            out(&[self.waits.into()]);
+            out(&[if self.waits { flags | WAITS } else { flags }]);
         }
     }
 
-    fn decode(attempt: Term, bytes: &mut Bytes) -> Option<Self> {
+    /// Also returns whether it is confirmed.
+    fn decode(attempt: Term, bytes: &mut Bytes) -> Option<(Self, bool)> {
         let lock = Lock { id: bytes.try_get_u128_le().ok()?, attempt };
         let driver = Some(NodeIndex(bytes.try_get_u16_le().ok()?));
-        let flags = bytes.try_get_u8().ok().filter(|flags| *flags <= 1)?;
-        Some(Self { lock, driver, waits: flags == 1 })
+        let flags = bytes.try_get_u8().ok().filter(|flags| *flags <= WAITS | CONFIRMED)?;
+        Some((Self { lock, driver, waits: flags & WAITS != 0 }, flags & CONFIRMED != 0))
     }
 }
 
@@ -276,7 +287,8 @@ impl Verdict {
     fn decode(attempt: Term, bytes: &mut Bytes) -> Option<Self> {
         let kept_until = take_time(bytes)?;
         let [state, flags, keyspaces, readers] = bytes.try_get_u32_le().ok()?.to_le_bytes();
-        let states = [PartState::Prepared, PartState::Committed, PartState::Done];
+        let states =
+            [PartState::Staged, PartState::Prepared, PartState::Committed, PartState::Done];
         let state = states.into_iter().find(|known| *known as u8 == state)?;
         let keyspaces = take_ids(bytes, keyspaces, KeyspaceId)?;
         let readers = match (flags, readers) {
@@ -322,7 +334,7 @@ impl Verdict {
 
 impl Note {
     pub(crate) fn holder(&self) -> Option<Holder> {
-        if let Self::Lock(holder) = self { Some(**holder) } else { None }
+        if let Self::Lock(holder) | Self::Confirmed(holder) = self { Some(**holder) } else { None }
     }
 
     pub(crate) fn lock(&self) -> Option<Lock> {
@@ -336,6 +348,11 @@ impl Note {
     /// The attempt that has this lock or claim.
     pub(crate) fn owner(&self) -> Option<Lock> {
         self.lock().or_else(|| Some(self.claim()?.holder.lock))
+    }
+
+    /// Whether it is a lock or a claim that counts for a staged decision.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        matches!(self, Self::Confirmed(_)) || self.claim().is_some_and(|claim| claim.is_confirmed)
     }
 
     pub(crate) fn verdict(&self) -> Option<&Arc<Verdict>> {
@@ -359,9 +376,10 @@ impl Note {
 
     pub(super) fn encode(&self, out: Out<'_>) {
         match self {
-            Self::Lock(holder) => holder.encode(holder.driver.map_or(LOCK_V4, |_| LOCK), out),
+            Self::Lock(holder) => holder.encode(holder.driver.map_or(LOCK_V4, |_| LOCK), 0, out),
+            Self::Confirmed(holder) => holder.encode(LOCK, CONFIRMED, out),
             Self::Claim(claim) => {
-                claim.holder.encode(CLAIM, out);
+                claim.holder.encode(CLAIM, if claim.is_confirmed { CONFIRMED } else { 0 }, out);
                 out(&claim.kept_until.as_micros().to_le_bytes());
             }
             Self::Verdict(verdict) if verdict.is_v4 => verdict.encode_v4(out),
@@ -379,10 +397,13 @@ impl Note {
                 Self::Lock(Arc::new(Holder::new(lock, None)))
             }
             VERDICT_V4 => Self::Verdict(Arc::new(Verdict::decode_v4(attempt, bytes)?)),
-            LOCK => Self::Lock(Arc::new(Holder::decode(attempt, bytes)?)),
+            LOCK => match Holder::decode(attempt, bytes)? {
+                (holder, false) => Self::Lock(Arc::new(holder)),
+                (holder, true) => Self::Confirmed(Arc::new(holder)),
+            },
             CLAIM => {
-                let holder = Holder::decode(attempt, bytes)?;
-                Self::Claim(Arc::new(Claim { holder, kept_until: take_time(bytes)? }))
+                let (holder, is_confirmed) = Holder::decode(attempt, bytes)?;
+                Self::Claim(Arc::new(Claim { holder, kept_until: take_time(bytes)?, is_confirmed }))
             }
             VERDICT => Self::Verdict(Arc::new(Verdict::decode(attempt, bytes)?)),
             _ => return None,

@@ -119,10 +119,19 @@ impl Record {
         self.note()?.verdict()
     }
 
-    /// Whether a transaction still has to change this record: it has a lock, or a decision whose cells may not be written yet.
+    /// Whether a transaction still has to change this record: it has a lock, a confirmed claim, or a decision whose cells may not be
+    /// written yet.
     pub fn is_in_transaction(&self) -> bool {
         self.lock().is_some()
+            || self
+                .claim()
+                .is_some_and(|claim| claim.is_confirmed && !seeded_bug(Mutant::PurgeDropsEvidence))
             || self.verdict().is_some_and(|verdict| verdict.state != PartState::Done)
+    }
+
+    /// The attempt that has to change this record if it [is in a transaction](Self::is_in_transaction), unless it is a decision.
+    pub fn holder_or_claimer(&self) -> Option<Holder> {
+        self.holder().or_else(|| Some(self.claim()?.holder))
     }
 
     /// The time before which a transaction needs this record, so that it must not be purged.

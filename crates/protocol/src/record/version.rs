@@ -122,6 +122,11 @@ impl Cell {
         CellVersion { counter, timestamp: self.timestamp, digest: self.digest() }
     }
 
+    /// Its version and digest. The version alone is not enough: a Paxos round that was not chosen can have used it too.
+    pub(crate) fn identity(&self) -> (Timestamp, u64) {
+        (self.timestamp, self.digest())
+    }
+
     /// Digest of expiry and body.
     fn digest(&self) -> u64 {
         let mut seed = self.expires_at.map_or(0, WallTime::as_micros) << 1;

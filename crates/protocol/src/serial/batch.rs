@@ -113,14 +113,23 @@ impl Batch {
         self.steps().any(|step| step.taken_lock().is_none())
     }
 
-    /// The latest attempt that it resolves.
+    /// The latest attempt that it resolves or probes.
     pub(super) fn resolved_attempt(&self) -> Option<Term> {
         self.steps()
             .filter_map(|step| match step {
                 Step::Resolve(term) | Step::Discard(term) => Some(*term),
+                Step::Probe(lock) if !seeded_bug(Mutant::ProbeKeepsTerm) => Some(lock.attempt),
                 _ => None,
             })
             .max()
+    }
+
+    /// The attempt of its first lock with a guess.
+    pub(super) fn guessing_attempt(&self) -> Option<Term> {
+        self.steps()
+            .find(|step| matches!(step, Step::Guess(..)))?
+            .taken_lock()
+            .map(|lock| lock.attempt)
     }
 
     pub(super) fn renews_lease(&self) -> bool {
@@ -135,9 +144,9 @@ impl Batch {
                 || self.operations().any(Operation::has_script))
     }
 
-    /// Applies the changes. It stores no claim.
+    /// Applies the changes. It stores no claim, and confirms no lock.
     pub(super) fn run(&self, base: State, now: WallTime, engine: &dyn ScriptEngine) -> Run {
-        self.run_claiming(base, now, engine, &|_| false)
+        self.run_claiming(base, now, engine, Admission::NONE)
     }
 
     pub(super) fn run_claiming(
@@ -145,7 +154,7 @@ impl Batch {
         base: State,
         now: WallTime,
         engine: &dyn ScriptEngine,
-        admits: Admission<'_>,
+        admission: Admission<'_>,
     ) -> Run {
         let ((mut cell, mut note), mut has_changed) = (base.clone(), false);
         let (mut results, mut blocked) = (SmallVec::with_capacity(self.len()), Vec::new());
@@ -166,7 +175,7 @@ impl Batch {
                 let version = Outcome::Applied(Version(cell.timestamp.0));
                 let result = match (step, change.action) {
                     (Some(step), _) => step
-                        .apply(&mut cell, &mut note, now, admits)
+                        .apply(&mut cell, &mut note, now, admission)
                         .map(|(outcome, cell)| (outcome, cell, Vec::new())),
                     _ if is_locked => None,
                     (None, Action::Redis(rules)) => {

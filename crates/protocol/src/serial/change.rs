@@ -244,7 +244,7 @@ impl FromStr for Version {
     }
 }
 
-pub(super) fn tombstone(timestamp: Timestamp) -> Cell {
+pub(crate) fn tombstone(timestamp: Timestamp) -> Cell {
     Cell { timestamp, expires_at: None, body: CellBody::Tombstone }
 }
 

@@ -28,6 +28,7 @@ mod tests;
 
 pub use acceptor::{Acceptor, Vote};
 pub use batch::{Computation, Run, Work};
+pub(crate) use change::tombstone;
 pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
 pub use contention::Contention;
 pub use context::{condition_of, context_of, stale_context};

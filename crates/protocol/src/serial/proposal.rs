@@ -23,6 +23,7 @@ use smallvec::SmallVec;
 
 use super::batch::{Batch, Computation, Run, State, Work};
 use super::change::tombstone;
+use super::step::Admission;
 use super::{Change, Found, Outcome, Step, Vote};
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
@@ -201,7 +202,11 @@ impl Proposal {
 
     /// Continues an attempt with its accept phase. It stores `verdict` unless an earlier attempt has stored one.
     pub fn decide(&mut self, verdict: Option<Arc<Verdict>>) {
-        let (attempt, _) = self.fixed.expect("it is the proposal of an attempt");
+        let (attempt, phase) = self.fixed.expect("it is the proposal of an attempt");
+        if phase == Phase::Deciding {
+            // It has staged a decision. Its term still needs no prepare phase.
+            *self = Self { refused: self.refused, ..Self::for_group(attempt) };
+        }
         self.fixed =
             (!seeded_bug(Mutant::DecideUnderNewTerm)).then_some((attempt, Phase::Deciding));
         if seeded_bug(Mutant::DecideForgetsVotes) {
@@ -210,6 +215,16 @@ impl Proposal {
         if let Some(verdict) = verdict {
             self.changes = Batch::new([Work::Step(Arc::new(Step::Decide(verdict)))].into_iter());
         }
+    }
+
+    /// Begins an accept phase of a group that stores a `staged` decision, or else removes it.
+    pub fn stage(&mut self, attempt: Term, staged: Option<Arc<Verdict>>) {
+        let step = staged.map_or(Step::Discard(attempt), Step::Decide);
+        let (fixed, changes) = (
+            Some((attempt, Phase::Deciding)),
+            Batch::new([Work::Step(Arc::new(step))].into_iter()),
+        );
+        *self = Self { fixed, changes, refused: self.refused, ..Self::for_group(attempt) };
     }
 
     /// Whether the prepare phase has found the decision or the claim of an earlier sending.
@@ -469,10 +484,13 @@ impl Proposal {
     }
 
     fn accept(&mut self, round: RoundId, known: &Record, own: Proposer<'_>) -> Option<Record> {
-        let mut cell = known
-            .cells()
-            .next()
-            .map_or_else(|| tombstone(round.term.time), |(_, cell)| cell.clone());
+        let probed_until = self.probed_until(known, own);
+        // Any version above the purge frontier will do for a key without a record, so it gets the one that a guess expects.
+        let missing = || {
+            let guessed = self.changes.guessing_attempt().filter(|term| term.time > probed_until);
+            tombstone(guessed.unwrap_or(round.term).time)
+        };
+        let mut cell = known.cells().next().map_or_else(missing, |(_, cell)| cell.clone());
         let (history, note) = (known.rounds().iter().copied(), known.note().cloned());
         if let Some(found) = self.listed_attempt(known).filter(|_| !seeded_bug(Mutant::RetryIsNew))
         {
@@ -492,7 +510,7 @@ impl Proposal {
         }
         cell.timestamp = cell.timestamp.max(self.version_floor);
         let Run { base, mut cell, note, blocked, has_changed, results, .. } =
-            self.run_changes((cell, note), round.term, own)?;
+            self.run_changes((cell, note), round.term, probed_until, own)?;
         if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
             cell = base.0;
         }
@@ -515,6 +533,19 @@ impl Proposal {
         Some(Record::proposing(round, cell, listed.into_iter().chain(others)).with_note(note))
     }
 
+    /// The time up to which attempts may have been probed: in the `known` record, in one that was purged, or in this round.
+    fn probed_until(&self, known: &Record, own: Proposer<'_>) -> Timestamp {
+        if self.changes.resolved_attempt().is_some() && !seeded_bug(Mutant::ProbingRoundConfirms) {
+            return Timestamp(u64::MAX);
+        }
+        let accepted = known.accepted().map(|round| round.term.time).unwrap_or_default();
+        if seeded_bug(Mutant::PurgeUndoesProbe) {
+            accepted
+        } else {
+            accepted.max(own.floor).max(own.purged)
+        }
+    }
+
     /// Whether an earlier attempt may have taken effect although the recent rounds in `known` do not include it. That is possible
     /// if the list is full, or if the key may have been purged since.
     fn may_be_forgotten(&self, known: &Record, purged: Timestamp) -> bool {
@@ -526,14 +557,21 @@ impl Proposal {
     }
 
     /// Applies the changes to `base`. Returns `None` if that is too slow to do inline, so the driver must compute it first.
-    fn run_changes(&mut self, base: State, term: Term, own: Proposer<'_>) -> Option<Run> {
+    fn run_changes(
+        &mut self,
+        base: State,
+        term: Term,
+        probed_until: Timestamp,
+        own: Proposer<'_>,
+    ) -> Option<Run> {
         // Run the changes at a time after the purge frontier, because other replicas may have purged values that expired by then.
         let earliest = WallTime::from_micros(own.purged.0.saturating_add(1));
         let now = own.now.max(earliest);
         if !self.changes.is_heavy(&base.0) {
             let horizon = self.horizon.raised_to(own.purged);
             let admits = |id| horizon.admits_attempt(id, term.time, own.now);
-            return Some(self.changes.run_claiming(base, now, &NoScripts, &admits));
+            let admission = Admission { admits: &admits, probed_until };
+            return Some(self.changes.run_claiming(base, now, &NoScripts, admission));
         }
         let is_valid = |run: &Run| {
             (run.base == base && run.now >= earliest) || seeded_bug(Mutant::StaleComputationOffered)

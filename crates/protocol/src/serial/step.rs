@@ -3,6 +3,8 @@
 //! Invariants
 //! - A locked cell changes only through the finish of its lock. It does not even expire.
 //! - A decision is stored once. Afterwards it only changes its state, and loses its keys. Only a prepared part can be removed.
+//!   A staged decision can be removed, and replaced by its driver.
+//! - After a probe, the key confirms no lock or claim of that attempt.
 //! - The hidden key of a request ID has one claim or one decision.
 //! - Every step but a lock can be repeated.
 
@@ -37,11 +39,21 @@ pub enum Step {
     Hold(Holder, u32),
     /// On the hidden key of this request ID: stores a claim, unless it has a claim or a decision, or may have lost one to a purge.
     Claim(Holder, RequestId),
-    /// On a decision key: commits the prepared part of this attempt.
+    /// On a decision key: commits the prepared part or the staged decision of this attempt.
     Commit(Term),
-    /// On a decision key: removes the prepared part of this attempt, under a later term, so that it cannot arrive afterwards.
+    /// On a decision key: removes the prepared part or the staged decision of this attempt, under a later term, so that it cannot
+    /// arrive afterwards.
     Discard(Term),
-    /// On a decision key: stores the decision, unless it has a claim or a decision. Only a driver's own proposal runs it.
+    /// As `Hold`, for a staged decision. The lock is confirmed if the cell has this version and digest, and the key has had no round under a term
+    /// after the attempt's.
+    Guess(Holder, u32, (Timestamp, u64)),
+    /// As `Claim`, for a staged decision. The claim is confirmed unless the key has had such a round.
+    StagedClaim(Holder, RequestId),
+    /// Runs a round under a term after the attempt's, and reports whether the key has its confirmed lock or claim.
+    Probe(Lock),
+    /// Removes the confirmation from the claim of an attempt whose outcome is final, so that a purge can take it.
+    Keep(Lock),
+    /// On a decision key: stores the decision, unless it has a claim or a final decision. Only a driver's own proposal runs it.
     #[serde(skip)]
     Decide(Arc<Verdict>),
 }
@@ -62,6 +74,10 @@ pub enum Needs {
 pub enum StepReply {
     /// The lock was taken.
     Locked(Locked),
+    /// The lock was taken and confirmed, by this round and at this time.
+    Confirmed(RoundId, WallTime),
+    /// Whether the key has the confirmed lock or claim.
+    Probed(bool),
     /// The finish has removed its lock, or the key no longer had it.
     Finished,
     /// The hidden key has this content after the step.
@@ -96,8 +112,23 @@ pub enum Found {
     Verdict(Arc<Verdict>),
 }
 
-/// Whether a request ID may be claimed in the current round.
-pub(super) type Admission<'a> = &'a dyn Fn(RequestId) -> bool;
+/// What the current round allows.
+#[derive(Clone, Copy)]
+pub(super) struct Admission<'a> {
+    /// Whether a request ID may be claimed.
+    pub(super) admits: &'a dyn Fn(RequestId) -> bool,
+    /// Attempts up to this time may have been probed, so their locks are not confirmed.
+    pub(super) probed_until: Timestamp,
+}
+
+impl Admission<'_> {
+    /// It stores no claim, and confirms no lock.
+    pub(super) const NONE: Self = Self { admits: &|_| false, probed_until: Timestamp(u64::MAX) };
+
+    fn confirms(self, holder: Holder) -> bool {
+        holder.lock.attempt.time > self.probed_until
+    }
+}
 
 impl Found {
     /// The content of a record with `note`, which was accepted under `term`.
@@ -105,7 +136,7 @@ impl Found {
         match note {
             Some(Note::Claim(claim)) => Self::Claim(**claim),
             Some(Note::Verdict(verdict)) => Self::Verdict(verdict.clone()),
-            Some(Note::Lock(_)) | None => Self::Nothing(term.time),
+            Some(Note::Lock(_) | Note::Confirmed(_)) | None => Self::Nothing(term.time),
         }
     }
 }
@@ -115,7 +146,10 @@ impl Step {
     pub fn holder(&self) -> Option<Holder> {
         match self {
             Self::Lock(lock, ..) => Some(Holder::new(*lock, None)),
-            Self::Hold(holder, _) | Self::Claim(holder, _) => Some(*holder),
+            Self::Hold(holder, _)
+            | Self::Guess(holder, ..)
+            | Self::Claim(holder, _)
+            | Self::StagedClaim(holder, _) => Some(*holder),
             _ => None,
         }
     }
@@ -123,6 +157,16 @@ impl Step {
     /// The lock or claim that it takes.
     pub fn taken_lock(&self) -> Option<Lock> {
         Some(self.holder()?.lock)
+    }
+
+    /// Whether it claims a request ID.
+    pub fn is_claim(&self) -> bool {
+        matches!(self, Self::Claim(..) | Self::StagedClaim(..))
+    }
+
+    /// Whether its [reply](Self::reply) needs the record.
+    pub fn needs_record(&self) -> bool {
+        !matches!(self, Self::Finish(..) | Self::Keep(_) | Self::Probe(_))
     }
 
     /// Interprets the `outcome` and the `record` that the proposer has answered with. Returns `None` if they are malformed.
@@ -138,9 +182,17 @@ impl Step {
         };
         match (self, outcome) {
             (Self::Lock(..), Outcome::Applied(time)) => locked(time, cell()?.value_bytes()),
-            (Self::Hold(..), Outcome::Sum(time, bytes)) => locked(time, bytes.try_into().ok()?),
-            (Self::Lock(..) | Self::Hold(..), _) => None,
-            (Self::Finish(..), _) => Some(StepReply::Finished),
+            (Self::Hold(..) | Self::Guess(..), Outcome::Sum(time, bytes)) => {
+                locked(time, bytes.try_into().ok()?)
+            }
+            (Self::Guess(..), Outcome::Applied(Version(time))) => {
+                Some(StepReply::Confirmed(record?.accepted()?, WallTime::from_micros(time)))
+            }
+            (Self::Lock(..) | Self::Hold(..) | Self::Guess(..), _) => None,
+            (Self::Probe(_), outcome) => {
+                Some(StepReply::Probed(matches!(outcome, Outcome::Applied(_))))
+            }
+            (Self::Finish(..) | Self::Keep(_), _) => Some(StepReply::Finished),
             _ => Some(StepReply::Found(Found::of(record?.note(), record?.accepted()?.term))),
         }
     }
@@ -151,18 +203,24 @@ impl Step {
         cell: &mut Cell,
         note: &mut Option<Note>,
         now: WallTime,
-        admits: Admission<'_>,
+        admission: Admission<'_>,
     ) -> Option<(Outcome, Cell)> {
         let (time, bytes) = (Version(now.as_micros()), cell.value_bytes());
         let (mut outcome, mut is_shown) = (Outcome::Applied(time), false);
         let owner = note.as_ref().and_then(Note::owner);
         match self {
-            Self::Lock(..) | Self::Hold(..) if owner.is_some() => return None,
+            Self::Lock(..) | Self::Hold(..) | Self::Guess(..) if owner.is_some() => return None,
             Self::Lock(lock, condition, needs) if condition.holds(cell.serial_version()) => {
                 *note = Some(Note::Lock(Arc::new(Holder::new(*lock, None))));
                 is_shown = *needs == Needs::Value;
             }
-            Self::Hold(holder, bytes_max) => {
+            Self::Guess(holder, _, guess)
+                if admission.confirms(*holder)
+                    && (cell.identity() == *guess || seeded_bug(Mutant::GuessIgnoresCell)) =>
+            {
+                *note = Some(Note::Confirmed(Arc::new(*holder)));
+            }
+            Self::Hold(holder, bytes_max) | Self::Guess(holder, bytes_max, _) => {
                 *note = Some(Note::Lock(Arc::new(*holder)));
                 outcome = Outcome::Sum(time, bytes.try_into().unwrap_or(i64::MAX));
                 is_shown = bytes <= *bytes_max as usize;
@@ -175,45 +233,76 @@ impl Step {
                     *cell = Cell { timestamp: write.timestamp.max(next), ..write.clone() };
                 }
             }
-            Self::Lock(..) | Self::Finish(..) => {
+            Self::Probe(lock) if owner == Some(*lock) && note.as_ref().is_some_and(is_evidence) => {
+            }
+            Self::Lock(..) | Self::Finish(..) | Self::Probe(_) => {
                 outcome = Outcome::ConditionFailed(cell.serial_version())
             }
-            Self::Claim(holder, id) if is_claimable(note.as_ref()) && admits(*id) => {
+            _ => self.apply_hidden(note, admission),
+        }
+        Some((outcome, if is_shown { cell.clone() } else { cell.without_value() }))
+    }
+
+    /// Applies a step of a hidden key.
+    fn apply_hidden(&self, note: &mut Option<Note>, admission: Admission<'_>) {
+        let open = |note: &Note, attempt| {
+            let part = |state| part_of(Some(note), attempt, state);
+            part(PartState::Prepared).or_else(|| part(PartState::Staged)).cloned()
+        };
+        match self {
+            Self::Claim(holder, id) | Self::StagedClaim(holder, id)
+                if is_claimable(note.as_ref()) && (admission.admits)(*id) =>
+            {
                 let kept_until = holder.lock.proof_ends().max(id.deadline());
-                *note = Some(Note::Claim(Arc::new(Claim { holder: *holder, kept_until })));
+                let is_confirmed =
+                    matches!(self, Self::StagedClaim(..)) && admission.confirms(*holder);
+                *note = Some(Note::Claim(Arc::new(Claim {
+                    holder: *holder,
+                    kept_until,
+                    is_confirmed,
+                })));
             }
-            Self::Claim(..) | Self::Resolve(_) => {}
+            Self::Keep(lock) => {
+                if let Some(claim) =
+                    note.as_ref().and_then(Note::claim).filter(|claim| claim.holder.lock == *lock)
+                {
+                    *note = Some(Note::Claim(Arc::new(Claim { is_confirmed: false, ..claim })));
+                }
+            }
             Self::Forget(attempt) => {
                 if let Some(verdict) = part_of(note.as_ref(), *attempt, PartState::Committed) {
                     *note = Some(Note::Verdict(Arc::new(verdict.done())));
                 }
             }
             Self::Commit(attempt) => {
-                if let Some(part) = part_of(note.as_ref(), *attempt, PartState::Prepared) {
-                    let committed = Verdict { state: PartState::Committed, ..part.clone() };
-                    *note = Some(Note::Verdict(Arc::new(committed)));
+                if let Some(part) = note.as_ref().and_then(|note| open(note, *attempt)) {
+                    *note = Some(Note::Verdict(Arc::new(Verdict {
+                        state: PartState::Committed,
+                        ..part
+                    })));
                 }
             }
             Self::Discard(attempt) => {
                 note.take_if(|note| {
-                    part_of(Some(note), *attempt, PartState::Prepared).is_some()
-                        || seeded_bug(Mutant::DiscardRemovesCommitted)
+                    open(note, *attempt).is_some() || seeded_bug(Mutant::DiscardRemovesCommitted)
                 });
             }
             Self::Decide(verdict) => {
-                note.take_if(|note| note.claim().is_some() && seeded_bug(Mutant::LoneIgnoresClaim));
+                note.take_if(|note| {
+                    part_of(Some(note), verdict.attempt, PartState::Staged).is_some()
+                        || note.claim().is_some() && seeded_bug(Mutant::LoneIgnoresClaim)
+                });
                 note.get_or_insert_with(|| Note::Verdict(verdict.clone()));
             }
+            _ => {}
         }
-        Some((outcome, if is_shown { cell.clone() } else { cell.without_value() }))
     }
 
     /// Whether it may use the disk space that is reserved for deletes.
     pub(super) fn needs_no_space(&self) -> bool {
         match self {
-            Self::Lock(..) | Self::Hold(..) | Self::Claim(..) => false,
             Self::Decide(verdict) => !verdict.has_keys(),
-            _ => true,
+            step => step.holder().is_none(),
         }
     }
 }
@@ -248,10 +337,12 @@ pub fn may_use_reserve(offer: &Record, stored: &Record) -> Option<bool> {
     match (offer.verdict(), offer.claim()) {
         (Some(verdict), _) => {
             let is_first = offer.top_term().is_some_and(|term| term.time == verdict.attempt.time)
-                && stored.verdict().is_none();
+                && stored
+                    .verdict()
+                    .is_none_or(|own| own.state == PartState::Staged && own.cells != verdict.cells);
             Some(!(is_first && verdict.has_keys()))
         }
-        (None, Some(claim)) => Some(stored.claim() == Some(claim)),
+        (None, Some(claim)) => Some(stored.claim().is_some_and(|own| own.holder == claim.holder)),
         (None, None) => stored.lock().map(|_| true),
     }
 }
@@ -260,6 +351,10 @@ pub fn may_use_reserve(offer: &Record, stored: &Record) -> Option<bool> {
 fn part_of(note: Option<&Note>, attempt: Term, state: PartState) -> Option<&Verdict> {
     let verdict = note?.verdict()?;
     (verdict.attempt == attempt && verdict.state == state).then_some(verdict)
+}
+
+fn is_evidence(note: &Note) -> bool {
+    note.is_confirmed() || seeded_bug(Mutant::ProbeCountsAnyLock)
 }
 
 fn is_claimable(note: Option<&Note>) -> bool {

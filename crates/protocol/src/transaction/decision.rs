@@ -45,7 +45,7 @@ impl Group {
     /// Takes the effects of the programs, and lists the keys that the writing members have only read.
     pub(super) fn take_results(&mut self, JobResults { results, writes, writers }: JobResults) {
         for (index, results) in results {
-            self.members.get_mut(index).expect("it is a member").results = Some(results);
+            self.members.get_mut(index).expect("it is a member").results.get_or_insert(results);
         }
         self.leave_if(&Answer::Lost(None), &|_, member| member.results.is_none());
         self.keys.iter_mut().zip(writes).for_each(|(key, write)| key.write = write);
@@ -58,6 +58,22 @@ impl Group {
                 }
             }
         }
+    }
+
+    /// Lists all keys that are locked and not written, so that a resolver can probe them.
+    pub(super) fn list_all(&mut self) {
+        for key in self.keys.iter_mut().filter(|key| key.users > 0 && key.write.is_none()) {
+            key.listing = Listing::Omitted;
+        }
+    }
+
+    /// Undoes [`take_results`](Self::take_results), so that the programs can run again.
+    pub(super) fn forget_results(&mut self) {
+        if !seeded_bug(Mutant::GuessedRepliesCount) {
+            self.members.iter_mut().for_each(|member| member.results = None);
+        }
+        self.keys.iter_mut().for_each(|key| (key.write, key.listing) = (None, Listing::Unlisted));
+        self.concerns_backups = false;
     }
 
     /// Chooses the listed keys whose cells the decision includes, smallest first. Returns those that must be fetched, and their size.

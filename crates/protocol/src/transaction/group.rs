@@ -84,6 +84,8 @@ pub(super) struct Key {
     /// The cell that the decision writes.
     pub(super) write: Option<Cell>,
     pub(super) listing: Listing,
+    /// Whether its lock or claim may be confirmed.
+    pub(super) is_evidence: bool,
 }
 
 /// How the decision names a key that it does not write.
@@ -114,7 +116,13 @@ pub(super) enum Hold {
 
 impl Key {
     pub(super) fn new(name: Address, role: Role, hold: Hold) -> Self {
-        Self { name, role, users: 0, hold, locked: None, write: None, listing: Listing::Unlisted }
+        let listing = Listing::Unlisted;
+        Self { name, role, users: 0, hold, locked: None, write: None, listing, is_evidence: false }
+    }
+
+    /// Whether it is the hidden key of a member that has not left.
+    pub(super) fn keeps_claim(&self) -> bool {
+        matches!(self.role, Role::Claim(_)) && self.users > 0
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -257,15 +265,14 @@ impl Group {
 
     /// Takes out the members that still wait for a lock or a claim, if another one does not.
     pub(super) fn drop_stragglers(&mut self) {
-        let waits = |group: &Self, member: &Member| {
-            member
-                .all_keys()
-                .filter_map(|key| group.keys.get(key))
-                .any(|key| key.hold == Hold::Asked)
-        };
-        if self.members.iter().any(|member| member.is_active() && !waits(self, member)) {
-            self.leave_if(&Answer::Lost(None), &waits);
+        if self.has_locked_member() {
+            self.leave_if(&Answer::Lost(None), &Self::waits);
         }
+    }
+
+    /// Whether a member has all its locks and claims.
+    pub(super) fn has_locked_member(&self) -> bool {
+        self.members.iter().any(|member| member.is_active() && !self.waits(member))
     }
 
     /// Notes that `key` does not have the lock or claim, or that its finish has ended.
@@ -334,6 +341,10 @@ impl Group {
         };
         let cells = self.keys.iter_mut().map(cell).collect();
         Job { tasks, cells, now }
+    }
+
+    fn waits(&self, member: &Member) -> bool {
+        member.all_keys().filter_map(|key| self.keys.get(key)).any(|key| key.hold == Hold::Asked)
     }
 
     fn answer_if_released(&mut self, index: usize) {

@@ -9,6 +9,9 @@
 //! A group with several keyspaces stores a *part* of its decision in each (`decision.rs`). The later parts are prepared before the
 //! first commits, and are then committed in order (`chain.rs`).
 //!
+//! Between datacenters, a group in one keyspace runs step 2 first, on guessed cells, and sends a *staged* decision with its locks
+//! (`driver/staging.rs`).
+//!
 //! A *lone* transaction uses the hidden key of its request ID as its decision key, and prepares the term there instead of a claim.
 //! Any node can *resolve* an attempt whose lock is in its way, with a round under a later term. It then continues with step 4.
 //!
@@ -33,7 +36,7 @@ mod tests;
 use bytes::Bytes;
 
 pub use decision::{Copies, Readers};
-pub use driver::{Driver, Effect, Form, Ticket};
+pub use driver::{Driver, Effect, Form, Guesses, STAGED_BYTES_MAX, Ticket};
 pub use group::Answer;
 pub use job::{Job, JobResults};
 pub use ordered::{Found, OrderedReads, Pass, Stamp};

@@ -130,7 +130,7 @@ impl Purge {
         Ok(counts)
     }
 
-    /// Resolves the transaction of a lock or an unfinished decision, unless it has only just begun, or backups still need its keys.
+    /// Resolves the transaction of a lock, a confirmed claim or an unfinished decision, unless it has only just begun, or backups still need its keys.
     fn resolve_if_abandoned(
         &self,
         keyspace: KeyspaceId,
@@ -143,7 +143,7 @@ impl Purge {
         let winner =
             || Some(Holder::new(Lock::new(transaction_of(key)?, record.verdict()?.attempt), None));
         let Some((holder, sweeper)) =
-            record.holder().or_else(winner).zip(self.inner.key_sweeper.get())
+            record.holder_or_claimer().or_else(winner).zip(self.inner.key_sweeper.get())
         else {
             return;
         };
@@ -153,7 +153,11 @@ impl Purge {
             return;
         }
         if kept.is_zero() {
-            sweeper.resolve(keyspace, holder, record.lock().map(|_| Bytes::copy_from_slice(key)));
+            sweeper.resolve(
+                keyspace,
+                holder,
+                record.holder_or_claimer().map(|_| Bytes::copy_from_slice(key)),
+            );
         } else if later.len() < ABANDONED_MAX {
             later.push((keyspace, holder));
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::{Driver, Effect, Fate, Sent, Stage};
 use crate::ids::KeyspaceId;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Checked, Verdict};
-use crate::serial::{Found, Step};
+use crate::record::{Checked, PartState, Verdict};
+use crate::serial::Found;
 use crate::transaction::chain::{Chain, Seen};
 use crate::transaction::{Address, Answer, Copies, JobResults};
 use crate::version::Timestamp;
@@ -15,12 +15,18 @@ use crate::wire::Failure;
 impl Driver {
     /// Takes the effects of the programs. `copies` are those of this node.
     pub fn on_computed(&mut self, results: JobResults, copies: &Copies) {
-        if self.stage != Stage::Computing {
+        let is_guessed = self.stage == Stage::Guessing;
+        if self.stage != Stage::Computing && !is_guessed {
             return;
         }
         self.group.take_results(results);
+        if is_guessed {
+            self.group.list_all();
+        }
         let (keys, bytes) = self.group.plan_copies(&self.readers, copies);
-        if keys.is_empty() {
+        if is_guessed {
+            self.send_staged();
+        } else if keys.is_empty() {
             self.store_parts();
         } else {
             self.fetch(&keys, bytes);
@@ -59,6 +65,13 @@ impl Driver {
     /// A majority has accepted a round of the decision key, under the attempt's term or a later one.
     pub fn on_decided(&mut self, found: Found) {
         let (home, attempt) = (self.home, self.holder.lock.attempt);
+        if let Found::Verdict(staged) = &found
+            && staged.state == PartState::Staged
+            && !seeded_bug(Mutant::StagedIsCommitted)
+        {
+            return self.on_found_staged(staged);
+        }
+        self.staging.forget();
         match found {
             Found::Verdict(part) if !part.keyspaces.is_empty() => {
                 self.begin_chain(Chain::new(&part.keyspaces));
@@ -105,7 +118,7 @@ impl Driver {
     }
 
     pub(super) fn resolve(&mut self, sends: u32) {
-        let step = Step::Resolve(self.holder.lock.attempt);
+        let step = self.resolution.clone();
         self.send(Sent::Resolve(sends), self.hidden(self.home), step, sends);
     }
 
@@ -189,7 +202,7 @@ impl Driver {
     }
 
     /// Answers the members that the committed `parts` include.
-    fn answer_from(&mut self, parts: &[(KeyspaceId, &Verdict)], fate: Fate) {
+    pub(super) fn answer_from(&mut self, parts: &[(KeyspaceId, &Verdict)], fate: Fate) {
         for index in 0..self.group.members.len() {
             let Some(member) =
                 self.group.members.get_mut(index).filter(|member| member.is_active())

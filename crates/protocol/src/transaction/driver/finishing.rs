@@ -7,8 +7,8 @@ use crate::ids::KeyspaceId;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, Lock, PartState, Verdict};
 use crate::serial::{Needs, Step, StepReply};
-use crate::transaction::Address;
 use crate::transaction::group::{Hold, Key, Role};
+use crate::transaction::{Address, transaction_of};
 
 #[derive(Debug)]
 pub(super) struct Finish {
@@ -34,15 +34,16 @@ impl Finish {
 }
 
 impl Driver {
-    /// Makes a resolver remove its lock from `key` too. Call it before reporting the result of an effect.
+    /// Makes a resolver remove its lock from `key` too, or the confirmation from its claim. Call it before reporting the result of an effect.
     pub fn also_unlock(&mut self, key: Bytes) {
         let key = Address::new(self.home, key);
         // A second finish, without the cell, could overtake the one that writes it.
         if !self.finishes.iter().any(|finish| finish.key == key && finish.lock == self.holder.lock)
         {
             self.group.unused.push(self.group.keys.len());
-            let key = Key::new(key, Role::Data(Needs::Version), Hold::Taken);
-            self.group.keys.push(Key { users: 1, ..key });
+            let role = transaction_of(&key.key).map_or(Role::Data(Needs::Version), Role::Claim);
+            let key = Key::new(key, role, Hold::Taken);
+            self.group.keys.push(Key { users: 1, is_evidence: true, ..key });
         }
     }
 
@@ -115,8 +116,14 @@ impl Driver {
 
     fn send_finish(&mut self, index: usize) {
         let finish = self.finishes.get_mut(index).expect("it was added");
-        let (key, step, sends) =
-            (finish.key.clone(), Step::Finish(finish.lock, finish.cell.clone()), finish.sends);
+        let own = finish.own.and_then(|index| self.group.keys.get(index));
+        let step = if own.is_some_and(Key::keeps_claim) && !seeded_bug(Mutant::CommitReleasesClaim)
+        {
+            Step::Keep(finish.lock)
+        } else {
+            Step::Finish(finish.lock, finish.cell.clone())
+        };
+        let (key, sends) = (finish.key.clone(), finish.sends);
         finish.sends += 1;
         self.send(Sent::Finish(index), key, step, sends);
     }

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use super::{Driver, Effect, Fate, Form, Sent, Stage, Ticket};
+use super::{Driver, Effect, Fate, Form, Sent, Stage};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::Cell;
 use crate::serial::{Found, Needs, Precondition, Proposal, Step, StepReply};
@@ -36,8 +36,10 @@ impl Driver {
 
     /// The locks have taken too long. Members that have theirs go on without the others. A resolver unlocks the keys that have joined it.
     pub fn on_slow_locks(&mut self) {
-        if self.stage == Stage::Locking {
-            self.group.drop_stragglers();
+        match self.stage {
+            Stage::Locking => self.group.drop_stragglers(),
+            Stage::Staged => self.doubt_stragglers(),
+            _ => {}
         }
         self.advance();
     }
@@ -81,14 +83,15 @@ impl Driver {
             Role::Data(Needs::Version) if self.readers.is_empty() => Step::Hold(holder, 0),
             Role::Data(_) => Step::Hold(holder, self.inline_bytes),
         };
+        self.ask_for_lock(index, step, sends);
+    }
+
+    pub(super) fn ask_for_lock(&mut self, index: usize, step: Step, sends: u32) {
+        let key = self.group.key(index);
         key.hold = Hold::Asked;
+        let name = key.name.clone();
         self.open += 1;
-        self.effects.push_back(Effect::Send(
-            Ticket(Sent::Lock(index)),
-            key.name.clone(),
-            step,
-            sends,
-        ));
+        self.send(Sent::Lock(index), name, step, sends);
     }
 
     pub(super) fn on_lock(&mut self, index: usize, result: Result<StepReply, Failure>) {
@@ -96,8 +99,18 @@ impl Driver {
         if result.as_ref().is_err_and(Failure::may_have_applied) && seeded_bug(Mutant::LockResent) {
             return self.send_lock(index, 1);
         }
+        let is_confirmed = match &result {
+            Ok(StepReply::Found(Found::Claim(claim))) => {
+                claim.holder == self.holder && claim.is_confirmed
+            }
+            reply => matches!(reply, Ok(StepReply::Confirmed(..))),
+        };
         let key = self.group.key(index);
         let (hold, answer) = match result {
+            Ok(StepReply::Confirmed(round, at)) => {
+                self.group.key(index).locked = self.confirmed(index, round, at);
+                (Hold::Taken, None)
+            }
             Ok(StepReply::Locked(locked)) => {
                 key.locked = Some(locked);
                 (Hold::Taken, None)
@@ -116,11 +129,14 @@ impl Driver {
         };
         self.group.key(index).hold = hold;
         self.group.unused.push(index);
-        // A lone transaction that has found an earlier sending needs no locks.
-        if let Some(answer) =
-            answer.filter(|_| matches!(self.stage, Stage::Preparing | Stage::Locking))
-        {
-            self.group.fail(index, &answer);
+        if !is_confirmed && (hold == Hold::Free || answer.is_none()) {
+            self.leave_fast_path();
+        }
+        match (answer, &self.stage) {
+            (Some(answer), Stage::Staged) => self.on_unsure_lock(index, answer),
+            (Some(answer), Stage::Preparing | Stage::Locking) => self.group.fail(index, &answer),
+            // A lone transaction that has found an earlier sending needs no locks.
+            _ => {}
         }
         if hold == Hold::Free {
             self.group.free(index);

@@ -10,6 +10,7 @@
 //! - A key is written, and a member is answered, only after the part in its keyspace has committed.
 //! - The cells of a decision are forgotten only after all their keys have acknowledged a finish.
 
+mod staging;
 mod locking;
 mod deciding;
 mod finishing;
@@ -30,6 +31,8 @@ use crate::serial::{Step, StepReply};
 use crate::time::WallTime;
 use crate::wire::Failure;
 use finishing::Finish;
+use staging::Staging;
+pub use staging::{Guesses, STAGED_BYTES_MAX};
 
 /// How often a finish or a resolution is sent. After that, a node that meets a lock takes over.
 const SENDS_MAX: u32 = 4;
@@ -63,6 +66,9 @@ pub enum Effect {
     Store(KeyspaceId, Arc<Verdict>),
     /// Run the accept phase of the proposal, and call [`Driver::on_decided`] or [`Driver::on_overtaken`].
     Decide(Option<Arc<Verdict>>),
+    /// Run an accept phase of the proposal that [stores or removes](crate::serial::Proposal::stage) a staged decision, and call
+    /// [`Driver::on_staged`].
+    Stage(Option<Arc<Verdict>>),
     /// Send [`Step::Forget`] for this attempt once the backup programs have had the time to read its part in this keyspace.
     ForgetLater(KeyspaceId, Lock),
     /// The attempt has ended for the member with this index. Other effects may follow.
@@ -79,6 +85,8 @@ enum Sent {
     Lock(usize),
     Finish(usize),
     Resolve(u32),
+    /// The probe with this index, with the number of its earlier sendings.
+    Probe(usize, u32),
     /// A step of the chain, with the number of its earlier sendings.
     Part(KeyspaceId, u32),
     /// The census repeats it if it is lost.
@@ -100,6 +108,9 @@ pub struct Driver {
     proof_ends: WallTime,
     stage: Stage,
     group: Group,
+    staging: Staging,
+    /// The step with which it finds or stores the outcome, if its own proposal cannot.
+    resolution: Step,
     chain: Chain,
     reach: Reach,
     /// The later keyspaces to which it has sent parts.
@@ -117,6 +128,14 @@ enum Stage {
     /// The locks of a lone transaction wait for the promise.
     Promising,
     Preparing,
+    /// It runs the programs on guessed cells.
+    Guessing,
+    /// It has sent a staged decision, and no lock is known to be unconfirmed.
+    Staged,
+    /// Its staged decision has committed, which it now stores.
+    Committing,
+    /// It probes the keys of another driver's staged decision.
+    Probing,
     Locking,
     Fetching(Vec<usize>),
     Computing,
@@ -154,16 +173,7 @@ impl Driver {
         inline_bytes: u32,
         readers: Readers,
     ) -> Self {
-        let home = members.first().expect("a group has a member").first_keyspace();
-        let with_claim = |member: &_| [Group::data_of(member), Group::claim_of(member)].concat();
-        let group =
-            Group::new(members, if form == Form::Lone { Group::data_of } else { with_claim });
-        let mut driver = Self {
-            inline_bytes,
-            readers,
-            reach: Reach::All,
-            ..Self::at(Stage::Promising, holder, form, home, group)
-        };
+        let mut driver = Self::with_members(holder, form, members, inline_bytes, readers);
         if form == Form::Lone {
             driver.effects.push_back(Effect::Prepare);
         }
@@ -214,7 +224,11 @@ impl Driver {
     pub fn is_decided(&self) -> bool {
         matches!(
             self.stage,
-            Stage::Marking | Stage::Finishing(_) | Stage::Done(_) | Stage::Abandoned
+            Stage::Committing
+                | Stage::Marking
+                | Stage::Finishing(_)
+                | Stage::Done(_)
+                | Stage::Abandoned
         )
     }
 
@@ -266,9 +280,17 @@ impl Driver {
             (Stage::Deciding, _, Some(cell)) if seeded_bug(Mutant::GetSeesOfferedCell) => {
                 KeyStatus::Written(cell.clone())
             }
+            // Backups need the committed decision before they see its cells.
+            (Stage::Staged | Stage::Committing, ..) if read_at == ReadAt::Outcome => {
+                KeyStatus::Working
+            }
+            (Stage::Committing, _, Some(cell)) => KeyStatus::Written(cell.clone()),
+            (Stage::Staged, _, Some(cell)) if seeded_bug(Mutant::GetSeesStagedCell) => {
+                KeyStatus::Written(cell.clone())
+            }
             (Stage::Deciding, ..) if seeded_bug(Mutant::GetOvertakesDecision) => kept,
             (Stage::Marking, ..) if seeded_bug(Mutant::GetOvertakesMark) => kept,
-            (Stage::Deciding | Stage::Marking, _, Some(_)) => KeyStatus::Working,
+            (Stage::Staged | Stage::Deciding | Stage::Marking, _, Some(_)) => KeyStatus::Working,
             (
                 Stage::Finishing(Fate::Unknown) | Stage::Done(Fate::Unknown) | Stage::Abandoned,
                 _,
@@ -286,7 +308,7 @@ impl Driver {
     /// node may not keep. Notes in `copies` what it has stored for backups. Returns the bytes that remain.
     pub fn shrink(&mut self, may_keep: &dyn Fn(KeyspaceId) -> bool, copies: &mut Copies) -> usize {
         self.finishes = self.finishes.iter().filter_map(Finish::remainder).collect();
-        (self.group.members, self.forgetting, self.effects) = Default::default();
+        (self.group.members, self.staging, self.forgetting, self.effects) = Default::default();
         self.chain.shrink();
         self.group.keys.retain(|key| may_keep(key.name.keyspace));
         if self.stage == Stage::Done(Fate::Committed) {
@@ -314,13 +336,26 @@ impl Driver {
                 self.on_part(keyspace, Seen::Erased)
             }
             (Sent::Part(_, sends), _) if sends + 1 < SENDS_MAX => self.follow_chain(sends + 1),
-            (Sent::Resolve(_) | Sent::Part(..), _) => {
-                self.stage = Stage::Abandoned;
-                self.answer_all(&Answer::Unknown);
-            }
+            (Sent::Resolve(_) | Sent::Part(..), _) => self.abandon(),
+            (Sent::Probe(index, sends), result) => self.on_probed(index, sends, result.ok()),
             (Sent::Tidy, _) => {}
         }
         self.advance();
+    }
+
+    fn with_members(
+        holder: Holder,
+        form: Form,
+        members: Vec<Arc<Placed>>,
+        inline_bytes: u32,
+        readers: Readers,
+    ) -> Self {
+        let home = members.first().expect("a group has a member").first_keyspace();
+        let with_claim = |member: &_| [Group::data_of(member), Group::claim_of(member)].concat();
+        let group =
+            Group::new(members, if form == Form::Lone { Group::data_of } else { with_claim });
+        let begun = Self::at(Stage::Promising, holder, form, home, group);
+        Self { inline_bytes, readers, reach: Reach::All, ..begun }
     }
 
     fn at(stage: Stage, holder: Holder, form: Form, home: KeyspaceId, group: Group) -> Self {
@@ -338,6 +373,8 @@ impl Driver {
             proof_ends,
             stage,
             group,
+            staging: Staging::default(),
+            resolution: Step::Resolve(holder.lock.attempt),
             chain,
             reach,
             prepared,
@@ -356,18 +393,27 @@ impl Driver {
 
     /// Whether it has offered no decision in its first keyspace, so that it can abort without a round.
     fn may_abort(&self) -> bool {
-        !self.is_decided() && !matches!(self.stage, Stage::Deciding | Stage::Confirming)
+        !self.is_decided()
+            && !matches!(
+                self.stage,
+                Stage::Staged | Stage::Probing | Stage::Deciding | Stage::Confirming
+            )
     }
 
     fn advance(&mut self) {
         let is_early = matches!(self.stage, Stage::Promising | Stage::Preparing | Stage::Locking);
         if is_early && self.group.is_empty() {
             self.unlock_all(Fate::Aborted);
-        } else if self.stage == Stage::Locking && self.group.is_locked() {
+        } else if self.stage == Stage::Staged {
+            self.advance_staged();
+        } else if self.stage == Stage::Locking
+            && !self.staging.is_offering()
+            && self.group.is_locked()
+        {
             self.read_values();
         }
-        let may_unlock =
-            matches!(self.stage, Stage::Confirming | Stage::Finishing(_) | Stage::Done(_));
+        let is_final = matches!(self.stage, Stage::Finishing(_) | Stage::Done(_));
+        let may_unlock = is_final || self.stage == Stage::Confirming;
         for index in mem::take(&mut self.group.unused) {
             let key = self.group.key(index);
             let is_due = match key.role {
@@ -375,7 +421,7 @@ impl Driver {
                     key.users == 0 || may_unlock || self.chain.is_final(key.name.keyspace)
                 }
                 Role::Claim(_) if may_unlock && seeded_bug(Mutant::CommitReleasesClaim) => true,
-                Role::Claim(_) => key.users == 0,
+                Role::Claim(_) => key.users == 0 || key.is_evidence && is_final,
             };
             if is_due && key.hold == Hold::Taken {
                 let name = key.name.clone();
@@ -392,6 +438,8 @@ impl Driver {
     /// Ends an attempt that can no longer commit any cells that `finishes` lacks. Members without an answer have had no effect.
     fn unlock_all(&mut self, fate: Fate) {
         self.stage = Stage::Finishing(fate);
+        self.fail_unsure();
+        self.prepared.extend(self.staging.forget().then_some(self.home));
         self.group.leave_if(&Answer::Lost(None), &|_, _| true);
         self.group.unused.extend(0..self.group.keys.len());
         for keyspace in mem::take(&mut self.prepared).into_iter().filter(|_| fate == Fate::Aborted)
@@ -403,6 +451,11 @@ impl Driver {
                 0,
             );
         }
+    }
+
+    fn abandon(&mut self) {
+        self.stage = Stage::Abandoned;
+        self.answer_all(&Answer::Unknown);
     }
 
     /// Answers the remaining members, and leaves their claims.

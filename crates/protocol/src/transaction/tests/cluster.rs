@@ -47,6 +47,8 @@ pub(super) struct Cluster {
     pub(super) drivers: RefCell<BTreeMap<Lock, Rc<RefCell<Driver>>>>,
     /// The time at which cluster version 8 is finalized.
     pub(super) finalized_at: u64,
+    /// Whether groups may stage their decisions, as between datacenters.
+    pub(super) stages: bool,
     /// The keyspace of each of the three keys.
     pub(super) layout: [u8; 3],
     clocks: [u64; 3],
@@ -70,6 +72,7 @@ impl Cluster {
             schedules,
             drivers,
             finalized_at,
+            stages: seed.is_multiple_of(2),
             layout,
             tasks,
             prng: RefCell::new(prng),

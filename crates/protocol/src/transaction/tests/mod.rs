@@ -10,6 +10,7 @@ mod model;
 mod programs;
 mod ordered;
 mod redis;
+mod staged;
 mod steps;
 
 use bytes::Bytes;

@@ -150,14 +150,17 @@ impl Cluster {
             let cells = keys.iter().map(fetch).collect();
             return Box::new(move |driver| driver.on_fetched(cells));
         }
-        if let Effect::Decide(verdict) = &effect {
-            proposal.borrow_mut().decide(verdict.clone());
+        match &effect {
+            Effect::Decide(verdict) => proposal.borrow_mut().decide(verdict.clone()),
+            Effect::Stage(staged) => proposal.borrow_mut().stage(lock.attempt, staged.clone()),
+            _ => {}
         }
         let is_decided = self
             .propose(node, &Address::hidden(home, lock.id()), &proposal, on_offer)
             .await
             .is_some();
         Box::new(move |driver| match effect {
+            Effect::Stage(_) => driver.on_staged(is_decided.then_some(()).ok_or_else(unknown)),
             _ if !is_decided => driver.on_overtaken(unknown()),
             Effect::Prepare => driver.on_prepared(&proposal.borrow()),
             _ => driver.on_decided(proposal.borrow_mut().take_ending().found(lock.attempt)),
@@ -208,6 +211,18 @@ impl Cluster {
         });
     }
 
+    /// The cells that the replica at `node` has, or that the attempts of their locks have committed.
+    fn guesses(&self, node: usize) -> Guesses {
+        let guess = |(key, record): (&Address, &Record)| {
+            let driver = record.lock().and_then(|lock| self.drivers.borrow().get(&lock).cloned());
+            match driver.map(|driver| driver.borrow().status_of(key, ReadAt::Once)) {
+                Some(KeyStatus::Written(cell)) => Some((key.clone(), cell)),
+                _ => Some((key.clone(), record.cells().next()?.1.clone())),
+            }
+        };
+        self.stored[node].borrow().iter().filter_map(guess).collect()
+    }
+
     async fn run_group(self: Rc<Self>, node: usize, members: Vec<Queued>, reserved: Reserved) {
         let ((first, manner, _), now) = (&members[0], self.clock(node));
         let has_groups = self.tasks.now.get() >= self.finalized_at;
@@ -238,13 +253,19 @@ impl Cluster {
             } else {
                 let transactions =
                     members.iter().map(|(transaction, ..)| transaction.clone()).collect();
-                Driver::new(
-                    holder,
-                    form,
-                    transactions,
-                    [0, 64][self.any_node() % 2],
-                    Readers::new(),
-                )
+                let inline_bytes = [0, 64][self.any_node() % 2];
+                let may_stage = has_groups && !is_lone && first.keyspaces.len() == 1;
+                if self.stages && may_stage && self.frontier(node) != FUTURE && self.below(4) > 0 {
+                    Driver::staged(
+                        holder,
+                        transactions,
+                        inline_bytes,
+                        Readers::new(),
+                        self.guesses(node),
+                    )
+                } else {
+                    Driver::new(holder, form, transactions, inline_bytes, Readers::new())
+                }
             },
         ));
         self.drivers.borrow_mut().entry(holder.lock).or_insert(driver.clone());
@@ -437,8 +458,8 @@ pub(super) fn run(seed: u64, frontier: Timestamp, layout: [u8; 3]) -> usize {
     cluster.tasks.now.set(cluster.tasks.now.get() + LONG);
     for _ in 0..4 {
         for (Address { keyspace, key }, record) in cluster.unfinished() {
-            match record.lock() {
-                Some(lock) => cluster.resolve(0, keyspace, lock, Some(key)),
+            match record.holder_or_claimer() {
+                Some(holder) => cluster.resolve(0, keyspace, holder.lock, Some(key)),
                 None => cluster.resolve(
                     0,
                     keyspace,

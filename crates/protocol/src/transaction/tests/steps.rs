@@ -200,11 +200,20 @@ fn stored_groups_still_decode() {
     };
     let expected = [
         record(value(3, "v"), Some(Note::Lock(holder.into()))),
-        record(missing(), Some(Note::Claim(Claim { holder, kept_until }.into()))),
+        record(
+            missing(),
+            Some(Note::Claim(Claim { holder, kept_until, is_confirmed: false }.into())),
+        ),
         record(missing(), Some(Note::Verdict(verdict.clone().into()))),
         record(missing(), Some(Note::Verdict(verdict.done().into()))),
     ];
     check_fixtures(include_str!("groups.hex"), &expected);
+    let staged = [
+        Note::Confirmed(holder.into()),
+        Note::Claim(Claim { holder, kept_until, is_confirmed: true }.into()),
+        Note::Verdict(Verdict { state: PartState::Staged, ..verdict }.into()),
+    ];
+    check_fixtures(include_str!("staged.hex"), &staged.map(|note| record(missing(), Some(note))));
 }
 
 // format: record v5

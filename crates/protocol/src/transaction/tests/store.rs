@@ -110,6 +110,21 @@ impl Store {
         }
     }
 
+    /// The cells of all records.
+    pub(super) fn guesses(&self) -> Guesses {
+        let cell = |(key, record): (&Address, &Record)| {
+            Some((key.clone(), record.cells().next()?.1.clone()))
+        };
+        self.records.iter().filter_map(cell).collect()
+    }
+
+    pub(super) fn begin_staged(&mut self, members: &[&Arc<Placed>], guesses: Guesses) -> Run {
+        let (run, members) = (self.begin(Form::Group, members), members.iter().copied().cloned());
+        let driver =
+            Driver::staged(run.holder, members.collect(), 8, self.readers.clone(), guesses);
+        Run { driver, ..run }
+    }
+
     /// Executes effects, and returns the first one for which `stops` holds instead.
     pub(super) fn run_until(
         &mut self,
@@ -179,6 +194,10 @@ impl Store {
                     Some(_) => driver.on_decided(proposal.take_ending().found(holder.lock.attempt)),
                     None => driver.on_overtaken(unknown()),
                 }
+            }
+            Effect::Stage(staged) => {
+                proposal.stage(holder.lock.attempt, staged);
+                driver.on_staged(self.propose(&hidden, proposal).map(drop).ok_or_else(unknown));
             }
             Effect::Answer(member, answer) => assert!(answers.insert(member, answer).is_none()),
         }

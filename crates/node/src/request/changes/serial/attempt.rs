@@ -31,6 +31,7 @@ use crate::request::coordinator::{Get, PutParams, Target, answer_of, not_applied
 use crate::runtime::env::BoxFuture;
 use crate::runtime::join::join_all;
 use crate::telemetry::Arrival;
+use crate::telemetry::counters::Counter;
 
 /// The timeout of each step after the locks: many rounds between any two regions.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -109,6 +110,7 @@ enum Event {
     Unpromised,
     Prepared,
     Decided,
+    Staged(Result<(), Failure>),
     Overtaken(Failure),
     SlowLocks,
     Silence(Failure),
@@ -222,6 +224,11 @@ impl Attempt<'_> {
                     observer.on_locking();
                     self.node.env.note_lock(lock, &key);
                 }
+                // With one keyspace, a driver has only a staged decision to commit.
+                let has_one_part = self.own.is_some_and(|own| own.first().keyspaces.len() == 1);
+                if matches!(step, Step::Commit(_)) && sends == 0 && has_one_part {
+                    self.node.counters.increment(Counter::TransactionsStaged);
+                }
                 running.push(Box::pin(
                     self.send(key, step, sends).map(move |result| Event::Replied(ticket, result)),
                 ));
@@ -241,6 +248,15 @@ impl Attempt<'_> {
                 verdict.iter().for_each(|verdict| self.timeout.allow_for(verdict));
                 self.own().proposal.lock().decide(verdict);
                 running.push(Box::pin(self.propose(self.step_deadline(), Event::Decided, None)));
+            }
+            Effect::Stage(staged) => {
+                staged.iter().for_each(|staged| self.timeout.allow_for(staged));
+                self.own().proposal.lock().stage(self.own().lock.attempt, staged);
+                let staging = self.propose(self.step_deadline(), Event::Staged(Ok(())), None);
+                running.push(Box::pin(staging.map(|event| match event {
+                    Event::Overtaken(failure) => Event::Staged(Err(failure)),
+                    stored => stored,
+                })));
             }
             Effect::Store(keyspace, part) => {
                 self.timeout.allow_for(&part);
@@ -269,6 +285,7 @@ impl Attempt<'_> {
                 }
                 driver.on_decided(found);
             }
+            Event::Staged(result) => driver.on_staged(result),
             Event::Overtaken(failure) => driver.on_overtaken(failure),
             Event::SlowLocks => driver.on_slow_locks(),
             Event::Fetched(cells) => driver.on_fetched(cells),
@@ -340,7 +357,7 @@ impl Attempt<'_> {
         });
         match (&reply, &*step) {
             (Ok(StepReply::Found(Found::Verdict(verdict))), _) => self.timeout.allow_for(verdict),
-            (Err(_), Step::Resolve(_) | Step::Commit(_))
+            (Err(_), Step::Resolve(_) | Step::Commit(_) | Step::Discard(_))
                 if env.mono().since(arrival.at) >= timeout / 2 =>
             {
                 self.timeout.raise(RESOLVE_TIMEOUT_MAX.min(timeout * 2))

@@ -17,8 +17,7 @@ use atoll_protocol::token::Token;
 use atoll_protocol::transaction::Address;
 use parking_lot::Mutex;
 
-use super::groups::spans_datacenters;
-use super::sending::TransactionRequest;
+use super::sending::{TransactionRequest, spans_datacenters};
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Target;
 use crate::store::replica::{ReadSource, StoredKey};

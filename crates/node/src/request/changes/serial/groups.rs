@@ -17,7 +17,8 @@ use atoll_protocol::serial::Proposal;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::transaction::{
-    Address, Answer, Driver, Form, Manner, Placed, Readers, Reserved, Schedule, decision_key,
+    Address, Answer, Driver, Form, Guesses, Manner, Placed, Readers, Reserved, Schedule,
+    decision_key,
 };
 use atoll_protocol::types::RequestId;
 use atoll_protocol::version::Timestamp;
@@ -27,7 +28,7 @@ use tokio::sync::oneshot;
 
 use super::attempt::{Attempt, Observer, OwnAttempt, StepTimeout};
 use super::outcome::SharedDriver;
-use super::sending::{Member, Sending, TransactionRequest};
+use super::sending::{Member, Sending, TransactionRequest, spans_datacenters};
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::Target;
 use crate::telemetry::counters::Counter;
@@ -177,7 +178,7 @@ impl KeyChanges {
             lanes.schedule.push(request.transaction.clone(), manner, (member.clone(), sender));
         });
         let answer = match self.env.until(request.withdrawal(), &mut answered).await {
-            None if member.bind() => return Answer::Refused(Failure::locked(Level::Quorum)),
+            None if member.withdraw() => return Answer::Refused(Failure::locked(Level::Quorum)),
             None => self.env.until(request.deadline, answered).await,
             answer => answer,
         };
@@ -225,6 +226,7 @@ impl KeyChanges {
         &self,
         keyspace: &Keyspace,
         members: Vec<Arc<Member>>,
+        guesses: Option<Guesses>,
     ) -> Result<(OwnAttempt, Driver), Failure> {
         let requests = || members.iter().map(|member| &member.sending.request);
         let first = members.first().expect("a group has a member");
@@ -232,6 +234,7 @@ impl KeyChanges {
         let has_groups = members.len() > 1 || self.has_groups();
         // The order of waiting groups must not depend on the time in a client's request ID.
         let is_lone = members.len() == 1
+            && guesses.is_none()
             && transaction.keyspaces.len() == 1
             && transaction.is_deduplicated()
             && first.manner != Manner::Waiting;
@@ -257,7 +260,13 @@ impl KeyChanges {
             } else {
                 let transactions = requests().map(|request| request.transaction.clone()).collect();
                 let inline_bytes = self.env.thresholds().inline_value_bytes;
-                Driver::new(holder, form, transactions, inline_bytes, self.readers_of(transaction))
+                let readers = self.readers_of(transaction);
+                match guesses.filter(|_| time.0 == now.as_micros()) {
+                    Some(guesses) => {
+                        Driver::staged(holder, transactions, inline_bytes, readers, guesses)
+                    }
+                    None => Driver::new(holder, form, transactions, inline_bytes, readers),
+                }
             };
         let proposal = if form == Form::Lone {
             Proposal::for_attempt(term)
@@ -322,8 +331,9 @@ impl Running {
         if queued.is_empty() {
             return self.release();
         }
-        let (members, senders): (_, Vec<_>) = queued.into_iter().unzip();
-        let (own, driver) = match node.plan_attempt(&keyspace, members) {
+        let (members, senders): (Vec<_>, Vec<_>) = queued.into_iter().unzip();
+        let guesses = node.guess(&members).await;
+        let (own, driver) = match node.plan_attempt(&keyspace, members, guesses) {
             Ok((own, driver)) => (own, SharedDriver::new(driver)),
             Err(failure) => {
                 senders
@@ -342,9 +352,4 @@ impl Running {
             node.end_attempt(own.lock, &driver);
         }
     }
-}
-
-/// Whether a round of `keyspace` may cross datacenters.
-pub(super) fn spans_datacenters(keyspace: &Keyspace) -> bool {
-    keyspace.replication_factor.values().filter(|factor| **factor > 0).count() > 1
 }

@@ -4,6 +4,7 @@ mod transaction;
 mod snapshot;
 mod common_driver;
 mod groups;
+mod guesses;
 mod read;
 mod resolver;
 mod forgetting;

@@ -128,6 +128,12 @@ impl Attempts {
         self.0.lock().drivers.insert(lock, driver);
     }
 
+    /// What a client's get of `key` would be told, if `lock` is that of an attempt of this node.
+    pub(super) fn status_of(&self, lock: Lock, key: &Address) -> Option<KeyStatus> {
+        let attempt = self.0.lock().drivers.get(&lock).cloned()?;
+        Some(attempt.driver.lock().status_of(key, ReadAt::Once))
+    }
+
     /// Keeps an attempt that has ended with this many `bytes`, and forgets the oldest ones.
     fn end(&self, lock: Lock, bytes: usize, now: MonoTime) {
         let known = &mut *self.0.lock();

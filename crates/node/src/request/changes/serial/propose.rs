@@ -157,7 +157,7 @@ impl KeyChanges {
         let settings = last.target.view.topology.extended_settings(last.target.keyspace.id);
         let floor = settings.and_then(|settings| settings.version_floor).unwrap_or(0);
         let mut proposal = Proposal::of(batch.iter().map(work).collect()).above(Timestamp(floor));
-        if batch.iter().any(|pending| matches!(pending.step.as_deref(), Some(Step::Claim(..)))) {
+        if batch.iter().any(|pending| pending.step.as_deref().is_some_and(Step::is_claim)) {
             proposal = proposal.within(self.horizon_of(&last.target));
         }
         Some((Arc::new(Mutex::new(proposal)), &last.target, params))
@@ -303,8 +303,8 @@ fn answer(
     let (outcome, replies) = (decision.outcome, std::mem::take(&mut decision.replies));
     let context = context_of(request.target.stored.binding(), &decision.cell);
     let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
-    let is_finish = matches!(step.as_deref(), Some(Step::Finish(..)));
+    let needs_record = step.as_deref().is_none_or(Step::needs_record);
     let record =
-        (request.change.action.returns_cell() && !is_finish).then(|| ending.record(decision));
+        (request.change.action.returns_cell() && needs_record).then(|| ending.record(decision));
     answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record, replies }));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::record::{Holder, Lock};
+use atoll_protocol::record::{Holder, Lock, Record};
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
@@ -177,7 +177,11 @@ impl KeyChanges {
                 None => None,
             };
             unlocked.extend(
-                (stored.and_then(|record| record.lock()) != Some(subject.1)).then_some(key),
+                (stored
+                    .filter(Record::is_in_transaction)
+                    .and_then(|record| Some(record.holder_or_claimer()?.lock))
+                    != Some(subject.1))
+                .then_some(key),
             );
         }
         self.resolutions.is_over(subject, &unlocked)

@@ -1,7 +1,7 @@
 //! One sending of a transaction at this node, and its share of an attempt.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
@@ -52,7 +52,8 @@ pub(super) struct Sending {
 pub(super) struct Member {
     pub(super) sending: Arc<Sending>,
     pub(super) manner: Manner,
-    is_bound: AtomicBool,
+    /// Whether its program has run, or it has withdrawn.
+    is_bound: OnceLock<bool>,
 }
 
 impl TransactionRequest {
@@ -95,11 +96,21 @@ impl TransactionRequest {
 
 impl Member {
     pub(super) fn new(sending: Arc<Sending>, manner: Manner) -> Self {
-        Self { sending, manner, is_bound: AtomicBool::new(false) }
+        Self { sending, manner, is_bound: OnceLock::new() }
     }
 
-    /// Decides between running its program and withdrawing it. Only the first caller gets true.
+    /// Returns whether its program may run, because it has not withdrawn.
     pub(super) fn bind(&self) -> bool {
-        !self.is_bound.swap(true, Ordering::Relaxed)
+        *self.is_bound.get_or_init(|| true)
     }
+
+    /// Returns whether it has withdrawn, because its program has not run.
+    pub(super) fn withdraw(&self) -> bool {
+        !*self.is_bound.get_or_init(|| false)
+    }
+}
+
+/// Whether a round of `keyspace` may cross datacenters.
+pub(super) fn spans_datacenters(keyspace: &Keyspace) -> bool {
+    keyspace.replication_factor.values().filter(|factor| **factor > 0).count() > 1
 }

@@ -14,8 +14,7 @@ use atoll_protocol::wire::Failure;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::groups::spans_datacenters;
-use super::sending::TransactionRequest;
+use super::sending::{TransactionRequest, spans_datacenters};
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::{Get, GetAnswer};
 use crate::runtime::read_memory::ReadKind;
