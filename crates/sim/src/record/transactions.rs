@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::codec::decode_payload;
 use atoll_protocol::frame::Frame;
-use atoll_protocol::record::{Lock, Operand, Record};
+use atoll_protocol::record::{Lock, Operand, PartState, Record};
 use atoll_protocol::transaction::{KeyStatus, transaction_of};
 use atoll_protocol::wire::Call;
 use bytes::Bytes;
@@ -44,6 +44,17 @@ impl TransactionWatch {
         }
         let head = Operand::decode(offer.clone()).map(|operand| operand.head().clone());
         let Ok(record) = head.or_else(|_| Record::decode(offer.clone())) else { return };
+        if record.verdict().is_some_and(|verdict| verdict.state == PartState::Staged) {
+            recorder.reach("staged decision");
+            // A resolver's round has a later term.
+            if record
+                .accepted()
+                .zip(record.verdict())
+                .is_some_and(|(round, staged)| round.term != staged.attempt)
+            {
+                recorder.reach("staged decision resolved");
+            }
+        }
         let Some(lock) = record.claim().map(|claim| claim.holder.lock) else { return };
         let before = self.claim.replace((lock, key.clone()));
         if before.is_some_and(|(group, other)| group == lock && other != *key) {

@@ -85,7 +85,7 @@ fn impatient_clients_free_a_lock_that_names_no_driver() {
 
 #[test]
 #[ignore = "slow"]
-fn a_hot_key_commits_four_times_per_round_trip_whatever_the_clocks_of_clients() {
+fn a_hot_key_commits_six_times_per_round_trip_whatever_the_clocks_of_clients() {
     regions(85)
         .drill(Drill::HotTransactions)
         .all_had(&["group of several transactions", "transaction at the common driver"]);
@@ -131,6 +131,25 @@ fn retries_commit_once_if_a_driver_dies_after_its_claims() {
 #[ignore = "slow"]
 fn retries_get_their_results_if_a_driver_dies_after_its_decision() {
     regions(85).drill(Drill::GroupKilledAfterDecision).all_had(&["retry met a claim"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cold_keys_commit_in_two_round_trips() {
+    regions(85).drill(Drill::ColdTransfers).all_had(&["staged decision"]);
+}
+
+/// The steps are half a round trip apart, and the last ends after five.
+#[test]
+#[ignore = "slow"]
+fn a_staged_transfer_commits_once_wherever_its_driver_dies() {
+    for quarters in (1..=21).step_by(2) {
+        let outcomes = regions(85).seeds(1..=2).drill(Drill::StagedDriverKilled(quarters));
+        // The locks are on their way, and the decision is not committed yet.
+        if (5..=7).contains(&quarters) {
+            outcomes.all_had(&["staged decision resolved"]);
+        }
+    }
 }
 
 #[test]

@@ -10,8 +10,8 @@ use atoll_protocol::transaction::{Results, decision_key};
 use atoll_protocol::types::RequestId;
 use parking_lot::Mutex;
 
-use super::groups::{HOT, add, check_none_resolved, check_taken, get, start_beside};
-use super::steps::{FOUNDER, happens, require};
+use super::groups::{HOT, add, check_none_resolved, check_taken, get, round_trip, start_beside};
+use super::steps::{FOUNDER, happens, pause, require};
 use super::transactions::{create_keyspace, kill_driver, transfer};
 use crate::check::transactions::{ONCE, UNLOCKED};
 use crate::exec::ProcessId;
@@ -100,8 +100,7 @@ pub(super) fn kill_after_decision(world: &mut World) -> Option<()> {
     })
 }
 
-/// Kills the driver of a group once two claims have reached a majority, and `proceed` has returned. Both other nodes then get each
-/// transfer again.
+/// Kills the driver of a group once two claims have reached a majority, and `proceed` has returned.
 fn kill_group(
     world: &mut World,
     proceed: fn(&mut World, KeyspaceId, Lock) -> Option<()>,
@@ -126,6 +125,36 @@ fn kill_group(
     })?;
     let lock = group(world)?;
     proceed(world, keyspace, lock)?;
+    kill_and_retry(world, &transfers)
+}
+
+pub(super) fn kill_staged(world: &mut World, quarters: u8) -> Option<()> {
+    create_keyspace(world)?;
+    let (id, answers) = (new_id(world, 0), Answers::default());
+    send_once(world, id, answers.clone());
+    let end = world.exec.now().after(round_trip(world) * quarters.into() / 4);
+    world.run_until(end, |_| false);
+    kill_and_retry(world, &[(id, answers)])
+}
+
+pub(super) fn transfer_cold_keys(world: &mut World) -> Option<()> {
+    create_keyspace(world)?;
+    for number in 0..6 {
+        let began = world.exec.now();
+        let transfer =
+            commit(world, usize::from(number % 3), new_id(world, number), Arc::default());
+        wait_for(world, &transfer).then_some(())?;
+        let took = world.exec.now().since(began);
+        require(world, UNLOCKED, &format!("a transfer of cold keys takes {took:?}"), |world| {
+            took <= round_trip(world) * 5 / 2
+        })?;
+        pause(world);
+    }
+    check_taken(world, 1, 6)
+}
+
+/// Kills the first node. Both others then get each transfer again.
+fn kill_and_retry(world: &mut World, transfers: &[(RequestId, Answers)]) -> Option<()> {
     world.lose_now(FOUNDER.0, LossKind::Abandoned);
     for node in [1, 2] {
         let retry =
@@ -133,12 +162,20 @@ fn kill_group(
         let retries: Vec<_> = transfers.iter().map(retry).collect();
         retries.iter().all(|retry| wait_for(world, retry)).then_some(())?;
     }
-    for (id, answers) in &transfers {
+    for (id, answers) in transfers {
         let answers = answers.lock().clone();
         require(world, ONCE, &format!("{id} has the results {answers:?}"), |_| {
             answers.iter().all(|answer| Some(answer) == answers.first())
         })?;
     }
+    let credit = Some(transfers.len().to_string().into());
+    let reader = start_beside(world, 1, async move |mut operator: Operator| {
+        let value = get(&mut operator.admin, 1, "b").await;
+        if value != credit {
+            operator.recorder.find(ONCE, format!("`b` has {value:?} instead of {credit:?}"));
+        }
+    });
+    wait_for(world, &reader).then_some(())?;
     check_taken(world, 1, transfers.len())
 }
 

@@ -64,7 +64,7 @@ pub(super) fn share_hot_key(world: &mut World) -> Option<()> {
     let in_its_region: usize = counts.iter().skip(2).step_by(3).sum();
     let detail = format!("the callers have committed {counts:?} times in {BUSY_FOR:?}");
     require(world, UNLOCKED, &detail, |world| {
-        round_trip(world) * u32::try_from(total).unwrap_or(u32::MAX) >= BUSY_FOR * 4
+        round_trip(world) * u32::try_from(total).unwrap_or(u32::MAX) >= BUSY_FOR * 6
             && ahead * 10 >= in_its_region * 3 / 4
     })?;
     check_taken(world, 0, total)

@@ -123,6 +123,10 @@ pub enum Drill {
     GroupKilledAfterClaims,
     /// Like `GroupKilledAfterClaims`, but the driver dies after its decision.
     GroupKilledAfterDecision,
+    /// The driver of a staged transfer dies after this many quarters of a round trip, and it is retried. Needs three datacenters of one node.
+    StagedDriverKilled(u8),
+    /// Each datacenter in turn commits a transfer of the same keys, within 2.5 round trips. Needs three datacenters of one node.
+    ColdTransfers,
     /// The region of a resident keyspace fails at this stage of a transaction that also has a global one, with the driver on this side.
     /// Needs three datacenters of one node, like the next two.
     ResidentRegionFails(Outage, Stage, Side),
@@ -189,6 +193,10 @@ impl Drill {
             Self::DeadCommonDriver => drivers::kill_waiting_driver,
             Self::GroupKilledAfterClaims => drivers::kill_after_claims,
             Self::GroupKilledAfterDecision => drivers::kill_after_decision,
+            Self::StagedDriverKilled(quarters) => {
+                return run_script(world, |world| drivers::kill_staged(world, quarters));
+            }
+            Self::ColdTransfers => drivers::transfer_cold_keys,
             Self::ResidentRegionFails(outage, stage, driver) => {
                 return run_script(world, |world| {
                     across::lose_region(world, outage, stage, driver)
