@@ -18,7 +18,7 @@ from store_atoll import EXIT_MISSED, Atoll
 from transfers import HOT, KEYS, RTT_MS, failed, percentile
 
 VALUE_BYTES = 100
-# About six round trips: up to three for a transaction, one for its unlocks, and two to spare.
+# About six round trips: up to four for a transaction with its unlocks, and two to spare.
 WARM_INTERVAL_SECONDS = 0.5
 # Enough for a lone caller to warm its keys, and for contended keys to reach their common driver.
 WARMUP_SECONDS = 1
@@ -28,6 +28,10 @@ ORDERS = 5
 HOT_CALLERS = 30
 BUYERS = 9
 GETS_PER_SECOND = 30
+# Of `shares`.
+ACCOUNTS = 1000
+REQUESTS_PER_SECOND = 300
+TRANSFER_PERCENTS = (1, 10, 50)
 COLD = "--keys 100M --closed 2"
 WARM = f"--rate {1 / WARM_INTERVAL_SECONDS:.0f}"
 # Otherwise the loadgen of 0.1.4 reads each key before its first write through the SDK.
@@ -48,7 +52,7 @@ class Regions(Atoll):
         """Uncontended requests from one region. They mostly wait, so they run side by side."""
         warm, cold = f"{WARM} --client-dc eu", f"{COLD} --client-dc eu"
         loads = {
-            _trips("transaction of two cold keys", 3.5): f"--mix transfer=1 {cold}",
+            _trips("transaction of two cold keys", 2.5): f"--mix transfer=1 {cold}",
             _trips("transaction of two warm keys", 2.5): f"--mix transfer=1 --keys 2 {warm}",
             _trips("write of a cold key", 2.4): f"--mix put=1 {BLIND} {cold}",
             not_longer("write of a warm key, round trips"): f"--mix put=1 {BLIND} --keys 1 {warm}",
@@ -99,7 +103,7 @@ class Regions(Atoll):
         lines = [f"SET {prefix}{n} {'x' * VALUE_BYTES}" for n in range(PIPELINE)]
         with ExitStack() as stack:
             redis = LoneRedis(stack, self.redis_url)
-            for state, limit in (("new", 3.6), ("warm", 2.6)):
+            for state, limit in (("new", 2.6), ("warm", 1.6)):
                 figure = _trips(f"ordered pipeline that writes {PIPELINE} {state} keys", limit)
                 readings[figure] = redis.median_ms(lines, 1) / RTT_MS
                 time.sleep(WARM_INTERVAL_SECONDS)
@@ -109,9 +113,7 @@ class Regions(Atoll):
         """One caller in eu keeps buying a product, whose stock all regions read."""
         prefix = self._new_prefix()
         buyer = f"--mix transfer=1 {HOT} --closed 1 --client-dc eu --key-prefix {prefix}"
-        # loadgen marks the keys of accounts with an `a`.
-        stock = f"--key-prefix {prefix}a --key-size {len(prefix) + 12}"
-        stock += f" --keys {KEYS} --dist hotspot:{1 / KEYS:f}:1"
+        stock = f"{_accounts(prefix)} --keys {KEYS} --dist hotspot:{1 / KEYS:f}:1"
         reader = f"--mix get=1 {stock} --rate {GETS_PER_SECOND} --arrivals poisson {EVERYWHERE}"
         orders, gets = self._together(self.seconds, buyer, reader)
         if 2 * sum(series["facts"]["missing"] for series in gets["series"]) > _succeeded(gets):
@@ -122,10 +124,30 @@ class Regions(Atoll):
             Figure("that buyer's orders per second"): self._per_second(orders),
         }
 
+    def shares(self) -> Readings:
+        """All regions transfer between the same accounts and read them, so guesses can be wrong."""
+        readings: Readings = {}
+        for percent in TRANSFER_PERCENTS:
+            prefix, rate = self._new_prefix(), REQUESTS_PER_SECOND * percent // 100
+            common = f"--keys {ACCOUNTS} --dist uniform {EVERYWHERE}"
+            transfers, gets = self._together(
+                self.seconds,
+                f"--mix transfer=1 {common} --rate {rate} --key-prefix {prefix}",
+                f"--mix get=1 {common} --rate {REQUESTS_PER_SECOND - rate} {_accounts(prefix)}",
+            )
+            what = f"{percent}% transfers"
+            readings |= {
+                Figure(f"{what}: their p50, round trips"): percentile(transfers, 50) / RTT_MS,
+                Figure(f"{what}: their p90, round trips"): percentile(transfers, 90) / RTT_MS,
+                Figure(f"{what}: p90 of gets, round trips"): percentile(gets, 90) / RTT_MS,
+                failures(what): max(_percent_failed(transfers), _percent_failed(gets)),
+            }
+        return readings
+
     def hot_key(self) -> Readings:
         report = self._buy(HOT_CALLERS)
         what = f"{HOT_CALLERS} callers on a hot key"
-        commits = Figure(f"{what}: commits per round trip", Bound.AT_LEAST, 4)
+        commits = Figure(f"{what}: commits per round trip", Bound.AT_LEAST, 6)
         return {
             commits: self._per_second(report) * RTT_MS / 1000,
             failures(what): _percent_failed(report),
@@ -163,6 +185,11 @@ class Regions(Atoll):
         if not all(report["series"] for report in reports):
             raise SystemExit("a run has measured no request: raise --seconds")
         return reports
+
+
+def _accounts(prefix: str) -> str:
+    """The options that select the keys of transfers, which loadgen marks with an `a`."""
+    return f"--key-prefix {prefix}a --key-size {len(prefix) + 12}"
 
 
 def _trips(what: str, limit: float) -> Figure:
