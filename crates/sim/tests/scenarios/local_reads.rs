@@ -66,3 +66,13 @@ fn a_cut_between_writer_and_holder_stalls_ever_more_rarely() {
         .during(3_000..70_000, cut(&[2], &[0]))
         .drill(Drill::WritesBesideHolders(3));
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_page_waits_for_the_holder_that_a_write_has_missed() {
+    regions(10)
+        .lasting(60_000)
+        .during(0..60_000, cut(&[0], &[2]))
+        .during(0..60_000, cut(&[2], &[0]))
+        .drill(Drill::PagesBesideHolder);
+}

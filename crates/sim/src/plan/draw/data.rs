@@ -73,7 +73,7 @@ impl Plan {
     }
 
     fn draw_local_reads(&mut self, prng: &mut Prng) {
-        self.workload.data.local_readers = small(prng, 3, 6);
+        self.workload.data.local_readers = small(prng, 3, 4);
         if prng.per_mille(400) {
             for drift in &mut self.knobs.drift_ppm {
                 *drift = i32::try_from(either_sign(prng, LEASE_DRIFT_PPM_MAX)).unwrap_or(0);

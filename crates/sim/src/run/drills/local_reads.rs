@@ -1,21 +1,23 @@
-//! What local reads save readers, and what they cost writers (I89). All need three datacenters.
+//! What local reads save readers, and what they cost writers (I88, I89). All need three datacenters.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::feed::{FeedStart, ReadFeed};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::topology::Reads;
-use atoll_protocol::wire::{GetRequest, Reply, Request, SerialRequest};
+use atoll_protocol::wire::{Call, GetRequest, Reply, Request, SerialRequest};
 use bytes::Bytes;
+use futures_util::future::join;
 use parking_lot::Mutex;
 
 use super::groups::{HOT, add, get, round_trip, start_beside};
-use super::steps::{FOUNDER, command, name, require};
+use super::steps::{FOUNDER, command, name, pause, require};
 use super::transactions::{KEYSPACE, create_keyspace};
 use crate::run::admin::Admin;
 use crate::run::recovery::{Operator, wait_for};
-use crate::run::serial::{LEASES_BOUNDED, set_reads};
+use crate::run::serial::{FRESH, LEASES_BOUNDED, scan_of, set_reads};
 use crate::world::World;
 
 /// The longest stall of a write beside a lost holder.
@@ -39,7 +41,8 @@ pub(super) fn read_mostly(world: &mut World) -> Option<()> {
     let (latencies, nodes) = (Arc::new(Mutex::new(Vec::new())), world.members().len());
     let clients: Vec<_> = (0..3 * CLIENTS)
         .map(|number| {
-            let (dc, client) = (number / CLIENTS, number % CLIENTS);
+            // Clients get their datacenters in turn.
+            let (dc, client) = (number % 3, number / 3);
             let (node, latencies) = (dc * nodes / 3 + client % (nodes / 3), latencies.clone());
             start_beside(world, node, async move |Operator { mut admin, .. }| {
                 for key in (client..KEYS).step_by(CLIENTS) {
@@ -48,7 +51,7 @@ pub(super) fn read_mostly(world: &mut World) -> Option<()> {
                 for _ in 0..REQUESTS {
                     let key = admin.prng.index(KEYS);
                     if admin.prng.per_mille(10) {
-                        put(&mut admin, node, key).await;
+                        put(&mut admin, node, key.to_string().into(), "value").await;
                     } else {
                         let latency = time_get(&mut admin, node, key).await;
                         latencies.lock().push(latency);
@@ -102,6 +105,47 @@ pub(super) fn write_beside_holders(world: &mut World, stalls: usize) -> Option<(
     })
 }
 
+/// The first node writes a key that the last one has marked, and meanwhile scans it; then the same with a feed. The plan's faults
+/// must cut the link between these two nodes.
+pub(super) fn read_pages_beside_write(world: &mut World) -> Option<()> {
+    create(world)?;
+    world.schedule_faults();
+    let mut feed = ReadFeed::new(name(KEYSPACE), FeedStart::Beginning);
+    feed.level = Some(Level::Quorum);
+    let holder = world.members().len() - 1;
+    for (value, request) in
+        [("scanned", scan_of(name(KEYSPACE))), ("followed", Request::Call(Call::new(&feed)))]
+    {
+        // The cut is noticed, and the holder's exclusion by the last write ends.
+        pause(world);
+        pause(world);
+        let client = start_beside(world, FOUNDER.0, async move |operator: Operator| {
+            let Operator { mut admin, recorder, .. } = operator;
+            for _ in 0..10 {
+                get(&mut admin, holder, HOT).await;
+                admin.env.sleep(PAUSE).await;
+            }
+            let mut writer = admin.sibling();
+            let read = async {
+                admin.env.sleep(2 * PAUSE).await;
+                let page = admin.ask(FOUNDER.0, &request, Bytes::new()).await;
+                let page = page.map(|(_, payload)| payload).unwrap_or_default();
+                (String::from_utf8_lossy(&page).contains(value), get(&mut admin, holder, HOT).await)
+            };
+            let ((), (is_revealed, got)) =
+                join(put(&mut writer, FOUNDER.0, HOT.into(), value), read).await;
+            if !is_revealed || got.as_deref() != Some(value.as_bytes()) {
+                recorder.find(
+                    FRESH,
+                    format!("a page has `{value}`: {is_revealed}; the next get has {got:?}"),
+                );
+            }
+        });
+        wait_for(world, &client).then_some(())?;
+    }
+    Some(())
+}
+
 fn create(world: &mut World) -> Option<()> {
     create_keyspace(world)?;
     command(world, FOUNDER, set_reads(name(KEYSPACE), Reads::Local))
@@ -117,9 +161,8 @@ async fn time_get(admin: &mut Admin, node: usize, key: usize) -> Duration {
     }
 }
 
-async fn put(admin: &mut Admin, node: usize, key: usize) {
-    let (keyspace, key, change) =
-        (name(KEYSPACE), key.to_string().into(), Change::always(Action::Put(None)));
+async fn put(admin: &mut Admin, node: usize, key: Bytes, value: &'static str) {
+    let (keyspace, change) = (name(KEYSPACE), Change::always(Action::Put(None)));
     let put = SerialRequest { keyspace, key, level: Level::Quorum, change, trace: None };
-    admin.ask(node, &Request::Serial(put), "value".into()).await;
+    admin.ask(node, &Request::Serial(put), value.into()).await;
 }

@@ -150,6 +150,8 @@ pub enum Drill {
     LocalReads,
     /// Three datacenters hold leases for a key that the first node writes. This many writes stall because of the plan's faults.
     WritesBesideHolders(usize),
+    /// The first of three datacenters of one node is cut off from the last, and scans and follows a key that this has marked.
+    PagesBesideHolder,
 }
 
 impl Drill {
@@ -214,6 +216,7 @@ impl Drill {
             Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,
             Self::ForgottenKeyspace => doubts::forget_keyspace,
             Self::LostHome => super::residency::lose_home,
+            Self::PagesBesideHolder => local_reads::read_pages_beside_write,
             Self::LocalReads => local_reads::read_mostly,
             Self::WritesBesideHolders(stalls) => {
                 return run_script(world, |world| local_reads::write_beside_holders(world, stalls));

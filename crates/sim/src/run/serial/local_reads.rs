@@ -19,6 +19,7 @@ use atoll_protocol::wire::{
     Call, GetRequest, Pace, Reply, Request, ScanRequest, TypedRead, Wanted,
 };
 use bytes::Bytes;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::client::{SerialClient, keyspace};
@@ -28,13 +29,14 @@ use crate::run::epochs::RETRY_DELAY;
 use crate::run::recovery::await_version;
 use crate::world::World;
 
-const FRESH: &str = "I88/P3 a local get sees all that was revealed";
+pub(in crate::run) const FRESH: &str = "I88/P3 a local get sees all that was revealed";
 pub(in crate::run) const LEASES_BOUNDED: &str = "I89 leases cost nothing unless they are used";
 
-const KEYS: [&str; 3] = ["local-0", "local-1", "local-2"];
+const KEYS: [&str; 2] = ["local-0", "local-1"];
 
-/// The pauses of readers, writers, and those who scan or follow the feed. A lease sees about ten gets and two writes.
-const READ_PAUSE: Duration = Duration::from_millis(50);
+/// The pauses of readers, writers, and those who scan or follow the feed. During one lease, a key has about eight gets from
+/// each reader, and one write.
+const READ_PAUSE: Duration = Duration::from_millis(60);
 const WRITE_PAUSE: Duration = Duration::from_millis(500);
 const PAGE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -61,6 +63,20 @@ pub(in crate::run) fn set_reads(keyspace: Name, reads: Reads) -> Request {
     Request::Call(Call::new(&AlterKeyspace::new(keyspace, settings)))
 }
 
+/// The request for the first page of a linearizable scan of `keyspace`.
+pub(in crate::run) fn scan_of(keyspace: Name) -> Request {
+    Request::Typed(TypedRead::Scan(ScanRequest {
+        keyspace,
+        keys: KeyFilter::default(),
+        segment: Segment::default(),
+        pace: Pace::Prompt,
+        level: Level::Quorum,
+        cursor: None,
+        items_max: 0,
+        wanted: Wanted::Values,
+    }))
+}
+
 pub(super) fn start(world: &mut World, span: Duration) {
     let readers = world.plan().workload.data.local_readers;
     if readers == 0 {
@@ -73,11 +89,15 @@ pub(super) fn start(world: &mut World, span: Duration) {
         }
     });
     let (end, revealed) = (world.exec.now().after(span), Arc::<Revealed>::default());
-    let nodes = usize::from(world.plan().shape.nodes());
-    for number in 0..readers as usize {
-        // Nodes are numbered through the datacenters.
-        let (node, revealed) = (number * nodes / readers as usize, revealed.clone());
-        SerialClient::spawn(world, |client| read(client, node, revealed, end));
+    for _ in 0..readers {
+        let members = world.members();
+        let revealed = revealed.clone();
+        SerialClient::spawn(world, |mut client| async move {
+            let near: Vec<_> = (0..).zip(members).filter(|(_, (_, dc))| *dc == client.dc).collect();
+            let node = client.admin.prng.pick(&near).map_or(0, |(node, _)| *node);
+            // Each key has its own loop, so that a get that waits does not hide the stale answers for another key.
+            join_all(KEYS.map(|key| read(client.sibling(), node, key, &revealed, end))).await;
+        });
     }
     for _ in 0..2 {
         SerialClient::spawn(world, |client| write(client, revealed.clone(), end));
@@ -124,14 +144,18 @@ async fn vary_option(mut client: SerialClient, span: Duration) {
 }
 
 /// Reads at one `node`, because a client that moved on after a failure would leave a holder that is cut off.
-async fn read(mut client: SerialClient, node: usize, revealed: Arc<Revealed>, end: MonoTime) {
+async fn read(
+    mut client: SerialClient,
+    node: usize,
+    key: &str,
+    revealed: &Revealed,
+    end: MonoTime,
+) {
+    let key = Bytes::copy_from_slice(key.as_bytes());
     while client.exec.now() < end {
-        let key = Bytes::from(*client.admin.prng.pick(&KEYS).expect("there are keys"));
         let (floor, began) = (revealed.0.lock().get(&key).copied(), client.exec.now());
         let (keyspace, level) = (keyspace(), Level::Quorum);
         let get = Request::Get(GetRequest { keyspace, key: key.clone(), level, at_least: None });
-        // A get that waits would hide the stale answers that the other keys get meanwhile.
-        client.admin.budget = Duration::from_millis(100 << client.admin.prng.below(4));
         let reply = client.admin.ask(node, &get, Bytes::new()).await;
         if let Some((Reply::Get { cells, answered, .. }, _)) = reply {
             let version = cells.first().map_or(0, |cell| cell.timestamp.0);
@@ -166,19 +190,9 @@ async fn write(mut client: SerialClient, revealed: Arc<Revealed>, end: MonoTime)
 async fn read_pages(mut client: SerialClient, revealed: Arc<Revealed>, end: MonoTime) {
     let mut feed = ReadFeed::new(keyspace(), FeedStart::Beginning);
     feed.level = Some(Level::Quorum);
-    let scan = Request::Typed(TypedRead::Scan(ScanRequest {
-        keyspace: keyspace(),
-        keys: KeyFilter::default(),
-        segment: Segment::default(),
-        pace: Pace::Prompt,
-        level: Level::Quorum,
-        cursor: None,
-        items_max: 0,
-        wanted: Wanted::Values,
-    }));
     while client.exec.now() < end {
         let is_scan = client.admin.prng.per_mille(500);
-        let request = if is_scan { scan.clone() } else { Request::Call(Call::new(&feed)) };
+        let request = if is_scan { scan_of(keyspace()) } else { Request::Call(Call::new(&feed)) };
         match client.ask(&request, Bytes::new()).await {
             Some((Reply::Page { items, .. }, _)) => {
                 for item in items {

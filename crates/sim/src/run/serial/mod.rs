@@ -45,7 +45,7 @@ pub(super) use consent::{CONSENT, await_doubts};
 pub(super) use counters::Counters;
 use deletes::Deletes;
 pub(super) use linked::{Linked, request_of};
-pub(super) use local_reads::{LEASES_BOUNDED, set_reads, settle_leases};
+pub(super) use local_reads::{FRESH, LEASES_BOUNDED, scan_of, set_reads, settle_leases};
 use pipelines::Pipelines;
 use siblings::Collections;
 pub(super) use transactions::{Load, Transactions};
