@@ -243,18 +243,10 @@ impl Extensions {
         put_encoded(fields, REPLICAS, replicas.as_ref())?;
         put_encoded(fields, WAN, wan.as_ref())?;
         fields.put_flag(is_impaired.then_some(IMPAIRED));
-        if let Some(version) = version_max {
-            fields.put(VERSION_BOUND, &version.get().to_le_bytes());
-        }
-        if let Some(digest) = stored_digest {
-            fields.put(STORED_DIGEST, &digest.get().to_le_bytes());
-        }
-        if let Some(millis) = purge_after_ms {
-            fields.put(PURGE_AFTER, &millis.get().to_le_bytes());
-        }
-        if let Some(digest) = silence_digest {
-            fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
-        }
+        put_encoded(fields, VERSION_BOUND, version_max.as_ref())?;
+        put_encoded(fields, STORED_DIGEST, stored_digest.as_ref())?;
+        put_encoded(fields, PURGE_AFTER, purge_after_ms.as_ref())?;
+        put_encoded(fields, SILENCE_DIGEST, silence_digest.as_ref())?;
         fields.put_flag(accepts_large_reply.then_some(ACCEPTS_LARGE_REPLY));
         put_encoded(fields, KNOWN_TOPOLOGY, known_topology.as_ref())?;
         put_encoded(fields, EXPECTED_KEYSPACE, expected_keyspace.as_ref())?;
