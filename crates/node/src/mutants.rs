@@ -1089,7 +1089,7 @@ atoll_seeded_bug::mutants! {
 
     /// A page of a scan or feed does not wait for holders (`request/coordinator`).
     /// Circumstance: a write has reached a majority, but not a holder.
-    PageSkipsHolder = "page-skips-holder", "Atoll 2027-01", "P3", Cluster,
+    PageSkipsHolder = "page-skips-holder", "Atoll 2027-01", "P3", Tests("scenarios", "local_reads::a_page"),
         "a local get misses a change that a feed has delivered";
 
     /// A holder relies on a mark although its record has changed (`request/coordinator`).
