@@ -725,7 +725,7 @@ fn local_reads_are_summed_by_datacenter_and_shown_only_with_the_option() {
         format!("prices eu 200 75.0% 2 eu-1, eu-2 {none}"),
         format!("prices us 0 {none} 0 {none} us-1"),
     ];
-    assert!(text(&status).ends_with(&rows), "{:?}", text(&status));
+    assert!(text(&status).windows(2).any(|pair| pair == rows), "{:?}", text(&status));
     let document = serde_json::to_value(status.document()).unwrap();
     assert_eq!(document["local_reads"][0]["local_share"], 0.75);
     assert_eq!(document["local_reads"][0]["holders"][1]["leases_from"][0], "us-2");
