@@ -59,6 +59,9 @@ pub(super) trait NodeHandler: NodeMethod + Clone {
         async { Vec::new() }
     }
 
+    /// Removes from a node's result what the caller may not see.
+    fn restrict(_context: &Context, _report: &mut Self::Report) {}
+
     /// Merges the results of a large cluster, so that they fit one message. Runs on a blocking thread.
     fn merge(&self, _reports: &Reports, _replies: &mut [NodeReply<Self::Report>]) {}
 }
@@ -189,6 +192,9 @@ impl<M: NodeHandler> Handler for M {
             .map(|NodeAnswer { node, dc, told }| NodeReply::new(node, dc, told))
             .chain(removed)
             .collect();
+        for report in replies.iter_mut().flat_map(|reply| &mut reply.result) {
+            Self::restrict(context, report);
+        }
         if !reports.is_large() {
             return Ok(replies);
         }

@@ -235,6 +235,14 @@ impl NodeHandler for GetLocalReads {
         let leases = reports.parts.deps.leases.clone();
         reports.compute(move || leases.report()).await
     }
+
+    fn restrict(Context { admin, caller, .. }: &Context, report: &mut Self::Report) {
+        let view = admin.cluster.view();
+        report.retain(|reads| {
+            let keyspace = view.in_use.by_name(&reads.keyspace);
+            keyspace.is_some_and(|keyspace| right_to(&view.topology, keyspace.id, caller).is_some())
+        });
+    }
 }
 
 impl NodeHandler for UseToken {
