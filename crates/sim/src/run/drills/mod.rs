@@ -156,75 +156,71 @@ pub enum Drill {
 
 impl Drill {
     pub(super) fn execute(self, world: &mut World) {
-        let script = match self {
-            Self::ReinstalledFounder => founders::reinstall,
-            Self::SecondCluster => founders::found_second_cluster,
-            Self::OldRelease => releases::start_old_release,
-            Self::UnreadableTopology => releases::reinstall_previous_release,
-            Self::EmptyFoundersBesideOldRelease => releases::replace_machines_beside_old_release,
-            Self::FirstDatacenterLost => voters::lose_first_datacenter,
-            Self::DrainBesideDeadNode => voters::drain_beside_dead_node,
-            Self::KeyspaceWithoutVoters => tables::create_without_voters,
-            Self::KeyspaceDuringFinalization => tables::create_during_finalization,
-            Self::RestartWithFastClock => clocks::restart_with_fast_clock,
-            Self::PurgeBesideDeadNode => dead_node::purge_other_partitions,
-            Self::ReturningFallback => dead_node::return_with_deleted_value,
-            Self::NewPurgeLeaders => purge_leaders::change_before_sweep,
-            Self::QuotaFlood => quotas::flood,
-            Self::UnreadableReplica => damage::overwrite_unreadable,
-            Self::ContendedHash => deltas::edit_one_hash,
-            Self::PartitionedCounters => counters::write_on_both_sides,
-            Self::RetriedAddition => counters::retry_everywhere,
-            Self::ResetBesideFold => counters::reset_beside_folds,
-            Self::InterruptedSettling => counters::write_while_settling,
-            Self::CounterChurn => counters::restart_and_move,
-            Self::EarlyDataTypes => counters::create_before_finalization,
-            Self::ConcurrentUpdates => counters::update_through_all_nodes,
-            Self::QuorumBehindAll => serial::write_behind_all,
-            Self::BusySerialKeys => serial::move_busy_keys,
-            Self::HotCounter => serial::share_hot_key,
-            Self::SerialContexts => serial::update_with_contexts,
-            Self::DeadDriversLock => transactions::meet_dead_drivers_lock,
-            Self::UnfinishedCommit => transactions::leave_commit_unfinished,
-            Self::ContendedTransactions => transactions::contend,
-            Self::HotTransactions => groups::share_hot_key,
-            Self::GetsBesideBuyer => groups::get_beside_buyer,
-            Self::WriterBesideGroups => groups::write_beside_busy_region,
-            Self::SlowDriver => drivers::wait_for_slow_driver,
-            Self::RestartedDriversLock => drivers::meet_restarted_drivers_lock,
-            Self::DeadCommonDriver => drivers::kill_waiting_driver,
-            Self::GroupKilledAfterClaims => drivers::kill_after_claims,
-            Self::GroupKilledAfterDecision => drivers::kill_after_decision,
-            Self::StagedDriverKilled(quarters) => {
-                return run_script(world, |world| drivers::kill_staged(world, quarters));
-            }
-            Self::ColdTransfers => drivers::transfer_cold_keys,
+        let script: &dyn Fn(&mut World) -> Option<()> = match self {
+            Self::ReinstalledFounder => &founders::reinstall,
+            Self::SecondCluster => &founders::found_second_cluster,
+            Self::OldRelease => &releases::start_old_release,
+            Self::UnreadableTopology => &releases::reinstall_previous_release,
+            Self::EmptyFoundersBesideOldRelease => &releases::replace_machines_beside_old_release,
+            Self::FirstDatacenterLost => &voters::lose_first_datacenter,
+            Self::DrainBesideDeadNode => &voters::drain_beside_dead_node,
+            Self::KeyspaceWithoutVoters => &tables::create_without_voters,
+            Self::KeyspaceDuringFinalization => &tables::create_during_finalization,
+            Self::RestartWithFastClock => &clocks::restart_with_fast_clock,
+            Self::PurgeBesideDeadNode => &dead_node::purge_other_partitions,
+            Self::ReturningFallback => &dead_node::return_with_deleted_value,
+            Self::NewPurgeLeaders => &purge_leaders::change_before_sweep,
+            Self::QuotaFlood => &quotas::flood,
+            Self::UnreadableReplica => &damage::overwrite_unreadable,
+            Self::ContendedHash => &deltas::edit_one_hash,
+            Self::PartitionedCounters => &counters::write_on_both_sides,
+            Self::RetriedAddition => &counters::retry_everywhere,
+            Self::ResetBesideFold => &counters::reset_beside_folds,
+            Self::InterruptedSettling => &counters::write_while_settling,
+            Self::CounterChurn => &counters::restart_and_move,
+            Self::EarlyDataTypes => &counters::create_before_finalization,
+            Self::ConcurrentUpdates => &counters::update_through_all_nodes,
+            Self::QuorumBehindAll => &serial::write_behind_all,
+            Self::BusySerialKeys => &serial::move_busy_keys,
+            Self::HotCounter => &serial::share_hot_key,
+            Self::SerialContexts => &serial::update_with_contexts,
+            Self::DeadDriversLock => &transactions::meet_dead_drivers_lock,
+            Self::UnfinishedCommit => &transactions::leave_commit_unfinished,
+            Self::ContendedTransactions => &transactions::contend,
+            Self::HotTransactions => &groups::share_hot_key,
+            Self::GetsBesideBuyer => &groups::get_beside_buyer,
+            Self::WriterBesideGroups => &groups::write_beside_busy_region,
+            Self::SlowDriver => &drivers::wait_for_slow_driver,
+            Self::RestartedDriversLock => &drivers::meet_restarted_drivers_lock,
+            Self::DeadCommonDriver => &drivers::kill_waiting_driver,
+            Self::GroupKilledAfterClaims => &drivers::kill_after_claims,
+            Self::GroupKilledAfterDecision => &drivers::kill_after_decision,
+            Self::StagedDriverKilled(after) => &move |world| drivers::kill_staged(world, after),
+            Self::ColdTransfers => &drivers::transfer_cold_keys,
             Self::ResidentRegionFails(outage, stage, driver) => {
-                return run_script(world, |world| {
-                    across::lose_region(world, outage, stage, driver)
-                });
+                &move |world| across::lose_region(world, outage, stage, driver)
             }
             Self::LinkedKeyspaceDropped(stage, dropped) => {
-                return run_script(world, |world| across::drop_keyspace(world, stage, dropped));
+                &move |world| across::drop_keyspace(world, stage, dropped)
             }
             Self::FirstKeyspaceErased(stage) => {
-                return run_script(world, |world| across::erase_first_keyspace(world, stage));
+                &move |world| across::erase_first_keyspace(world, stage)
             }
-            Self::ResidentOrders => across::time_orders,
-            Self::TwoEmptiedDisks => doubts::empty_two_disks,
-            Self::RestartInDoubt => doubts::restart_in_doubt,
-            Self::RefillFromReplicaInDoubt => doubts::refill_from_replica_in_doubt,
-            Self::ForgottenKeyspace => doubts::forget_keyspace,
-            Self::LostHome => super::residency::lose_home,
-            Self::PagesBesideHolder => local_reads::read_pages_beside_write,
-            Self::LocalReads => local_reads::read_mostly,
+            Self::ResidentOrders => &across::time_orders,
+            Self::TwoEmptiedDisks => &doubts::empty_two_disks,
+            Self::RestartInDoubt => &doubts::restart_in_doubt,
+            Self::RefillFromReplicaInDoubt => &doubts::refill_from_replica_in_doubt,
+            Self::ForgottenKeyspace => &doubts::forget_keyspace,
+            Self::LostHome => &super::residency::lose_home,
+            Self::PagesBesideHolder => &local_reads::read_pages_beside_write,
+            Self::LocalReads => &local_reads::read_mostly,
             Self::WritesBesideHolders(stalls) => {
-                return run_script(world, |world| local_reads::write_beside_holders(world, stalls));
+                &move |world| local_reads::write_beside_holders(world, stalls)
             }
-            Self::ClusterRollback => roll_back,
-            Self::SlowNewcomers => newcomers::start_slowly,
-            Self::NewcomerBesideFullDisk => newcomers::start_beside_full_disk,
-            Self::ManyNewcomers => newcomers::start_together,
+            Self::ClusterRollback => &roll_back,
+            Self::SlowNewcomers => &newcomers::start_slowly,
+            Self::NewcomerBesideFullDisk => &newcomers::start_beside_full_disk,
+            Self::ManyNewcomers => &newcomers::start_together,
         };
         run_script(world, script);
     }
