@@ -330,7 +330,7 @@ impl Cell {
 }
 
 /// Whether an acceptor that holds `stored` may use the disk space that is reserved for deletes for `offer`. Returns `None` if no
-/// transaction is involved, so that the cell decides.
+/// transaction can be involved, so that the cell decides.
 ///
 /// A transaction needs free space for its locks and claims, and for storing its cells. All later steps must succeed on a full disk.
 pub fn may_use_reserve(offer: &Record, stored: &Record) -> Option<bool> {
@@ -343,8 +343,15 @@ pub fn may_use_reserve(offer: &Record, stored: &Record) -> Option<bool> {
             Some(!(is_first && verdict.has_keys()))
         }
         (None, Some(claim)) => Some(stored.claim().is_some_and(|own| own.holder == claim.holder)),
+        // A probe of a key without the lock only keeps its cell.
+        (None, None) if offer.lock().is_none() && keeps_cell(offer, stored) => Some(true),
         (None, None) => stored.lock().map(|_| true),
     }
+}
+
+fn keeps_cell(offer: &Record, stored: &Record) -> bool {
+    let [offered, own] = [offer, stored].map(|record| record.cells().next().map(|(_, cell)| cell));
+    offered.is_some() && offered == own
 }
 
 /// The decision in `note`, if it is that of `attempt` and has this `state`.

@@ -139,6 +139,16 @@ fn cold_keys_commit_in_two_round_trips() {
     regions(85).drill(Drill::ColdTransfers).all_had(&["staged decision"]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_client_of_several_nodes_does_not_contend_with_itself() {
+    Scenario::dcs(&[3, 3, 3])
+        .adjusted(|plan| plan.shape.rtt_ms = 85)
+        .seeds(1..=2)
+        .drill(Drill::ColdTransfers)
+        .none_had("transaction at the common driver");
+}
+
 /// The steps are half a round trip apart, and the last ends after five.
 #[test]
 #[ignore = "slow"]

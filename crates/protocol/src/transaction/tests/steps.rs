@@ -156,6 +156,8 @@ fn only_locks_and_new_decisions_need_free_space() {
     let (plain, cells) = (record(value(3, "v"), None), vec![("k".into(), value(4, "w"))]);
     assert_eq!(may_use_reserve(&locked(value(3, "v")), &plain), None);
     assert_eq!(may_use_reserve(&plain, &locked(value(3, "v"))), Some(true));
+    assert_eq!(may_use_reserve(&plain, &plain), Some(true), "a probe");
+    assert_eq!(may_use_reserve(&record(value(4, "v"), None), &plain), None);
     assert_eq!(may_use_reserve(&decision(cells), &plain), Some(false));
     assert_eq!(may_use_reserve(&decision(Vec::new()), &plain), Some(true));
 }

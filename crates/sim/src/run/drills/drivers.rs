@@ -137,18 +137,23 @@ pub(super) fn kill_staged(world: &mut World, quarters: u8) -> Option<()> {
     kill_and_retry(world, &[(id, answers)])
 }
 
+/// Across datacenters, each transfer waits until the last has ended everywhere. Within one, it follows the reply at once.
 pub(super) fn transfer_cold_keys(world: &mut World) -> Option<()> {
     create_keyspace(world)?;
+    let are_near = world.plan().shape.dcs.first().is_some_and(|dc| dc.nodes >= 3);
+    let limit = round_trip(world) * if are_near { 7 } else { 5 } / 2;
     for number in 0..6 {
         let began = world.exec.now();
         let transfer =
             commit(world, usize::from(number % 3), new_id(world, number), Arc::default());
         wait_for(world, &transfer).then_some(())?;
         let took = world.exec.now().since(began);
-        require(world, UNLOCKED, &format!("a transfer of cold keys takes {took:?}"), |world| {
-            took <= round_trip(world) * 5 / 2
+        require(world, UNLOCKED, &format!("a transfer of cold keys takes {took:?}"), |_| {
+            took <= limit
         })?;
-        pause(world);
+        if !are_near {
+            pause(world);
+        }
     }
     check_taken(world, 1, 6)
 }

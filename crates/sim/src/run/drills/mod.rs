@@ -125,7 +125,7 @@ pub enum Drill {
     GroupKilledAfterDecision,
     /// The driver of a staged transfer dies after this many quarters of a round trip, and it is retried. Needs three datacenters of one node.
     StagedDriverKilled(u8),
-    /// Each datacenter in turn commits a transfer of the same keys, within 2.5 round trips. Needs three datacenters of one node.
+    /// The first three nodes in turn commit a transfer of the same keys. Needs three datacenters.
     ColdTransfers,
     /// The region of a resident keyspace fails at this stage of a transaction that also has a global one, with the driver on this side.
     /// Needs three datacenters of one node, like the next two.

@@ -28,14 +28,18 @@ use tokio::sync::oneshot;
 
 use super::attempt::{Attempt, Observer, StepTimeout};
 use super::outcome::{Question, SharedDriver};
-use super::sending::{Sending, TransactionRequest};
+use super::sending::{Sending, TransactionRequest, spans_datacenters};
 use crate::cluster::net::PeerMethod;
 use crate::request::changes::KeyChanges;
 use crate::request::coordinator::{Reached, Route, Source, Subject, Target, not_applied};
+use crate::store::replica::ReadSource;
 use crate::telemetry::counters::Counter;
 
 /// The pauses between attempts. The first follows at once.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
+
+/// The pause between two looks at the locks of a nearby driver: a small part of a round trip between regions.
+const LOCK_POLL: Duration = Duration::from_millis(4);
 
 /// Asks a peer to drive the transaction in the payload.
 #[derive(Serialize, Deserialize)]
@@ -161,12 +165,26 @@ impl KeyChanges {
             }
         }
         let hidden = self.locate_in(keyspace, decision_key(transaction.id))?;
+        if let Some(claim) = self.staged_claim(request, &hidden) {
+            request.measurement.lock().take();
+            match Box::pin(self.follow_claim(request, keyspace.id, claim)).await {
+                Answer::Decided(results) => {
+                    self.count_results(&results);
+                    return Ok(results);
+                }
+                Answer::Unknown => {
+                    return Err(self.coordinator.unknown_outcome(&hidden, Level::Quorum));
+                }
+                // This replica's claim may be out of date, so only an attempt can tell more.
+                _ => {}
+            }
+        }
         let check_common =
             || self.check_driver(&self.locate_in(keyspace, common_key())?, request.source());
         if is_at_common_driver(request) {
             check_common()?;
         } else {
-            let contended = self.contended_keys(request).await;
+            let contended = self.contended_keys(request, &hidden).await;
             let is_contended = !contended.is_empty();
             if let Some(result) = self.pass_to_common_driver(request, contended).await {
                 return result;
@@ -191,8 +209,39 @@ impl KeyChanges {
         self.run_attempts(sending, &hidden).await
     }
 
+    /// The claim of an earlier sending of `request` that this replica has, if that may be staged. A new attempt would only wait for its locks.
+    fn staged_claim(&self, request: &TransactionRequest, hidden: &Target) -> Option<Claim> {
+        let may_stage =
+            spans_datacenters(request.keyspace()) && request.transaction.is_deduplicated();
+        let stored = may_stage.then(|| self.replica.read(&hidden.stored, ReadSource::Memory))?;
+        stored.ok()??.claim().filter(|claim| claim.is_confirmed)
+    }
+
+    /// The locks of other drivers on the keys of `request`. It waits a round trip for those of this datacenter, because a staged commit
+    /// keeps its locks that long after its reply. A client that uses several nodes would otherwise contend with itself.
+    async fn lasting_locks(
+        &self,
+        request: &TransactionRequest,
+        hidden: &Target,
+    ) -> Vec<(u16, Holder)> {
+        let end = self.env.mono().after(self.round_trip(hidden) * 5 / 4).min(request.last_retry());
+        let is_near = |(_, holder): &(u16, Holder)| {
+            let view = self.cluster.view();
+            let driver = holder.driver.and_then(|driver| view.topology.node(driver));
+            driver.is_some_and(|driver| driver.dc == self.cluster.own_dc())
+        };
+        loop {
+            let locks = self.foreign_locks(request);
+            if locks.is_empty() || !locks.iter().all(is_near) || self.env.mono() >= end {
+                return locks;
+            }
+            request.measurement.lock().take();
+            self.env.sleep(LOCK_POLL).await;
+        }
+    }
+
     /// The indices of the keys for which `request` should go to the common driver.
-    async fn contended_keys(&self, request: &TransactionRequest) -> Vec<u16> {
+    async fn contended_keys(&self, request: &TransactionRequest, hidden: &Target) -> Vec<u16> {
         if !self.has_groups() {
             return Vec::new();
         }
@@ -200,7 +249,7 @@ impl KeyChanges {
         if !marked.is_empty() {
             return marked;
         }
-        let locks = self.foreign_locks(request);
+        let locks = self.lasting_locks(request, hidden).await;
         // An earlier sending has these locks. A new attempt would take its term.
         if let Some((_, earlier)) =
             locks.iter().find(|(_, holder)| holder.lock.id() == request.transaction.id)
