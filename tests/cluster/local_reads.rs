@@ -301,3 +301,83 @@ async fn the_option_can_be_turned_off_and_on_again() {
     ap.reads_locally(Interface::Sdk, "price", "new").await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_slow_region_is_left_out_and_fails_no_more_writes() {
+    let (cluster, mut ap, eu) = start().await;
+    eu.set("price", "first").await;
+    ap.reads_locally(Interface::Sdk, "price", "first").await;
+    atoll(&cluster.cli(), "fault delay 600ms ap").await;
+    let reading = async {
+        loop {
+            drop(ap.get(Interface::Sdk, "price", HOPELESS).await);
+        }
+    };
+    let writing = until("writes succeed in less than a round trip to ap", async || {
+        for _ in 0..GETS {
+            let set = eu.keys.set("price", "second").deadline(HOPELESS).await;
+            set.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    });
+    tokio::select! {
+        () = writing => {}
+        () = reading => unreachable!("it does not end"),
+    }
+    cluster.stop().await;
+}
+
+/// Only `eu` can tell `ap` of the drop, over a slow link.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn no_holder_answers_after_the_drop_of_its_keyspace() {
+    let cluster = DevCluster::start(Seats::one().await, TOPOLOGY, &["--wan"]).await;
+    cluster.connected().await;
+    let cli = cluster.cli();
+    atoll(&cli, "keyspace create prices --kind serial --reads local").await;
+    atoll(&cli, "set -k prices tea 4").await;
+    let ap = cluster.client("ap").await.keyspace("prices");
+    atoll(&cli, "fault delay 150ms eu ap").await;
+    atoll(&cli, "fault partition us ap").await;
+    let reading = async {
+        loop {
+            drop(ap.get("tea").deadline(HOPELESS * 3).await);
+        }
+    };
+    let dropping = async {
+        until("ap answers alone, and us has given it up", async || {
+            let status = run(&cli, "status -o json --dc eu").await.json();
+            let mut all = status["local_reads"].as_array().into_iter().flatten();
+            let is_local = all.any(|of| of["dc"] == "ap" && of["local_gets"].as_u64() > Some(0));
+            let us = run(&cli, "status -o json --dc us").await.json();
+            let mut all = us["local_reads"].as_array().into_iter().flatten();
+            (is_local && all.all(|of| of["dc"] != "ap")).then_some(()).ok_or(status.to_string())
+        })
+        .await;
+        atoll(&cli, "keyspace drop prices --confirm prices --dc us").await;
+    };
+    tokio::select! {
+        () = dropping => {}
+        () = reading => unreachable!("it does not end"),
+    }
+    assert!(ap.get("tea").deadline(HOPELESS * 3).await.is_err());
+    cluster.stop().await;
+}
+
+/// A page that waited for `ap` after each partition would end after the first.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_distant_holder_does_not_shorten_the_pages_of_a_scan() {
+    let (cluster, _, eu) = start().await;
+    let keys: Vec<_> = (0..64).map(|number| format!("key{number}")).collect();
+    futures_util::future::join_all(keys.iter().map(|key| eu.set(key, "value"))).await;
+    atoll(&cluster.cli(), "fault delay 150ms ap").await;
+    until("a page has half of the keys", async || {
+        let page = eu.keys.scan().page().await.map_err(|error| error.to_string())?;
+        let count = page.items().len();
+        (2 * count >= keys.len()).then_some(()).ok_or(format!("it has {count}"))
+    })
+    .await;
+    cluster.stop().await;
+}

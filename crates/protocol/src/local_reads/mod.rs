@@ -40,9 +40,17 @@ const LEASE_SLACK: Duration = Duration::from_millis(400);
 /// The longest lease, which bounds how long a lost holder stalls writes.
 const LEASE_MAX: Duration = Duration::from_secs(1);
 
+/// The longest round trip to a holder. Writes wait for it, and a cold one must still fit the default deadline of a second.
+pub const HOLDER_RTT_MAX: Duration = Duration::from_millis(400);
+
 /// The length of a lease between nodes with this round-trip time.
 pub fn lease_length(rtt: Duration) -> Duration {
     (rtt + LEASE_SLACK).min(LEASE_MAX)
+}
+
+/// The time after which every lease has ended that is no longer renewed.
+pub fn all_leases_end() -> Duration {
+    with_margin(LEASE_MAX)
 }
 
 /// How long to wait so that `span` has passed on another node's clock too. Two clocks differ by up to 1.02 / 0.98, or 4.1%.

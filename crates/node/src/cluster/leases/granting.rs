@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use atoll_protocol::collections::VecSet;
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
-use atoll_protocol::local_reads::Grants;
+use atoll_protocol::local_reads::{Grants, HOLDER_RTT_MAX};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,7 @@ impl Leases {
         // A definition from before cluster version 8 may arrive later than the topology. Without it, no holder could be named.
         let is_known = |id| view.keyspaces.by_id(id).is_some();
         let may_grant = !renew.length.is_zero()
+            && !self.is_too_far(holder)
             && view.topology.epoch() == epoch
             && view.topology.keyspaces_with_leases().all(is_known);
         let Granting { grants, views } = &mut *self.granting.write();
@@ -104,6 +105,12 @@ impl Leases {
 
     pub(crate) fn exclude(&self, &Exclude { holder }: &Exclude) {
         self.granting.write().grants.exclude(holder, self.env.mono());
+    }
+
+    /// Whether this node refuses `holder` a lease, because it is left out or too far away.
+    pub(crate) fn refuses(&self, holder: NodeIndex) -> bool {
+        self.is_too_far(holder)
+            || self.granting.read().grants.excluded(self.env.mono()).any(|node| node == holder)
     }
 
     /// The holders that may rely on a lease from this node for keys of `partition`. Call it after the record was read or stored.
@@ -151,5 +158,9 @@ impl Leases {
             self.outlast(planned).await;
         }
         is_current
+    }
+
+    fn is_too_far(&self, holder: NodeIndex) -> bool {
+        self.peers.rtt(holder).is_some_and(|rtt| rtt > HOLDER_RTT_MAX)
     }
 }

@@ -65,7 +65,8 @@ impl Leases {
     pub fn report(&self) -> Vec<LocalReads> {
         let (view, now, own) = (self.cluster.view(), self.env.mono(), self.cluster.own());
         let grantors: VecSet<_> = self.holding.read().held.grantors(now).collect();
-        let excluded: VecSet<_> = self.granting.read().grants.excluded(now).collect();
+        let excluded: VecSet<_> =
+            view.topology.node_indices().filter(|node| self.refuses(*node)).collect();
         let names = |nodes: &VecSet<NodeIndex>, among: &VecSet<NodeIndex>| {
             let nodes = nodes.iter().filter(|node| among.contains(*node));
             nodes.filter_map(|node| view.node_name(*node).cloned()).collect()

@@ -44,6 +44,9 @@ const CLEARING_MAX: Duration = Duration::from_secs(5);
 /// Tells whether a holder has the record.
 pub(super) type Receipt = BoxFuture<'static, bool>;
 
+/// Ends when the holders of a page are cleared.
+pub(in crate::request) type Clearing = BoxFuture<'static, Result<(), Failure>>;
+
 /// A holder that may have older marks of some keys.
 pub(in crate::request) struct Lagging {
     holder: NodeIndex,
@@ -110,21 +113,21 @@ impl Revealing {
 }
 
 impl Coordinator {
-    /// Waits until the `lagging` holders of a page of a scan or feed have no older marks.
-    pub(in crate::request) async fn clear_page(
+    /// Begins to clear the `lagging` holders of a page of a scan or feed. The result is ready once they have no older marks.
+    pub(in crate::request) fn clear_page(
         &self,
         request: Revealing,
         level: Level,
         lagging: Vec<Lagging>,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<Clearing>, Failure> {
         if lagging.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let (slot, (sender, cleared)) = (self.enter()?, oneshot::channel());
-        let count = lagging.len();
+        let missed = holders_missed(level, 0, lagging.len());
         let then = Box::new(move |is_clear| _ = sender.send(is_clear));
         self.clear(request, lagging, Box::new(slot), then);
-        if cleared.await == Ok(true) { Ok(()) } else { Err(holders_missed(level, 0, count)) }
+        Ok(Some(Box::pin(async { if cleared.await == Ok(true) { Ok(()) } else { Err(missed) } })))
     }
 
     /// Calls `then` with whether the `lagging` holders were cleared by the deadline. `slot` is kept until all steps have ended.
@@ -154,12 +157,17 @@ impl Coordinator {
             inner.leases.forget(&keys);
             return true;
         }
-        // A grantor with a later topology has named it. The request is retried with that topology.
+        // A grantor with a later topology has named it, so this node cannot reach it yet.
         if inner.cluster.view().topology.node(holder).is_none() {
             return false;
         }
         let end = inner.env.mono().after(CLEARING_MAX);
-        let patience = Self::patience_with(inner.peers.rtt(holder));
+        // A holder that this node refuses has no lease, or should lose it. All steps then begin at once.
+        let (patience, forget_patience) = if inner.leases.refuses(holder) {
+            (Duration::ZERO, Duration::ZERO)
+        } else {
+            (Self::patience_with(inner.peers.rtt(holder)), FORGET_PATIENCE)
+        };
         let receipt = match inner.env.until(request.began.after(patience), &mut receipt).await {
             Some(true) => return true,
             Some(false) => Box::pin(pending()),
@@ -174,14 +182,15 @@ impl Coordinator {
                 reply = forget.into_future() => reply.is_ok(),
             }
         });
-        let stop_at = inner.env.mono().after(patience.max(FORGET_PATIENCE));
+        let stop_at = inner.env.mono().after(patience.max(forget_patience));
         match inner.env.until(stop_at, &mut answer).await {
             Some(true) => true,
             Some(false) => self.end_leases(request, holder, &partitions, end).await,
             None => tokio::select! {
                 biased;
                 true = answer => true,
-                have_ended = self.end_leases(request, holder, &partitions, end) => have_ended,
+                true = self.end_leases(request, holder, &partitions, end) => true,
+                else => false,
             },
         }
     }

@@ -104,7 +104,7 @@ pub(crate) use decline::Source;
 pub(crate) use failure::{not_applied, overloaded, unavailable};
 pub(super) use forward::{Forward, Message, Reached, Route};
 pub(super) use get_holders::ReadDigest;
-pub(super) use holders::{Lagging, Revealing};
+pub(super) use holders::{Clearing, Lagging, Revealing};
 pub(super) use linearizable::ChangingGets;
 pub(super) use local_get::AskHolder;
 pub use operations::Operations;

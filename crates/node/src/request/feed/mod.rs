@@ -164,7 +164,10 @@ impl Feeds<'_> {
         let lagging = Lagging::of_page(&view, &keyspace, plan.feed.level, states);
         let request =
             Revealing { view, keyspace, began: self.deps.env.mono(), deadline: plan.deadline };
-        self.coordinator.clear_page(request, plan.feed.level, lagging).await
+        match self.coordinator.clear_page(request, plan.feed.level, lagging)? {
+            Some(clearing) => clearing.await,
+            None => Ok(()),
+        }
     }
 
     fn own_clock(&self) -> Clock {

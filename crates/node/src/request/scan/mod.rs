@@ -330,12 +330,12 @@ impl Scans<'_> {
         let rtt = self.round_trip_of(scan);
         let latest = began.after(scan.deadline.since(began) / 3);
         let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
-        let (mut at_once, mut rounds) = (1, 0);
+        let (mut at_once, mut rounds, mut clearings) = (1, 0, Vec::new());
         let partitions = self.deps.replica.partitions();
         while let Some(position) = filling.page.next.clone() {
             let rest: Range<Vec<u8>> = order.remainder(scan.range.clone(), position);
             let window = Window::new(partitions, rest.clone(), at_once);
-            let part = match self.scan_window(scan, &window, &filling).await {
+            let part = match self.scan_window(scan, &window, &filling, &mut clearings).await {
                 Ok(part) => part,
                 Err(failure) if rounds == 0 => return Err(failure),
                 Err(_) => break,
@@ -361,6 +361,9 @@ impl Scans<'_> {
             if is_enough || filling.room().is_used_up() || is_late {
                 break;
             }
+        }
+        for clearing in clearings {
+            clearing.await?;
         }
         Ok(filling.page)
     }

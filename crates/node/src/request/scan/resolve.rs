@@ -17,7 +17,7 @@ use super::listers::ReplicaList;
 use super::listing::Lists;
 use super::window::Window;
 use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, Scans, place};
-use crate::request::coordinator::{Get, Lagging, Revealing, Target};
+use crate::request::coordinator::{Clearing, Get, Lagging, Revealing, Target};
 use crate::store::replica::{LOCKED_DIGEST, StoredKey};
 use crate::telemetry::Arrival;
 
@@ -34,12 +34,13 @@ const READING_PARTITIONS_MAX: usize = 4;
 const READ_BYTES_MAX: usize = 3 << 20;
 
 impl Scans<'_> {
-    /// Scans `window`. The page may end before it does.
+    /// Scans `window`. The page may end before it does. It must not be revealed before the `clearings` have ended.
     pub(super) async fn scan_window(
         &self,
         scan: &Scan,
         window: &Window,
         filling: &Filling,
+        clearings: &mut Vec<Clearing>,
     ) -> Result<ScanPage, Failure> {
         let (target, lists) = self.list_everywhere(scan, window, filling).await?;
         // A key that the first list lacks is read by a get.
@@ -47,7 +48,7 @@ impl Scans<'_> {
         let listed = firsts.flat_map(|(list, _)| &list.entries).map(|it| (&it.key[..], it.digest));
         let lagging = Lagging::of_page(&target.view, &scan.keyspace, scan.level, listed);
         let request = Revealing::of(&target, self.deps.env.mono(), scan.deadline);
-        self.coordinator.clear_page(request, scan.level, lagging).await?;
+        clearings.extend(self.coordinator.clear_page(request, scan.level, lagging)?);
         let order: Order = filling.order;
         let malformed =
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };

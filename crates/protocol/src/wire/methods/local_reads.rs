@@ -20,7 +20,7 @@ pub struct LocalReads {
     pub partitions: u32,
     /// The nodes from which it has a valid lease. A holder has leases only while it serves gets.
     pub leases_from: Vec<Name>,
-    /// The holders that it grants no lease at present, because a request could not reach them.
+    /// The holders that it grants no lease at present, because a request could not reach them, or they are too far away.
     pub left_out: Vec<Name>,
     /// The linearizable gets that it has answered alone since it started.
     pub local_gets: u64,

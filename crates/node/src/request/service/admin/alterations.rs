@@ -11,6 +11,7 @@ use atoll_protocol::change::{Plan, check_epoch, plan_keyspace, plan_residency};
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, KeyspaceId, Name};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::local_reads::all_leases_end;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{
@@ -107,8 +108,13 @@ impl AdminService {
         };
         let (Plan { actions, .. }, topology) = self.changes.decide(plan, deadline).await?;
         self.spread(&topology, deadline).await;
-        let keyspace =
-            changed.into_inner().map(|defined| report(defined.as_changed(&topology), &topology));
+        let changed = changed.into_inner();
+        // A holder that has not heard of a drop would return old values after the name has been used again.
+        let is_drop = edits.iter().any(|edit| matches!(edit, KeyspaceEdit::Drop(_)));
+        if is_drop && changed.as_ref().is_some_and(|it| self.cluster.ever_had_local_reads(it.id)) {
+            self.env.sleep(all_leases_end()).await;
+        }
+        let keyspace = changed.map(|defined| report(defined.as_changed(&topology), &topology));
         Ok((ChangeReport { actions, departing: Vec::new(), keyspace }, topology))
     }
 
