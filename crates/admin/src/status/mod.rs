@@ -77,18 +77,19 @@ impl Status {
         }
         let (get_network, get_upgrade) = (GetNetwork::default(), GetUpgrade::default());
         let get_residency = GetResidency::default();
-        let (answers, listeners, network, upgrade, residency, settings) = tokio::join!(
+        // A connection allows eight queries at once, and one that has been answered may still count. So these two, which the node
+        // answers alone, come first, and local reads last.
+        let (residency, settings) =
+            tokio::join!(client.call(&get_residency), client.keyspace_settings());
+        let (answers, listeners, network, upgrade) = tokio::join!(
             Answers::fetch(client),
             client.listeners(),
             client.call(&get_network),
-            client.call(&get_upgrade),
-            client.call(&get_residency),
-            client.keyspace_settings()
+            client.call(&get_upgrade)
         );
         let answers = answers?;
         let (listeners, settings) = (listeners?, settings?);
         let mut status = Self::new(&view, &topology, answers);
-        // A connection allows only eight cluster-wide queries at once, so this one cannot join those above.
         let (local_reads, direct) = tokio::join!(
             local_reads::fetch(client, &settings),
             status.query_unreachable_dcs(connect)
