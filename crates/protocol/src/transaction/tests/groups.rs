@@ -5,7 +5,8 @@ use super::*;
 use crate::ids::NodeIndex;
 use crate::quorum::Level;
 use crate::record::{Holder, Record, Term};
-use crate::serial::{Precondition, Proposal, Work};
+use crate::serial::{Precondition, Proposal, Proposer, Vote, Work};
+use crate::version::Dot;
 use crate::wire::Failure;
 
 #[test]
@@ -50,6 +51,27 @@ fn a_lone_decision_does_not_replace_a_claim() {
     let decide = Work::Step(crate::serial::Step::Decide(verdict).into());
     store.propose(&Address::hidden(SHOP, member.id), &mut Proposal::of(vec![decide])).unwrap();
     assert_eq!(store.claim_of(&member), claim);
+}
+
+#[test]
+fn a_lone_attempt_keeps_a_decision_that_only_a_vote_has_shown() {
+    let (mut store, member) = (Store::default(), adding(1, &["a"]));
+    store.run(Form::Lone, &[&member]);
+    let voted = store.records[&Address::hidden(SHOP, member.id)].clone();
+    let (mut proposal, mut stored) =
+        (store.begin(Form::Lone, &[&member]).proposal, Record::empty(Conflict::Lww));
+    let mut offer = |proposal: &mut Proposal| {
+        let (dot, floor) = (Dot { incarnation: OWN, counter: 1 }, Timestamp(0));
+        let own = Proposer { stored: &stored, now: START, dot, floor, purged: floor };
+        let offered = proposal.offer(own).unwrap();
+        stored.join(&offered);
+        offered
+    };
+    offer(&mut proposal);
+    proposal.on_vote(Vote::Granted, Some(&voted));
+    proposal.on_majority();
+    proposal.decide(None);
+    assert_eq!(offer(&mut proposal).verdict(), Some(voted.verdict().unwrap()));
 }
 
 #[test]
