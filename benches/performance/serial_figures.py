@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
-from math import isfinite, nan
+from math import inf, isfinite, nan
 from statistics import median
 
 from clusters import note
@@ -30,7 +30,7 @@ class Figure:
 
     label: str
     bound: Bound = Bound.NONE
-    limit: float = nan
+    limit: float = inf
     # How the rounds are combined.
     combine: Callable[[list[float]], float] = median
 
