@@ -19,7 +19,8 @@ const QUEUE_DELAY_DIVISOR: u32 = 4;
 const QUEUE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The base RTT (without queueing) is the lowest in the current and previous period of this length, so it follows route changes.
-const BASE_PERIOD: Duration = Duration::from_secs(30);
+/// Many connections keep a queue from draining for minutes, and a base that included it would hide their congestion.
+const BASE_PERIOD: Duration = Duration::from_mins(5);
 
 /// One lost byte is tolerated per this many acknowledged bytes, so about 5% of random loss does not count as congestion.
 const TOLERATED_LOSS_INVERSE: u64 = 20;

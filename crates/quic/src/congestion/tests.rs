@@ -75,7 +75,8 @@ fn a_single_loss_counts_only_beside_a_lasting_queue() {
         (3..4, 200, false, "a brief delay"),
         (4..6, 200, true, "a queue"),
         (6..7, 90, false, "the queue has drained"),
-        (7..70, 200, false, "a longer route"),
+        (7..120, 200, true, "a queue that many connections keep up"),
+        (120..610, 200, false, "a longer route"),
     ] {
         acknowledge(&mut filter, seconds, rtt_millis);
         assert_eq!(filter.on_loss(1_200, 120_000, 1_200), expected, "{why}");
