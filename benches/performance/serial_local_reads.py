@@ -64,6 +64,10 @@ class LocalReads(Atoll):
             readings[Figure(f"longest write {what}", Bound.AT_MOST, STALL_SECONDS_MAX)] = longest
             readings[Figure(f"second longest write {what}")] = second
             self._command(end)
+            # The grantors would leave the region out for twice as long after each loss.
+            for region in (region for region in REGIONS if region != LOST):
+                self.dev("stop", region)
+                self.dev("start", region)
             self.wait_healthy()
         return readings
 
