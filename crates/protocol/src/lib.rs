@@ -19,6 +19,7 @@ pub mod pubsub;
 pub mod wan;
 pub mod mirror;
 pub mod feed;
+pub mod index;
 pub mod transaction;
 pub mod quota;
 pub mod wire;
@@ -57,6 +58,7 @@ pub mod backoff;
 pub mod time;
 pub mod units;
 pub mod shell;
+mod json;
 mod text;
 #[doc(hidden)]
 pub mod collections;

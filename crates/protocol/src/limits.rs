@@ -82,6 +82,22 @@ pub const PASSWORDS_PER_NAME: usize = 2;
 /// The most keys in one transaction.
 pub const TRANSACTION_KEYS_MAX: usize = 100;
 
+/// Secondary indexes of one keyspace.
+pub const INDEXES_MAX: usize = 256;
+
+/// Fields of one index.
+pub const INDEX_FIELDS_MAX: usize = 4;
+
+/// The bytes or digits of a field that an index sorts by, and the longest operand of a query.
+pub const INDEX_FIELD_BYTES_MAX: usize = 1_024;
+
+/// The longest entry of an index: a group and all fields, with every byte escaped and three bytes around each, and a key.
+pub const INDEX_ENTRY_BYTES_MAX: usize =
+    (1 + INDEX_FIELDS_MAX) * (2 * INDEX_FIELD_BYTES_MAX + 3) + KEY_BYTES_MAX;
+
+/// The definitions of all indexes of a cluster as JSON, in bytes. Every topology contains them.
+pub const INDEX_DEFINITIONS_BYTES_MAX: usize = 256 * 1_024;
+
 /// Maximum requests in flight per client connection. Their replies take three quarters of the connection's 4,096 outbox slots,
 /// leaving the rest for rejections. A node serves this many in about 0.1 s.
 pub const CONNECTION_REQUESTS_MAX: usize = 3_072;

@@ -1344,4 +1344,29 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: a write misses a holder while that reads the key.
     ForgetSparesGetInFlight = "forget-spares-get-in-flight", "Atoll 2027-01", "P3", Tests("atoll_protocol", "local_reads::"),
         "a replaced record is marked";
+
+    /// A zero byte in an indexed string is not escaped (`protocol/index`).
+    /// Circumstance: a field with a zero byte, before another field.
+    ZeroNotEscaped = "zero-not-escaped", "Atoll 2027-01", "P3", Tests("atoll_protocol", "index::"),
+        "a query returns values in the wrong order";
+
+    /// A field that an index has cut equals its prefix (`protocol/index`).
+    /// Circumstance: an operand of the maximum length.
+    CutNotMarked = "cut-not-marked", "Atoll 2027-01", "P3", Tests("atoll_protocol", "index::"),
+        "a query returns a value that does not match";
+
+    /// An indexed number keeps its trailing zeros (`protocol/index`).
+    /// Circumstance: one writer stores `1.0`, and a query asks for `1`.
+    TrailingZerosKept = "trailing-zeros-kept", "Atoll 2027-01", "P3", Tests("atoll_protocol", "index::"),
+        "a query misses an equal number";
+
+    /// A query matches the expired values of a record (`protocol/index`).
+    /// Circumstance: a key has an expired sibling that matches, and a live one that does not.
+    ExpiredRowReturned = "expired-row-returned", "Atoll 2027-01", "P3", Cluster,
+        "a query returns a key that does not match";
+
+    /// A query returns a key only for the first of its siblings (`protocol/index`).
+    /// Circumstance: siblings with different indexed fields.
+    OneRowPerKey = "one-row-per-key", "Atoll 2027-01", "P3", Cluster,
+        "a query misses a sibling";
 }

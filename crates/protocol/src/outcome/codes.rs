@@ -24,6 +24,8 @@ const REQUEST_EXPIRED: &str = "the request ID is not valid now: ";
 const TOO_MANY_TALLIES: &str = "too many recent additions: ";
 const STALE_CONTEXT: &str = "the context is out of date: ";
 const NEEDS_DATA_TYPES: &str = "the keyspace has no data types: ";
+const INDEX_NOT_FOUND: &str = "index not found: ";
+const INDEX_BUILDING: &str = "the index is being built: ";
 const MAY_HAVE_COMMITTED: &str = "it is more than ten minutes old, and an earlier attempt may have committed; read the keys, or check the client's clock";
 
 /// Identifies a failure more precisely than its variant does.
@@ -69,6 +71,10 @@ pub enum ErrorCode {
     NoReadMemory = 22,
     /// A transaction has kept the key locked for half of the request's timeout. Nothing was written.
     Locked = 23,
+    /// The keyspace has no index of that name.
+    IndexNotFound = 24,
+    /// Too few replicas of a partition have built the index. The query succeeds once they have.
+    IndexBuilding = 25,
 }
 
 impl ErrorCode {
@@ -94,6 +100,8 @@ impl ErrorCode {
             Self::NeedsDataTypes,
             Self::NoReadMemory,
             Self::Locked,
+            Self::IndexNotFound,
+            Self::IndexBuilding,
         ]
         .into_iter()
         .find(|code| *code as u16 == number)
@@ -157,6 +165,8 @@ impl Failure {
                 (REQUEST_EXPIRED, ErrorCode::RequestExpired),
                 (TOO_MANY_TALLIES, ErrorCode::TooManyTallies),
                 (NEEDS_DATA_TYPES, ErrorCode::NeedsDataTypes),
+                (INDEX_NOT_FOUND, ErrorCode::IndexNotFound),
+                (INDEX_BUILDING, ErrorCode::IndexBuilding),
             ]
             .into_iter()
             .find_map(|(prefix, code)| detail.starts_with(prefix).then_some(code)),
@@ -223,6 +233,8 @@ impl Failure {
             ErrorCode::RequestExpired => keyspace(REQUEST_EXPIRED),
             ErrorCode::TooManyTallies => keyspace(TOO_MANY_TALLIES),
             ErrorCode::NeedsDataTypes => keyspace(NEEDS_DATA_TYPES),
+            ErrorCode::IndexNotFound => keyspace(INDEX_NOT_FOUND),
+            ErrorCode::IndexBuilding => keyspace(INDEX_BUILDING),
             ErrorCode::StaleContext => {
                 Invalid::Context { detail: format!("{STALE_CONTEXT}{self}") }
             }

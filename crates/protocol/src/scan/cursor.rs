@@ -1,4 +1,4 @@
-//! The cursor from which a scan resumes.
+//! The cursor from which a scan or a query resumes.
 //!
 //! ```text
 //! offset size field
@@ -7,13 +7,17 @@
 //!      9    8 checksum   xxh3 of everything else
 //!     17    … place      stored key at which the scan resumes (inclusive; exclusive in reverse)
 //! ```
+//!
+//! For a query, the digest is that of its index, range and order, and the place lies among the entries of the index.
+
+use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{KeyFilter, Order, Segment};
 use crate::ids::KeyspaceId;
-use crate::limits::KEY_BYTES_MAX;
+use crate::limits::INDEX_ENTRY_BYTES_MAX;
 use crate::token::Token;
 use crate::topology::digest::Canonical;
 
@@ -22,8 +26,8 @@ const VERSION: u8 = 1;
 /// The size of the version, the query digest and the checksum.
 const HEAD_BYTES: usize = 1 + 8 + 8;
 
-/// The maximum length of a resume position: a token (8 bytes), a keyspace id (8), the longest key, and one byte to point past it.
-const PLACE_BYTES_MAX: usize = 8 + 8 + KEY_BYTES_MAX + 1;
+/// The maximum length of a resume position: the longest entry of an index, and one byte to point past it. Stored keys are shorter.
+const PLACE_BYTES_MAX: usize = INDEX_ENTRY_BYTES_MAX + 1;
 
 /// The position at which a scan resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +59,13 @@ impl Cursor {
         query.number(keyspace.0).bytes(&keys.prefix).bytes(&keys.from).bytes(&keys.to);
         query.number(u64::from(segment.index)).number(u64::from(segment.of));
         Self { query: query.finish(), place }
+    }
+
+    /// The cursor at the beginning of the query for `entries` of the index with this ID.
+    pub fn of_query(index: &[u8], entries: &Range<Vec<u8>>) -> Self {
+        let query =
+            Canonical::new().bytes(index).bytes(&entries.start).bytes(&entries.end).finish();
+        Self { query, place: Bytes::new() }
     }
 
     /// Turns the cursor of a forward scan into that of the scan of the same keys in `order`.

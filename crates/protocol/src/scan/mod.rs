@@ -26,7 +26,7 @@ use crate::token::Token;
 
 pub use cursor::{Cursor, CursorError};
 pub use merge::{Listed, Listing, merge};
-pub use order::Order;
+pub use order::{Order, after_prefix};
 
 /// The maximum number of segments in a scan.
 pub const SEGMENTS_MAX: u32 = 65_536;

@@ -6,17 +6,29 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The order in which a scan returns stored keys.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Order {
     /// Ascending.
     #[default]
     Forward,
-    /// Descending; only within one group.
+    /// Descending; in a scan, only within one group.
     Reverse,
+}
+
+/// The least position after all keys that begin with `prefix`; empty if there is none.
+pub fn after_prefix(mut prefix: Vec<u8>) -> Vec<u8> {
+    while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
+    if let Some(last) = prefix.last_mut() {
+        *last += 1;
+    }
+    prefix
 }
 
 impl Order {

@@ -113,7 +113,10 @@ pub use residency::{
 };
 pub use scaling::Provided;
 pub use section_edit::SectionEdit;
-pub use settings::{KeyspaceSettings, Pipelines, Reads};
+pub use settings::{
+    FieldType, IndexDefinition, IndexDefinitions, IndexField, IndexScope, KeyspaceSettings,
+    Pipelines, Reads, RequiredFields,
+};
 pub use tables::Placement;
 
 /// Highest capacity of a node in hundredths: 1 000.00.

@@ -5,6 +5,7 @@
 //! Only the residency rule has its own section (`residency`).
 
 mod stored;
+mod indexes;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,9 @@ use serde_json::Value;
 use super::{Datacenters, KeyspaceEdit, Refusal};
 use crate::ids::Epoch;
 
+pub use indexes::{
+    FieldType, IndexDefinition, IndexDefinitions, IndexField, IndexScope, RequiredFields,
+};
 pub(super) use stored::StoredSettings;
 
 /// The longest comment. Those of 1,024 keyspaces fit one message, even if every byte is escaped.
@@ -66,6 +70,9 @@ pub struct KeyspaceSettings {
     /// keyspace of its name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residency: Option<Datacenters>,
+    /// The secondary indexes. `index.create` and `index.drop` change one, and keep the others. None by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indexes: Option<IndexDefinitions>,
     /// Only in a topology: the last epoch that lowered `keep_deletions`, and the lowest value that it was ever lowered to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keep_deletions_lowered: Option<(Epoch, Duration)>,
@@ -135,6 +142,7 @@ impl KeyspaceSettings {
             quota_bytes: Some(0),
             data_types: Some(false),
             residency: None,
+            indexes: Some(IndexDefinitions::new()),
             keep_deletions_lowered: None,
             had_local_reads: None,
             unknown: BTreeMap::new(),
@@ -169,7 +177,7 @@ impl KeyspaceSettings {
                 "write one line of text",
             ));
         }
-        Ok(())
+        self.check_indexes()
     }
 
     /// Whether no setting is specified.

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{KeyspaceSettings, Reads};
+use super::{IndexDefinitions, KeyspaceSettings, Reads};
 use crate::codec::CodecError;
 use crate::collections::VecMap;
 use crate::ids::{Epoch, KeyspaceId};
+use crate::limits::INDEX_DEFINITIONS_BYTES_MAX;
 use crate::topology::digest::Canonical;
 use crate::topology::{Edit, InternalEdit, Refusal, Topology};
 
@@ -101,6 +102,12 @@ impl Topology {
         self.settings.0.iter().filter_map(|(id, settings)| settings.had_local_reads.map(|_| *id))
     }
 
+    /// The indexes of all keyspaces that have any, including dropped keyspaces.
+    #[doc(hidden)]
+    pub fn indexes(&self) -> impl Iterator<Item = (KeyspaceId, &IndexDefinitions)> {
+        self.settings.0.iter().filter_map(|(id, settings)| Some((*id, settings.indexes.as_ref()?)))
+    }
+
     /// The storage quota of a keyspace in bytes.
     #[doc(hidden)]
     pub fn quota(&self, keyspace: KeyspaceId) -> Option<u64> {
@@ -150,6 +157,17 @@ impl Topology {
             return Err(Refusal::new(
                 "a merged keyspace cannot change its kind",
                 "create a new keyspace",
+            ));
+        }
+        changed.check_indexes_fit(keyspace)?;
+        let others = self.indexes().filter(|(id, _)| *id != keyspace).map(|(_, indexes)| indexes);
+        let size = |indexes| serde_json::to_string(indexes).map_or(0, |json| json.len());
+        if others.chain(&changed.indexes).map(size).sum::<usize>() > INDEX_DEFINITIONS_BYTES_MAX {
+            return Err(Refusal::new(
+                format!(
+                    "the definitions of all indexes would exceed {INDEX_DEFINITIONS_BYTES_MAX} bytes"
+                ),
+                "drop unused indexes, or erase dropped keyspaces",
             ));
         }
         let keep = changed.keep_deletions.unwrap_or_default();

@@ -6,6 +6,7 @@
 mod audit;
 mod certificates;
 mod damage;
+mod indexes;
 mod local_reads;
 mod network;
 mod plan;
@@ -31,6 +32,7 @@ use crate::topology::{KeyspaceSettings, Right};
 pub use audit::{AuditFilter, AuditPage, AuditRecord, GetAudit};
 pub use certificates::{GatewayCertificate, GetCertificates, NodeCertificates};
 pub use damage::AcceptLoss;
+pub use indexes::{CreateIndex, DropIndex, GetIndexes, IndexProgress, NodeIndexes};
 pub use local_reads::{GetLocalReads, LocalReads};
 pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use plan::CheckEdits;
