@@ -13,20 +13,23 @@ pub use atoll_protocol::scale::{
 };
 pub use atoll_protocol::token::Grouping;
 pub use atoll_protocol::topology::{
-    AcrossKeys, Database, DatabaseEdit, DatabaseModes, Edit as TopologyEdit, IfAbsent,
-    KeyspaceEdit, KeyspaceSettings, PasswordEdit, PasswordHash, PasswordId, PasswordReport,
-    Pipelines, Reads, Right, Topology,
+    AcrossKeys, Database, DatabaseEdit, DatabaseModes, Edit as TopologyEdit, FieldType, IfAbsent,
+    IndexDefinition, IndexDefinitions, IndexField, IndexScope, KeyspaceEdit, KeyspaceSettings,
+    PasswordEdit, PasswordHash, PasswordId, PasswordReport, Pipelines, Reads, Refusal,
+    RequiredFields, Right, Topology,
 };
-pub use atoll_protocol::wire::methods::{AlterKeyspace, Build, CreateKeyspace, KeyspaceSize};
+pub use atoll_protocol::wire::methods::{
+    AlterKeyspace, Build, CreateKeyspace, IndexProgress, KeyspaceSize, NodeIndexes,
+};
 pub use atoll_protocol::wire::{
     Activity, ActivityReport, ChangeReport, ClusterView, Condition, ConditionsReport,
     CounterStatus, DatabaseReport, Explanation, FaultCommand, HintsCommand, HintsReport,
     HintsStatus, HintsWaiting, KeyspaceReport, KeyspaceRequest, LinkFault, ListenerStatus,
-    ListenersReport, NodeReport, NodeState, NodeStatus, PathStatus, PeerStatus, PurgeObstacle,
-    RepairCommand, RepairReport, RepairStatus, ReplicaReport, ReplicaState, Revocations,
-    RevocationsReport, ScalingStatus, Severity, StorageReport, StorageStatus, SuspicionState,
-    SuspicionStatus, TombstonesReport, TombstonesStatus, Unit, VersionSummary, WorkerError,
-    WorkerStatus,
+    ListenersReport, NodeReply, NodeReport, NodeState, NodeStatus, PathStatus, PeerStatus,
+    PurgeObstacle, RepairCommand, RepairReport, RepairStatus, ReplicaReport, ReplicaState,
+    Revocations, RevocationsReport, ScalingStatus, Severity, StorageReport, StorageStatus,
+    SuspicionState, SuspicionStatus, TombstonesReport, TombstonesStatus, Unit, VersionSummary,
+    WorkerError, WorkerStatus,
 };
 
 pub use crate::password::Password;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::Limit;
+use atoll_protocol::patch::{self, PatchError};
 use atoll_protocol::serial::Version;
 use atoll_protocol::session::SessionFull;
 use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
@@ -53,8 +54,8 @@ pub enum ErrorKind {
     Denied,
     /// Authentication failed. Check the certificates and the identities in them.
     Auth,
-    /// Too few replicas are up, or the node is not serving requests. Retry later or use a lower
-    /// consistency level.
+    /// Too few replicas are up or have built an index, or the node is not serving requests. Retry
+    /// later or use a lower consistency level.
     Unavailable,
     /// No node responded. Check the network and the seed addresses.
     Unreachable,
@@ -76,7 +77,7 @@ pub enum ErrorKind {
     Internal,
     /// The client was closed.
     Closed,
-    /// A precondition or counter bound was not met, or a lease is held. Nothing was written.
+    /// A precondition or bound was not met, a patch lacks its key or path, or a lease is held. Nothing was written.
     ConditionFailed,
     /// The closure of an update returned an error. Nothing was written.
     Aborted,
@@ -230,7 +231,7 @@ pub enum Error {
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
-    /// The precondition of a write was not met. Nothing was written.
+    /// The precondition of a write, or the `test` of a patch, was not met. Nothing was written.
     #[error(
         "the condition failed: the key has {}; nothing was written",
         current.map_or_else(|| "no value".to_owned(), |version| format!("version {version}"))
@@ -250,6 +251,9 @@ pub enum Error {
         "the value is not a 64-bit integer in decimal; nothing was written. Set it to a number, or delete it"
     )]
     NotAnInteger,
+    /// A patch does not apply to the key's value. Nothing was written.
+    #[error("{0}; nothing was written")]
+    PatchFailed(patch::Rejection),
     /// A lease did not become available within the wait time.
     #[error("the lease is held by `{}`", holder.escape_debug())]
     LeaseHeld {
@@ -303,6 +307,7 @@ impl Error {
             Self::Rejected(Rejection { reason: Reason::Undecided, .. }) => ErrorKind::Unknown,
             Self::Rejected(_) | Self::NotAnInteger | Self::Codec { .. } => ErrorKind::Invalid,
             Self::Closed => ErrorKind::Closed,
+            Self::PatchFailed(rejection) => kind_of_rejection(*rejection),
             Self::ConditionFailed { .. } | Self::OutOfBounds { .. } | Self::LeaseHeld { .. } => {
                 ErrorKind::ConditionFailed
             }
@@ -344,6 +349,7 @@ impl Error {
             | Self::OutOfBounds { .. }
             | Self::LeaseHeld { .. }
             | Self::NotAnInteger
+            | Self::PatchFailed(_)
             | Self::Aborted { .. }
             | Self::Codec { .. }
             | Self::Siblings { .. }
@@ -362,6 +368,7 @@ impl Error {
         match self {
             Self::Invalid(invalid) => Failure::Invalid(invalid.clone()).code(),
             Self::NotCommitted { cause, .. } => cause.code(),
+            Self::PatchFailed(rejection) => Failure::from(*rejection).code(),
             _ => self.failure()?.code(),
         }
     }
@@ -376,7 +383,9 @@ impl Error {
     /// check [`Self::may_have_applied`].
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Failed { failure, .. } => failure.is_retryable(),
+            Self::Failed { failure, .. } => {
+                failure.is_retryable() || failure.code() == Some(ErrorCode::IndexBuilding)
+            }
             Self::Rejected(rejection) => {
                 matches!(rejection.reason, Reason::Overtaken | Reason::Undecided)
             }
@@ -399,6 +408,7 @@ impl Error {
             | Self::OutOfBounds { .. }
             | Self::LeaseHeld { .. }
             | Self::NotAnInteger
+            | Self::PatchFailed(_)
             | Self::Aborted { .. }
             | Self::Codec { .. }
             | Self::Siblings { .. }
@@ -493,8 +503,24 @@ impl Error {
     }
 }
 
+impl From<PatchError> for Error {
+    fn from(error: PatchError) -> Self {
+        Self::Invalid(error.into())
+    }
+}
+
+fn kind_of_rejection(rejection: patch::Rejection) -> ErrorKind {
+    use patch::Rejection::{KeyMissing, OutOfBounds, PathMissing, Siblings};
+    match rejection {
+        KeyMissing | PathMissing(_) | OutOfBounds(_) => ErrorKind::ConditionFailed,
+        Siblings(_) => ErrorKind::Conflict,
+        _ => ErrorKind::Invalid,
+    }
+}
+
 fn kind_of_failure(operation: Operation, failure: &Failure) -> ErrorKind {
     match failure {
+        _ if failure.code() == Some(ErrorCode::IndexBuilding) => ErrorKind::Unavailable,
         Failure::Invalid(invalid) => kind_of_invalid(invalid),
         Failure::Denied { .. } => ErrorKind::Denied,
         Failure::Unavailable { .. } | Failure::NotServing { .. } => ErrorKind::Unavailable,

@@ -71,6 +71,9 @@ mod tests;
 
 pub use atoll_protocol::ids::Name;
 pub use atoll_protocol::keyspace::{Conflict, Keyspace as KeyspaceDefinition};
+pub use atoll_protocol::patch::{
+    Form as PatchForm, Patch, PatchError, Rejection as PatchRejection,
+};
 pub use atoll_protocol::quorum::Level;
 pub use atoll_protocol::record::ValueType;
 pub use atoll_protocol::serial::{Precondition, Version, VersionError};
@@ -96,11 +99,12 @@ pub use request::Overwrite;
 #[doc(hidden)]
 pub use request::PartValue;
 pub use request::{
-    Acquire, Add, Added, AtomicBatch, Batch, BatchError, BatchRequest, BatchResult, BatchResults,
-    Check, Cursor, CursorParseError, Decision, Delete, Edit, Edited, Feed, FeedCursor, FeedPage,
-    Get, GetMany, Item, Items, KeyState, Keyspace, Lease, LoadMirror, Lookup, Mark, Mirror,
-    MirrorError, OfMap, OfSet, OfSortedSet, Page, Put, RequestFuture, Resolution, Scan, Set,
-    States, Touch, Transaction, TryUpdate, Typed, TypedGet, Update, Updated,
+    Acquire, Add, Added, ApplyPatch, AtomicBatch, Batch, BatchError, BatchRequest, BatchResult,
+    BatchResults, Check, Cursor, CursorParseError, Decision, Delete, Edit, Edited, Feed,
+    FeedCursor, FeedPage, Get, GetMany, Item, Items, KeyState, Keyspace, Lease, LoadMirror, Lookup,
+    Mark, Mirror, MirrorError, OfMap, OfSet, OfSortedSet, Operand, Page, Patched, Put, Query,
+    RequestFuture, Resolution, Scan, Set, States, Touch, Transaction, TryUpdate, Typed, TypedGet,
+    Update, Updated,
 };
 pub use request_id::RequestId;
 #[doc(hidden)]

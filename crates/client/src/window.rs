@@ -68,9 +68,10 @@ pub fn feedback_of_error(error: &Error) -> Feedback {
         Error::Failed { failure, .. } => Feedback::of_failure(failure),
         Error::Backlog { .. } => Feedback::Refused,
         Error::Invalid(invalid) => Feedback::of_failure(&invalid.clone().into()),
-        Error::ConditionFailed { .. } | Error::OutOfBounds { .. } | Error::NotAnInteger => {
-            Feedback::Served(0)
-        }
+        Error::ConditionFailed { .. }
+        | Error::OutOfBounds { .. }
+        | Error::NotAnInteger
+        | Error::PatchFailed(_) => Feedback::Served(0),
         _ => Feedback::Failed,
     }
 }

@@ -18,6 +18,7 @@ mod environment;
 mod admin;
 mod builder;
 mod change;
+mod indexes;
 mod methods;
 mod raw;
 mod session;

@@ -26,6 +26,7 @@ use atoll_prng::SplitMix64;
 use atoll_protocol::dispatch::RetryBudget;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::ExpectedKeyspace;
+use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
 use futures_util::future::join_all;
 use tokio::sync::{Mutex, Notify};
@@ -132,6 +133,11 @@ impl Dispatcher {
     /// A random pause of less than `bound`.
     pub(crate) fn random_below(&self, bound: Duration) -> Duration {
         bound.mul_f64((self.prng.bits() >> 11) as f64 / (1_u64 << 53) as f64)
+    }
+
+    /// A uniformly random token.
+    pub(crate) fn random_token(&self) -> Token {
+        Token(self.prng.bits())
     }
 
     /// Charges one retry to the budget. Returns false if the budget is exhausted.

@@ -45,9 +45,9 @@ const UPGRADE_UNFINISHED: &str = "a transaction across keyspaces needs cluster v
 /// A transaction on up to 100 keys of up to four serial keyspaces of one client, created by [`Batch::atomic`](super::Batch::atomic).
 /// Await it to get one result per request, in request order.
 ///
-/// It has either only gets, which see one point in time, or only sets, deletes, additions and
+/// It has either only gets, which see one point in time, or only sets, deletes, additions, patches and
 /// [checks](Keyspace::check), which take effect together or not at all. It is retried until its
-/// deadline if its outcome is unknown.
+/// deadline if its outcome is unknown. The result of a patch is [`BatchResult::Written`], without its value.
 ///
 /// ```no_run
 /// # async fn show(client: atoll_client::Client) -> Result<(), atoll_client::Error> {
@@ -245,8 +245,9 @@ impl AtomicBatch {
                     };
                     (add.change().ok_or_else(refusal)?, Bytes::new())
                 }
+                BatchRequest::Patch(apply) => (apply.change(), apply.patch.text().clone()),
                 BatchRequest::Check(check) => (check.change(), Bytes::new()),
-                _ => return Err(invalid("is not a get, set, delete, addition or check")),
+                _ => return Err(invalid("is not a get, set, delete, addition, patch or check")),
             };
             writes.push(KeyWrite::new(target.key, change, value));
         }
@@ -412,9 +413,7 @@ fn found(
 
 fn error_of(cause: Cause, answer: &Answer) -> Error {
     match cause {
-        Cause::Outcome(Outcome::ConditionFailed(current)) => Error::ConditionFailed { current },
-        Cause::Outcome(Outcome::OutOfBounds(current)) => Error::OutOfBounds { current },
-        Cause::Outcome(Outcome::NotAnInteger) => Error::NotAnInteger,
+        Cause::Outcome(outcome) => answer.error_of(outcome),
         Cause::Refused(Failure::Invalid(invalid)) => Error::Invalid(invalid),
         _ => answer.unexpected(),
     }

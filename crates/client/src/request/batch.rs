@@ -3,19 +3,21 @@
 //! Invariants
 //! - Each request is routed and retried independently.
 //! - A [`Window`] limits the requests in flight.
-//! - An addition or edit that may have been applied is sent again only with its request ID.
+//! - An addition or edit that may have been applied is sent again only with its request ID, and a patch never.
 
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use atoll_protocol::dispatch::Feedback;
+use atoll_protocol::patch::Patch;
 use atoll_protocol::quorum::Level;
 use bytes::Bytes;
 use futures_util::StreamExt;
 
 use super::{
-    Add, Added, AtomicBatch, Check, Delete, Edit, Edited, Get, Keyspace, Put, Set, Target, Touch,
+    Add, Added, ApplyPatch, AtomicBatch, Check, Delete, Edit, Edited, Get, Keyspace, Patched, Put,
+    Set, Target, Touch,
 };
 use crate::error::Error;
 use crate::versions::{Deleted, Versions, Written};
@@ -69,6 +71,8 @@ pub enum BatchRequest {
     Edit(Edit<()>),
     /// A check of a condition.
     Check(Check),
+    /// A patch of a JSON value.
+    Patch(ApplyPatch),
 }
 
 /// The result of a successful request in a [`Batch`].
@@ -77,7 +81,7 @@ pub enum BatchRequest {
 pub enum BatchResult {
     /// The result of a get.
     Found(Versions),
-    /// The result of a set or put.
+    /// The result of a set or put, and of a patch in an atomic batch.
     Written(Written),
     /// The result of a delete.
     Deleted(Deleted),
@@ -89,6 +93,8 @@ pub enum BatchResult {
     Edited(Edited),
     /// The condition of a check holds.
     Checked,
+    /// The result of a patch, outside an atomic batch.
+    Patched(Patched),
 }
 
 /// The results of a [`Batch`], one per request, in request order.
@@ -149,6 +155,12 @@ impl Batch {
         self.with(add)
     }
 
+    /// Adds an [`ApplyPatch`] with default options.
+    pub fn patch(self, key: impl AsRef<[u8]>, patch: Patch) -> Self {
+        let apply = self.keyspace.patch(key, patch);
+        self.with(apply)
+    }
+
     /// Turns the batch into one transaction. Its requests can be of up to four serial keyspaces.
     pub fn atomic(self) -> AtomicBatch {
         AtomicBatch::new(self.keyspace, self.requests)
@@ -196,6 +208,9 @@ impl BatchRequest {
             Self::Edit(edit) => {
                 edit.target.keyspace.window_bytes(edit.size(), Some(edit.target.level))
             }
+            Self::Patch(ApplyPatch { target, patch, .. }) => {
+                target.keyspace.window_bytes(patch.text().len(), Some(target.level))
+            }
             Self::Get(_) | Self::Delete(_) | Self::Touch(_) | Self::Add(_) | Self::Check(_) => 0,
         }
     }
@@ -209,7 +224,12 @@ impl BatchRequest {
     }
 
     fn lacks_request_id(&self) -> bool {
-        matches!(self, Self::Add(Add { once: None, .. }) | Self::Edit(Edit { once: None, .. }))
+        matches!(
+            self,
+            Self::Add(Add { once: None, .. })
+                | Self::Edit(Edit { once: None, .. })
+                | Self::Patch(_)
+        )
     }
 
     pub(super) fn target(&mut self) -> &mut Target {
@@ -221,6 +241,7 @@ impl BatchRequest {
             | Self::Add(Add { target, .. })
             | Self::Edit(Edit { target, .. })
             | Self::Check(Check { target, .. })
+            | Self::Patch(ApplyPatch { target, .. })
             | Self::Touch(Touch { target, .. }) => target,
         }
     }
@@ -241,6 +262,7 @@ impl BatchRequest {
             Ok(BatchResult::Found(found) | BatchResult::Touched(found)) => {
                 Feedback::Served(found.values().iter().map(|value| value.bytes().len()).sum())
             }
+            Ok(BatchResult::Patched(patched)) => Feedback::Served(patched.value().len()),
             Ok(_) => Feedback::Served(0),
             Err(error) => feedback_of_error(error),
         };
@@ -256,6 +278,7 @@ impl BatchRequest {
             Self::Touch(touch) => touch.await.map(BatchResult::Touched),
             Self::Add(add) => add.await.map(BatchResult::Added),
             Self::Edit(edit) => edit.await.map(BatchResult::Edited),
+            Self::Patch(apply) => apply.await.map(BatchResult::Patched),
             Self::Check(check) => check.await.map(|()| BatchResult::Checked),
         }
     }
@@ -269,6 +292,7 @@ impl BatchResult {
             Self::Deleted(deleted) => Some(deleted.context()),
             Self::Added(added) => Some(added.written().context()),
             Self::Edited(edited) => Some(edited.written().context()),
+            Self::Patched(patched) => Some(patched.written().context()),
             Self::Checked => None,
         }
     }
@@ -334,7 +358,8 @@ impl BatchError {
     ///
     /// Check [`Error::may_have_applied`] first: a retried blind put may store its value twice,
     /// although reads deduplicate equal values. An addition or edit that may have been applied is
-    /// sent again only if it has a [request ID](Add::once); otherwise it fails with the same error.
+    /// sent again only if it has a [request ID](Add::once); otherwise it fails with the same error,
+    /// as does a patch.
     pub fn into_again(self) -> Batch {
         self.again
     }
@@ -364,6 +389,12 @@ macro_rules! batched {
 }
 
 batched!(Get Set Put Delete Touch Add Check);
+
+impl From<ApplyPatch> for BatchRequest {
+    fn from(apply: ApplyPatch) -> Self {
+        Self::Patch(apply)
+    }
+}
 
 impl<Of> From<Edit<Of>> for BatchRequest {
     fn from(edit: Edit<Of>) -> Self {

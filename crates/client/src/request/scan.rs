@@ -1,4 +1,4 @@
-//! Key scans, by page or by item.
+//! Key scans, by page or by item. Queries run as scans too.
 //!
 //! Invariants
 //! - A page can be empty before the scan is complete. Only a missing cursor marks the end.
@@ -8,12 +8,14 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use atoll_protocol::ids::Name;
+use atoll_protocol::index::{self, Bounds};
 use atoll_protocol::limits::SCAN_TIMEOUT_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Order, Segment};
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{
-    Extensions, Pace, Reply, Request, ScanItem, ScanRequest, TypedRead, Wanted,
+    Call, Extensions, Pace, Reply, Request, ScanItem, ScanRequest, TypedRead, Wanted,
 };
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -24,6 +26,9 @@ use super::Keyspace;
 use crate::dispatch::{Aim, Job, Limits};
 use crate::error::{Error, Operation};
 use crate::versions::Versions;
+
+/// The size of a page if the request names none.
+const PAGE_ITEMS_DEFAULT: u32 = 1_000;
 
 /// A scan of a keyspace, a key prefix or a key range, created by [`Keyspace::scan`]. Run it with
 /// [`items`](Self::items), [`stream`](Self::stream) or [`page`](Self::page).
@@ -51,17 +56,21 @@ pub struct Scan {
     keyspace: Keyspace,
     keys: KeyFilter,
     segment: Segment,
+    /// The index and the bounds of a query, which replace the keys and the segment.
+    query: Option<(String, Bounds)>,
     order: Order,
     level: Level,
     wanted: Wanted,
     has_types: bool,
     pace: Pace,
     items_max: u32,
+    /// The items that all remaining pages may have together.
+    items_left: u64,
     cursor: Option<Cursor>,
     deadline: Duration,
 }
 
-/// A position from which to resume a scan with [`Scan::after`].
+/// A position from which to resume a scan with [`Scan::after`], or a query.
 ///
 /// A cursor is valid on every node and does not expire. `Display` and `FromStr` convert it to and
 /// from unpadded base64url.
@@ -78,7 +87,7 @@ pub struct CursorParseError {
     pub detail: String,
 }
 
-/// One page of scan results, returned by [`Scan::page`].
+/// One page of results, returned by [`Scan::page`] and [`Query::page`](crate::Query::page).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     items: Vec<Item>,
@@ -86,7 +95,7 @@ pub struct Page {
     examined: u64,
 }
 
-/// A key and its values, returned by a scan.
+/// A key and its values, returned by a scan or a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     key: Bytes,
@@ -94,7 +103,7 @@ pub struct Item {
     value_bytes: u32,
 }
 
-/// An asynchronous iterator over a scan, returned by [`Scan::items`].
+/// An asynchronous iterator, returned by [`Scan::items`] and [`Query::items`](crate::Query::items).
 #[derive(Clone, Debug)]
 pub struct Items {
     /// `None` after the last page.
@@ -109,15 +118,21 @@ impl Scan {
             keyspace,
             keys: KeyFilter::default(),
             segment: Segment::default(),
+            query: None,
             order: Order::Forward,
             level,
             wanted: Wanted::Values,
             has_types: false,
             pace: Pace::Resting,
             items_max: 0,
+            items_left: u64::MAX,
             cursor: None,
             deadline,
         }
+    }
+
+    pub(super) fn in_index(self, index: String, bounds: Bounds) -> Self {
+        Self { query: Some((index, bounds)), ..self }
     }
 
     /// Restricts the scan to keys that start with `prefix`.
@@ -193,6 +208,12 @@ impl Scan {
         self
     }
 
+    /// Returns at most `items` items in total, and reads no more than that.
+    pub fn limit(mut self, items: u64) -> Self {
+        self.items_left = items;
+        self
+    }
+
     /// Resumes from the cursor of an earlier page of the same scan.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.cursor = Some(cursor);
@@ -213,37 +234,10 @@ impl Scan {
     /// The same as for [`Get`](crate::Get), and [`ErrorKind::Invalid`](crate::ErrorKind::Invalid)
     /// if the requirements of [`reverse`](Self::reverse) are not met.
     pub async fn page(&self) -> Result<Page, Error> {
-        let keyspace = self.keyspace.name.clone().map_err(|error| Error::message(&error))?;
-        let profile = &self.keyspace.profile;
-        let scan = ScanRequest {
-            keyspace: keyspace.clone(),
-            keys: self.keys.clone(),
-            segment: self.segment,
-            level: self.level,
-            cursor: self.cursor.as_ref().map(|cursor| cursor.0.clone()),
-            items_max: self.items_max,
-            wanted: self.wanted,
-            pace: self.pace,
-        };
-        let request = if self.has_types {
-            Request::Typed(TypedRead::Scan(scan))
-        } else {
-            Request::Scan(scan)
-        };
-        let reach = profile.dc_failover.reach(self.level);
-        let token = self.cursor.as_ref().and_then(Cursor::token);
-        let aim = Aim::Key { keyspace, key: self.keys.prefix.clone(), token, reach };
-        let limits = Limits::begin(profile, self.deadline).watched();
-        let operation = Operation::Read;
-        let mut job = Job {
-            request,
-            payload: Bytes::new(),
-            operation,
-            aim,
-            limits,
-            extensions: Extensions::NONE,
-        };
-        job.extensions.order = self.order;
+        if self.items_left == 0 {
+            return Ok(Page { items: Vec::new(), cursor: None, examined: 0 });
+        }
+        let job = self.job()?;
         let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Page { items, cursor, examined } = &answer.reply else {
             return Err(answer.unexpected());
@@ -251,7 +245,9 @@ impl Scan {
         let mut values = answer.payload.clone();
         let items = items.iter().map(|item| {
             let item = Item::from_reply(item, &mut values)?;
-            let Request::Typed(_) = job.request else { return Some(item) };
+            if !self.has_types {
+                return Some(item);
+            }
             Some(Item { versions: item.versions.untagged()?, ..item })
         });
         let items = items.collect::<Option<Vec<Item>>>().filter(|_| values.is_empty());
@@ -271,6 +267,66 @@ impl Scan {
         Box::pin(stream::try_unfold(self.items(), |mut items| async move {
             Ok(items.next().await?.map(|item| (item, items)))
         }))
+    }
+
+    /// The request for the next page.
+    fn job(&self) -> Result<Job, Error> {
+        let keyspace = self.keyspace.name.clone().map_err(|error| Error::message(&error))?;
+        let mut extensions = Extensions::NONE;
+        let (request, key, token) = match &self.query {
+            None => {
+                extensions.order = self.order;
+                let token = self.cursor.as_ref().and_then(Cursor::token);
+                (self.scan_request(keyspace.clone()), self.keys.prefix.clone(), token)
+            }
+            // Any node can coordinate a query of all groups. A random token spreads that work.
+            Some((index, bounds)) => (
+                self.query_request(keyspace.clone(), index, bounds)?,
+                bounds.group.clone().unwrap_or_default(),
+                bounds.group.is_none().then(|| self.keyspace.dispatcher.random_token()),
+            ),
+        };
+        let profile = &self.keyspace.profile;
+        let aim = Aim::Key { keyspace, key, token, reach: profile.dc_failover.reach(self.level) };
+        let limits = Limits::begin(profile, self.deadline).watched();
+        let operation = Operation::Read;
+        Ok(Job { request, payload: Bytes::new(), operation, aim, limits, extensions })
+    }
+
+    fn scan_request(&self, keyspace: Name) -> Request {
+        let scan = ScanRequest {
+            keyspace,
+            keys: self.keys.clone(),
+            segment: self.segment,
+            level: self.level,
+            cursor: self.cursor.as_ref().map(|cursor| cursor.0.clone()),
+            items_max: self.next_page_size(),
+            wanted: self.wanted,
+            pace: self.pace,
+        };
+        if self.has_types { Request::Typed(TypedRead::Scan(scan)) } else { Request::Scan(scan) }
+    }
+
+    fn query_request(
+        &self,
+        keyspace: Name,
+        index: &str,
+        bounds: &Bounds,
+    ) -> Result<Request, Error> {
+        let index = Name::new(index).map_err(|error| Error::message(&format!("index: {error}")))?;
+        let mut query = index::Query::new(keyspace, index, self.level);
+        query.bounds = bounds.clone();
+        query.order = self.order;
+        query.cursor = self.cursor.as_ref().map(|cursor| cursor.0.clone());
+        query.items_max = self.next_page_size();
+        query.wanted = self.wanted;
+        query.is_typed = self.has_types;
+        Ok(Request::Call(Call::new(&query)))
+    }
+
+    fn next_page_size(&self) -> u32 {
+        let full = if self.items_max == 0 { PAGE_ITEMS_DEFAULT } else { self.items_max };
+        u32::try_from(self.items_left).ok().filter(|left| *left < full).unwrap_or(self.items_max)
     }
 }
 
@@ -348,6 +404,7 @@ impl Items {
             let Some(scan) = &mut self.scan else { return Ok(None) };
             let page = scan.page().await?;
             scan.cursor.clone_from(&page.cursor);
+            scan.items_left = scan.items_left.saturating_sub(page.items.len() as u64);
             if page.cursor.is_none() {
                 self.scan = None;
             }
@@ -358,7 +415,7 @@ impl Items {
 
 impl Cursor {
     /// Returns the progress of a full scan, as the fraction of the token range before this cursor
-    /// (0 to 1).
+    /// (0 to 1). It has no meaning for a query.
     pub fn progress(&self) -> f64 {
         self.token().map_or(0.0, |token| token.0 as f64 / u64::MAX as f64)
     }

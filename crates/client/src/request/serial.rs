@@ -1,4 +1,4 @@
-//! Writes to serial keyspaces, and additions without a request ID.
+//! Writes to serial keyspaces, patches, and additions without a request ID.
 //!
 //! Invariant: a change with an unknown outcome is never retried. An addition could count twice, and
 //! a precondition could fail because of the first attempt.
@@ -9,6 +9,7 @@ use atoll_protocol::wire::{Reply, Request, SerialRequest};
 use bytes::Bytes;
 
 use super::{Limits, Target};
+use crate::dispatch::Answer;
 use crate::error::{Error, Operation};
 use crate::versions::Written;
 
@@ -31,6 +32,23 @@ impl Target {
         expiry_bound: ExpiryBound,
         limits: Limits,
     ) -> Result<(Written, i64), Error> {
+        let (outcome, written, answer) =
+            self.send_change(change, value, expiry_bound, limits).await?;
+        match outcome {
+            Outcome::Applied(_) if !matches!(change.action, Action::Add(_)) => Ok((written, 0)),
+            Outcome::Sum(_, sum) => Ok((written, sum)),
+            _ => Err(answer.error_of(outcome)),
+        }
+    }
+
+    /// Sends `change`, and notes its context in the session even if it was not applied.
+    pub(super) async fn send_change(
+        &self,
+        change: Change,
+        value: Bytes,
+        expiry_bound: ExpiryBound,
+        limits: Limits,
+    ) -> Result<(Outcome, Written, Answer), Error> {
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
         let session = self.session_of_edit(&keyspace)?;
         let request =
@@ -42,15 +60,19 @@ impl Target {
         let Reply::Serial(reply) = &answer.reply else { return Err(answer.unexpected()) };
         let written = Written::new(reply.acknowledged.clone());
         self.note(written.context(), &answer, &limits).await?;
-        match reply.outcome {
-            Outcome::Applied(_) if matches!(change.action, Action::Add(_)) => {
-                Err(answer.unexpected())
-            }
-            Outcome::Applied(_) => Ok((written, 0)),
-            Outcome::Sum(_, sum) => Ok((written, sum)),
-            Outcome::ConditionFailed(current) => Err(Error::ConditionFailed { current }),
-            Outcome::OutOfBounds(current) => Err(Error::OutOfBounds { current }),
-            Outcome::NotAnInteger => Err(Error::NotAnInteger),
+        Ok((reply.outcome, written, answer))
+    }
+}
+
+impl Answer {
+    /// The error of a change that was not applied.
+    pub(super) fn error_of(&self, outcome: Outcome) -> Error {
+        match outcome {
+            Outcome::ConditionFailed(current) => Error::ConditionFailed { current },
+            Outcome::OutOfBounds(current) => Error::OutOfBounds { current },
+            Outcome::NotAnInteger => Error::NotAnInteger,
+            Outcome::PatchFailed(rejection) => Error::PatchFailed(rejection),
+            Outcome::Applied(_) | Outcome::Sum(..) => self.unexpected(),
         }
     }
 }
