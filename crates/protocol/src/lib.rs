@@ -25,6 +25,7 @@ pub mod quota;
 pub mod wire;
 pub mod serial;
 pub mod redis;
+pub mod patch;
 pub mod types;
 mod outcome;
 pub mod change;

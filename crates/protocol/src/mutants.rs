@@ -1369,4 +1369,14 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     /// Circumstance: siblings with different indexed fields.
     OneRowPerKey = "one-row-per-key", "Atoll 2027-01", "P3", Cluster,
         "a query misses a sibling";
+
+    /// A patch picks one of the siblings of a key, and its put replaces all of them (`protocol/patch`).
+    /// Circumstance: a merge patch after concurrent writes.
+    PatchDropsSibling = "patch-drops-sibling", "Atoll 2027-01", "P3", Tests("atoll_protocol", "patch::"),
+        "an acknowledged write is lost";
+
+    /// A JSON Patch that fails keeps the effects of its earlier operations (`protocol/patch`).
+    /// Circumstance: an operation fails after another has changed the value.
+    FailedPatchLeaks = "failed-patch-leaks", "Atoll 2027-01", "P3", Tests("atoll_protocol", "patch::"),
+        "a failed patch changes the value";
 }

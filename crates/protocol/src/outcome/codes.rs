@@ -26,6 +26,7 @@ const STALE_CONTEXT: &str = "the context is out of date: ";
 const NEEDS_DATA_TYPES: &str = "the keyspace has no data types: ";
 const INDEX_NOT_FOUND: &str = "index not found: ";
 const INDEX_BUILDING: &str = "the index is being built: ";
+const PATCH_FAILED: &str = "the patch does not apply: ";
 const MAY_HAVE_COMMITTED: &str = "it is more than ten minutes old, and an earlier attempt may have committed; read the keys, or check the client's clock";
 
 /// Identifies a failure more precisely than its variant does.
@@ -75,6 +76,8 @@ pub enum ErrorCode {
     IndexNotFound = 24,
     /// Too few replicas of a partition have built the index. The query succeeds once they have.
     IndexBuilding = 25,
+    /// A patch does not apply to the value, for example because a path is missing. Nothing was written.
+    PatchFailed = 26,
 }
 
 impl ErrorCode {
@@ -102,6 +105,7 @@ impl ErrorCode {
             Self::Locked,
             Self::IndexNotFound,
             Self::IndexBuilding,
+            Self::PatchFailed,
         ]
         .into_iter()
         .find(|code| *code as u16 == number)
@@ -167,6 +171,7 @@ impl Failure {
                 (NEEDS_DATA_TYPES, ErrorCode::NeedsDataTypes),
                 (INDEX_NOT_FOUND, ErrorCode::IndexNotFound),
                 (INDEX_BUILDING, ErrorCode::IndexBuilding),
+                (PATCH_FAILED, ErrorCode::PatchFailed),
             ]
             .into_iter()
             .find_map(|(prefix, code)| detail.starts_with(prefix).then_some(code)),
@@ -235,6 +240,7 @@ impl Failure {
             ErrorCode::NeedsDataTypes => keyspace(NEEDS_DATA_TYPES),
             ErrorCode::IndexNotFound => keyspace(INDEX_NOT_FOUND),
             ErrorCode::IndexBuilding => keyspace(INDEX_BUILDING),
+            ErrorCode::PatchFailed => keyspace(PATCH_FAILED),
             ErrorCode::StaleContext => {
                 Invalid::Context { detail: format!("{STALE_CONTEXT}{self}") }
             }

@@ -11,12 +11,13 @@ use super::change::tombstone;
 use super::step::Admission;
 use super::{Action, Change, Outcome, Step, Version, lease};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::patch;
 use crate::record::{Cell, Note, Term};
 use crate::redis::{Operation, ScriptEngine, decode_operations};
 use crate::time::WallTime;
 use crate::types::{Key, Reply};
 
-/// The largest combined size of a value and its Redis operations that a stripe processes inline, which takes about 50 µs.
+/// The largest combined size of a value and its Redis operations or patches that a stripe processes inline, which takes about 50 µs.
 const LIGHT_BYTES: usize = 16 << 10;
 
 /// One request of a batch.
@@ -139,9 +140,26 @@ impl Batch {
     /// Whether applying the changes to `base` is so slow that it would delay the other keys of the same stripe.
     pub(super) fn is_heavy(&self, base: &Cell) -> bool {
         let bytes: usize = self.operations().map(Operation::size).sum();
-        bytes > 0
-            && (bytes + base.body.value().map_or(0, Bytes::len) > LIGHT_BYTES
-                || self.operations().any(Operation::has_script))
+        self.has_heavy_patches(base)
+            || bytes > 0
+                && (bytes + base.body.value().map_or(0, Bytes::len) > LIGHT_BYTES
+                    || self.operations().any(Operation::has_script))
+    }
+
+    /// Each patch traverses the value, which the earlier changes may have replaced or enlarged.
+    fn has_heavy_patches(&self, base: &Cell) -> bool {
+        let mut patches = self.0.iter().filter(|entry| entry.change.action.is_patch()).peekable();
+        if patches.peek().is_none() {
+            return false;
+        }
+        let bytes =
+            self.0.iter().map(|entry| entry.value.len()).sum::<usize>() + base.value_bytes();
+        bytes > LIGHT_BYTES
+            || patches
+                .map(|entry| patch::passes(&entry.value))
+                .fold(0, usize::saturating_add)
+                .saturating_mul(bytes)
+                > LIGHT_BYTES
     }
 
     /// Applies the changes. It stores no claim, and confirms no lock.

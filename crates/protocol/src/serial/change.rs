@@ -11,6 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::keyspace::Keyspace;
+use crate::patch::{self, Patch, Rejection, Unapplied};
 use crate::record::{Cell, CellBody, ValueType};
 use crate::time::WallTime;
 use crate::types::{Rules, default_ttl};
@@ -62,6 +64,8 @@ pub enum Action {
     /// Writes the value with this type. It expires at the given time, or when the value that it replaces would have, whichever is
     /// later. Only between nodes, from cluster version 8 on.
     PutAtLeast(ValueType, WallTime),
+    /// Applies the [patch](crate::patch) in the value. From cluster version 8 on.
+    Patch(patch::Options),
 }
 
 /// An addition to a value that is a 64-bit integer in decimal. A missing value counts as 0.
@@ -99,6 +103,8 @@ pub enum Outcome {
     OutOfBounds(i64),
     /// The value is not an integer.
     NotAnInteger,
+    /// The patch does not apply. A failed `test` is a failed condition instead.
+    PatchFailed(Rejection),
 }
 
 impl Change {
@@ -138,6 +144,16 @@ impl Change {
             Action::PutUntil(at) => *cell = written(value.clone(), Some(at)),
             Action::Delete => *cell = tombstone(timestamp),
             Action::Touch(ttl) => cell.expires_at = cell.expires_at.map(|at| at.max(expiry(ttl))),
+            Action::Patch(options) => {
+                match options.apply(value, &mut cell.body) {
+                    Ok(()) => cell.timestamp = timestamp,
+                    Err(Unapplied::TestFailed) => return Outcome::ConditionFailed(current),
+                    Err(Unapplied::Rejected(rejection)) => return Outcome::PatchFailed(rejection),
+                }
+                if current.is_none() {
+                    cell.expires_at = written(Bytes::new(), options.ttl.map(expiry)).expires_at;
+                }
+            }
             Action::Add(Addition { amount, min, max, ttl }) => {
                 let Some(before) = integer(&cell.body) else { return Outcome::NotAnInteger };
                 let sum = before.checked_add(amount).filter(|sum| (min..=max).contains(sum));
@@ -190,6 +206,21 @@ impl Action {
         matches!(self, Self::Read | Self::Touch(_))
     }
 
+    /// Whether it is a patch.
+    pub fn is_patch(self) -> bool {
+        matches!(self, Self::Patch(_))
+    }
+
+    /// Returns a copy that has the size limit and the default TTL of `key` in `keyspace`, if this is a patch.
+    #[must_use]
+    pub fn within(self, keyspace: &Keyspace, key: &[u8]) -> Self {
+        if let Self::Patch(options) = self {
+            Self::Patch(options.within(keyspace, key))
+        } else {
+            self
+        }
+    }
+
     /// Returns a copy that does not shorten the key's expiry, if this is a put with an expiry time.
     #[must_use]
     pub fn keeping_later_expiry(self) -> Self {
@@ -202,7 +233,7 @@ impl Action {
         }
     }
 
-    /// Returns a copy that uses the keyspace's `default` TTL if no TTL is specified.
+    /// Returns a copy that uses the keyspace's `default` TTL if no TTL is specified. A patch gets it from [`within`](Self::within).
     #[must_use]
     pub fn or_ttl(self, default: Option<Duration>) -> Self {
         match self {
@@ -217,9 +248,16 @@ impl Action {
             | Self::PutUntil(_)
             | Self::PutAtLeast(..)
             | Self::Redis(_)
+            | Self::Patch(_)
             | Self::Delete
             | Self::Touch(_) => self,
         }
+    }
+}
+
+impl From<&Patch> for Action {
+    fn from(patch: &Patch) -> Self {
+        Self::Patch(patch.into())
     }
 }
 

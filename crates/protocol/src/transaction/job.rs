@@ -52,13 +52,15 @@ impl Job {
         self.tasks.iter().any(|task| task.transaction.program.has_script())
     }
 
-    /// The size of its programs and of the values that they read.
+    /// The size of its programs and of the values that they read. A patch counts them once for each traversal.
     pub fn bytes(&self) -> usize {
         let value = |key: &usize| Some(self.cells.get(*key)?.1.as_ref()?.value_bytes());
         let of_task = |task: &Task| {
-            task.transaction.payload.len() + task.keys.iter().filter_map(value).sum::<usize>()
+            let values: usize = task.keys.iter().filter_map(value).sum();
+            (task.transaction.payload.len() + values)
+                .saturating_mul(task.transaction.program.passes())
         };
-        self.tasks.iter().map(of_task).sum()
+        self.tasks.iter().map(of_task).fold(0, usize::saturating_add)
     }
 
     /// Runs the programs. `begin` is called before each with the index of its member, and returns its limits, or `None` to leave it out.

@@ -15,6 +15,7 @@ use crate::collections::VecSet;
 use crate::keyspace::Keyspace;
 use crate::limits::KEY_BYTES_MAX;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::patch::{self, Form};
 use crate::quota;
 use crate::record::Cell;
 use crate::redis::{Commands, Restrictions, Run, ScriptEngine};
@@ -38,7 +39,7 @@ pub enum Program {
     Run(Box<Run>),
 }
 
-/// A set, delete or addition. With [`Action::Read`] it only checks its condition.
+/// A set, delete, addition or patch. With [`Action::Read`] it only checks its condition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyWrite {
@@ -46,7 +47,7 @@ pub struct KeyWrite {
     pub key: Bytes,
     /// The condition and the action.
     pub change: Change,
-    /// The value of a set.
+    /// The value of a set, or the text of a patch.
     pub value: Bytes,
 }
 
@@ -68,7 +69,7 @@ pub enum Results {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Cause {
-    /// Its condition or bound does not hold, or its value is no integer.
+    /// Its condition or bound does not hold, its value is no integer, or its patch does not apply.
     Outcome(Outcome),
     /// It exceeds a size limit or the quota.
     Refused(Failure),
@@ -95,7 +96,7 @@ pub struct Computed {
 }
 
 impl KeyWrite {
-    /// `change` of `key`, with the `value` of a set.
+    /// `change` of `key`, with the `value` of a set or patch.
     pub fn new(key: Bytes, change: Change, value: Bytes) -> Self {
         Self { key, change, value }
     }
@@ -112,14 +113,16 @@ impl KeyWrite {
             return Err(Cause::Refused(full.clone()));
         }
         let (got, limit) = (self.key.len() + self.value.len(), keyspace.record_bytes_max);
-        // As for single writes, a key above a lowered limit can still be deleted.
+        // As for single writes, a key above a lowered limit can still be deleted. A patch checks the size of its result.
         if got > limit as usize
+            && !self.change.action.is_patch()
             && !matches!(self.change.action, Action::Read | Action::Delete | Action::Add(_))
         {
             let got = u32::try_from(got).unwrap_or(u32::MAX);
             return Err(Cause::Refused(Invalid::TooLarge { limit, got }.into()));
         }
-        let change = Change::always(self.change.action.or_ttl(keyspace.ttl));
+        let change =
+            Change::always(self.change.action.or_ttl(keyspace.ttl).within(keyspace, &self.key));
         match change.apply(&self.value, cell, now) {
             outcome @ (Outcome::Applied(_) | Outcome::Sum(..)) => Ok(outcome),
             outcome => Err(Cause::Outcome(outcome)),
@@ -175,8 +178,8 @@ impl Program {
             (key.clone(), Precondition::Always, if is_used { Needs::Value } else { Needs::Version })
         };
         let of_write = |KeyWrite { key, change, .. }: &KeyWrite| {
-            let is_addition = matches!(change.action, Action::Add(_));
-            (key.clone(), change.condition, if is_addition { Needs::Value } else { Needs::Version })
+            let is_used = matches!(change.action, Action::Add(_) | Action::Patch(_));
+            (key.clone(), change.condition, if is_used { Needs::Value } else { Needs::Version })
         };
         match self {
             Self::Reads(keys) => keys.iter().map(whole).collect(),
@@ -206,6 +209,23 @@ impl Program {
         }
     }
 
+    /// Whether it has a patch, and so needs cluster version 8.
+    pub fn has_patch(&self) -> bool {
+        self.patches().next().is_some()
+    }
+
+    /// Estimates how often it traverses the values that it reads.
+    pub(super) fn passes(&self) -> usize {
+        self.patches().map(|(_, text)| patch::passes(text)).max().unwrap_or(1)
+    }
+
+    /// The text of each patch, with the index of its operation.
+    fn patches(&self) -> impl Iterator<Item = (usize, &Bytes)> {
+        let writes: &[KeyWrite] = if let Self::Writes(writes) = self { writes } else { &[] };
+        let patches = writes.iter().enumerate().filter(|(_, write)| write.change.action.is_patch());
+        patches.map(|(index, write)| (index, &write.value))
+    }
+
     /// Whether backups can take its writes for plain ones: it has one key, or only commands of a pipeline that have one each.
     pub(super) fn has_only_single_keys(&self) -> bool {
         if let Self::Run(run) = self { run.has_only_single_keys() } else { self.len() == 1 }
@@ -229,7 +249,7 @@ impl Program {
     /// Checks what does not depend on the keyspace or its data.
     ///
     /// # Errors
-    /// It has too many, no, repeated or invalid keys, too many bytes, or an action that a transaction cannot run.
+    /// It has too many, no, repeated or invalid keys, too many bytes, an invalid patch, or an action that a transaction cannot run.
     pub fn check(&self) -> Result<(), Invalid> {
         self.check_across(&vec![0; self.len()])
     }
@@ -279,12 +299,22 @@ impl Program {
             )
         };
         if let Some(index) = writes.iter().position(is_foreign) {
-            return invalid(format!("operation {index} is not a set, delete, addition or check"));
+            return invalid(format!(
+                "operation {index} is not a set, delete, addition, patch or check"
+            ));
         }
         match writes.iter().map(|write| write.value.len()).sum() {
-            ..=BYTES_MAX => Ok(()),
+            ..=BYTES_MAX => self.check_patches(),
             bytes => Err(too_large("writes", bytes)),
         }
+    }
+
+    fn check_patches(&self) -> Result<(), Invalid> {
+        self.patches().try_for_each(|(index, text)| {
+            Form::of(text).map(drop).map_err(|error| Invalid::Message {
+                detail: format!("operation {index} of the transaction: {error}"),
+            })
+        })
     }
 
     /// Runs it on the `cells` of its [keys](Self::keys), none of which has expired.
@@ -334,10 +364,19 @@ fn compute_writes(
         }
     }
     let (mut outcomes, mut cells) = (Vec::new(), Vec::new());
+    // The size of a patch's result replaces that of its text, once it is known.
+    let others = writes.iter().filter(|write| !write.change.action.is_patch());
+    let mut bytes: usize = others.map(|write| write.value.len()).sum();
     for (index, (write, mut cell)) in writes.iter().zip(locked).enumerate() {
         match write.apply(&mut cell, now, limits.of(index)) {
             Ok(outcome) => outcomes.push(outcome),
             Err(cause) => return Computed::aborted(index, cause),
+        }
+        if write.change.action.is_patch() {
+            bytes += cell.value_bytes();
+            if bytes > BYTES_MAX {
+                return Computed::aborted(index, Cause::Refused(too_large("writes", bytes).into()));
+            }
         }
         cells.extend((write.change.action != Action::Read).then_some((index, cell)));
     }

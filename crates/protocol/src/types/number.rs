@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Reply;
 
 /// Decimal places that `INCRBYFLOAT` keeps.
-const PLACES: usize = 17;
+pub(crate) const PLACES: usize = 17;
 
 /// The number 1 in fixed point, with `PLACES` decimal places.
 pub(super) const ONE: i128 = 100_000_000_000_000_000;
@@ -88,7 +88,7 @@ pub(super) fn scaled(text: &[u8]) -> Option<i128> {
 }
 
 /// A fixed-point number as text, without trailing zeros.
-pub(super) fn decimal_text(sum: i128) -> String {
+pub(crate) fn decimal_text(sum: i128) -> String {
     if sum % ONE == 0 {
         return (sum / ONE).to_string();
     }

@@ -4,6 +4,7 @@ mod computations;
 mod contexts;
 mod lease;
 mod operands;
+mod patches;
 mod records;
 mod rounds;
 

@@ -7,6 +7,7 @@ mod history;
 mod linked;
 mod store;
 mod model;
+mod patches;
 mod programs;
 mod ordered;
 mod redis;

@@ -14,14 +14,14 @@ use crate::serial::{Action, Change, Outcome};
 use crate::time::WallTime;
 use crate::trace::TraceContext;
 
-/// A request to change a key in a serial keyspace. The payload is the value.
+/// A request to change a key in a serial keyspace, or to [patch](crate::patch) any key. The payload is the value or the patch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SerialRequest {
     /// The keyspace.
     pub keyspace: Name,
     /// The key.
     pub key: Bytes,
-    /// The consistency level, which is raised to at least `QUORUM`.
+    /// The consistency level. In a serial keyspace it is raised to at least `QUORUM`.
     pub level: Level,
     /// The action and its precondition.
     pub change: Change,
@@ -29,7 +29,7 @@ pub struct SerialRequest {
     pub trace: Option<TraceContext>,
 }
 
-/// The result of a change that a majority has decided.
+/// The result of a change that a majority has decided. The payload is the new value of a patch that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SerialReply {
     /// Whether the change was applied, and its result.
