@@ -7,7 +7,7 @@ use atoll_protocol::forward::{Miss, Resend};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::serial::Action;
+use atoll_protocol::serial::{Action, Outcome};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Extensions, Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
 
@@ -98,7 +98,12 @@ impl Forward for ForwardedChange {
             let left = Duration::from_millis(millis.get().into());
             self.changes.queues.contention(key).extend(key, left, now);
         }
-        Some(Ok(if matches!(request.change.action, Action::Redis(_)) {
+        let has_replies = match request.change.action {
+            Action::Redis(_) => true,
+            Action::Patch(_) => matches!(reply.outcome, Outcome::Applied(_)),
+            _ => false,
+        };
+        Some(Ok(if has_replies {
             Decided { reply, record: None, replies: decode_payload(&answered.payload).ok()? }
         } else {
             Decided { reply, record: Record::decode(answered.payload).ok(), replies: Vec::new() }

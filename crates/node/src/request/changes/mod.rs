@@ -1,7 +1,7 @@
-//! Writes that depend on the current value: changes of serial keys, Redis commands and native edits. They queue at one replica.
+//! Writes that depend on the current value: changes of serial keys, Redis commands, native edits and patches. They queue at one replica.
 //!
 //! ```text
-//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise non_serial.rs
+//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise non_serial.rs or patch.rs
 //!               └─▶ forward.rs ─▶ another replica
 //! ```
 //!
@@ -18,6 +18,7 @@ mod locks;
 mod waits;
 mod forward;
 mod rename;
+mod patch;
 mod non_serial;
 mod queue;
 mod scripts;
@@ -53,6 +54,7 @@ use crate::telemetry::{Arrival, DurationHistogram};
 
 pub(crate) use edit::EditCall;
 use locks::Blocked;
+pub(crate) use patch::refusal_of_patches;
 use queue::EditQueues;
 pub(crate) use readers::NoteReader;
 pub use redis::{RedisCall, RedisScan};
@@ -87,7 +89,7 @@ pub struct Shared {
     lock_waits: DurationHistogram,
 }
 
-/// A write that depends on the current value of its key: a change of a serial key, Redis operations, or a native edit.
+/// A write that depends on the current value of its key: a change of a serial key, Redis operations, a native edit, or a patch.
 pub struct KeyChange {
     /// The key.
     pub target: Target,
@@ -111,7 +113,7 @@ pub struct Decided {
     pub reply: SerialReply,
     /// The key after the change, if the change returns it.
     pub record: Option<Record>,
-    /// The replies of its operations.
+    /// The replies of its operations, or the new value of a patch.
     pub replies: Vec<Reply>,
 }
 
@@ -155,6 +157,17 @@ impl KeyChange {
             .map_err(|error| Invalid::Message { detail: error.to_string() })?;
         let change = Change::always(Action::Redis(rules));
         Ok(Self { target, level, change, value, hops: 0, deadline, arrival })
+    }
+}
+
+impl Decided {
+    /// The new value, if the change was a patch that has applied. Otherwise it is empty.
+    pub fn patched_value(&self) -> Bytes {
+        if let [Reply::Bulk(value)] = self.replies.as_slice() {
+            value.clone()
+        } else {
+            Bytes::new()
+        }
     }
 }
 

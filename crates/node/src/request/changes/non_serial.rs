@@ -217,7 +217,7 @@ impl KeyChanges {
     }
 
     /// Executes `update` as a put or a touch. Returns the acknowledgement if it is a put.
-    async fn store(
+    pub(super) async fn store(
         &self,
         update: Update,
         context: Context,

@@ -24,6 +24,9 @@ use crate::store::replica::{Replica, StoredKey};
 /// The maximum number of changes in one consensus round. A stripe applies this many in well under a millisecond.
 const ROUND_CHANGES_MAX: usize = 1_024;
 
+/// The most patches in one consensus round. Each has its own copy of the value until the round ends, so up to 64 MiB together.
+const ROUND_PATCHES_MAX: usize = 64;
+
 type Queues = Arc<Sharded<BTreeMap<StoredKey, Queue>>>;
 
 struct Queue {
@@ -116,11 +119,22 @@ impl Turn {
         // On a full disk, the end of a transaction must not share its round with writes.
         let (level, is_alone) =
             (first.request.level, first.ends_transaction() && replica.is_refusing());
+        // Outside a serial keyspace, a patch shares its round with nothing.
+        let is_patch = |pending: &Pending| pending.request.change.action.is_patch();
+        let (changes_max, patches_max) = match first.request.target.kind {
+            Kind::Serial => (ROUND_CHANGES_MAX, ROUND_PATCHES_MAX),
+            _ if is_patch(first) => (1, 1),
+            _ => (ROUND_CHANGES_MAX, 0),
+        };
+        let mut patches = 0;
         let count = queue
             .iter()
-            .take(ROUND_CHANGES_MAX)
+            .take(changes_max)
             .take_while(|next| {
-                next.request.level == level && (!is_alone || next.ends_transaction())
+                patches += usize::from(is_patch(next));
+                next.request.level == level
+                    && (!is_alone || next.ends_transaction())
+                    && patches <= patches_max
             })
             .count();
         Some(if count == queue.len() {

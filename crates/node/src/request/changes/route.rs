@@ -91,7 +91,8 @@ impl KeyChanges {
                 );
             }
         }
-        request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
+        let Target { keyspace, key, .. } = &request.target;
+        request.change.action = request.change.action.or_ttl(keyspace.ttl).within(keyspace, key);
         let pending = match self.enter(step.as_deref()) {
             Ok(slot) => Pending::new(request, preparation, step, answer, slot),
             Err(failure) => return answer(Err(failure)),
@@ -190,7 +191,13 @@ impl KeyChanges {
             (late.answer)(Err(Failure::Deadline { level, dc: None, needed: 1, answered: 0 }));
         }
         if batch.first().is_some_and(|first| !first.request.target.keyspace.id.is_serial()) {
-            Box::pin(self.merge_and_write(batch)).await;
+            let action = batch.first()?.request.change.action;
+            if let Action::Patch(options) = action {
+                debug_assert_eq!(batch.len(), 1, "a patch of siblings has a round of its own");
+                Box::pin(self.patch_and_write(batch.pop()?, options)).await;
+            } else {
+                Box::pin(self.merge_and_write(batch)).await;
+            }
             return None;
         }
         self.refuse_if_dropped(&mut batch);

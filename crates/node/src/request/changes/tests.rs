@@ -6,19 +6,25 @@ use std::time::Duration;
 use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::patch::{Options, Rejection};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Lock, Record, Term};
 use atoll_protocol::redis::{NoScripts, Operation, Step};
-use atoll_protocol::serial::{self, Action, Change};
+use atoll_protocol::serial::{self, Action, Change, Outcome, Version};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{Edit, IfAbsent, KeyspaceSettings};
-use atoll_protocol::types::{EditAction, KeyEdit, Reply, RequestId, Round, Update, portable};
+use atoll_protocol::types::{
+    EditAction, KeyEdit, Reply, RequestId, Round, Update, encode_replies, portable,
+};
 use atoll_protocol::version::{Context, Dot, Timestamp};
-use atoll_protocol::wire::{self, Envelope, ErrorCode, Failure, PeerReply, PeerRequest};
+use atoll_protocol::wire::{
+    self, Envelope, ErrorCode, Failure, PeerReply, PeerRequest, SerialReply,
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
+use super::non_serial::unwritten;
 use super::serial::Question;
 use super::{Decided, EditCall, KeyChange, KeyChanges, Pending, Preparation, RedisCall};
 use crate::cluster::net::fake_link::FakeLink;
@@ -271,6 +277,35 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
     assert!(forward(bench.deps.env.mono()).await.unwrap().may_have_applied());
     assert_eq!(bench.node.coordinator.operations().running(), 0);
     assert!(peers.end_forwarding(PEER).now_or_never().is_some(), "no write is in flight");
+}
+
+#[tokio::test]
+async fn a_forwarded_patch_returns_its_value_or_its_rejection() {
+    let (bench, link) = (Bench::in_dcs(&["eu", "us"]), FakeLink::create());
+    bench.deps.peers.adopt(NodeIndex(1), link.clone());
+    for (outcome, payload, expected) in [
+        (Outcome::Applied(Version(1)), encode_replies(vec![Reply::Bulk("{}".into())]), "{}"),
+        (Outcome::PatchFailed(Rejection::NotJson), Bytes::new(), ""),
+    ] {
+        let Get { target, level, deadline, arrival, .. } = bench.get.clone();
+        let (change, value) = (Change::always(Action::Patch(Options::default())), "{}".into());
+        let request = KeyChange { target, level, change, value, hops: 0, deadline, arrival };
+        let answered = answer_of(|answer| {
+            let slot = bench.node.coordinator.enter().unwrap();
+            bench.node.forward(
+                Pending::new(request, None, None, answer, slot),
+                vec![NodeIndex(1)],
+                None,
+            );
+        });
+        let request = link.sent.lock().last().unwrap().request;
+        let envelope = Envelope { request, epoch: bench.get.target.planned(), budget: None };
+        let reply =
+            PeerReply::Decided(SerialReply { outcome, acknowledged: unwritten(Bytes::new(), 1) });
+        bench.deps.peers.complete(wire::to_frame(&reply, payload, envelope).unwrap());
+        let decided = answered.await.unwrap().unwrap();
+        assert_eq!((decided.reply.outcome, decided.patched_value()), (outcome, expected.into()));
+    }
 }
 
 #[tokio::test]

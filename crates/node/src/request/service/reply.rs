@@ -284,7 +284,7 @@ impl ReplyTo {
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
         let kept = match reply {
-            Reply::Redis | Reply::Features(_) => payload.clone(),
+            Reply::Redis | Reply::Features(_) | Reply::Serial(_) => payload.clone(),
             _ => Bytes::new(),
         };
         let mut extended = Extended::<&Reply>::from(substitute.as_ref().unwrap_or(reply));

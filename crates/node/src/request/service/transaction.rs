@@ -66,6 +66,7 @@ pub(super) async fn drive(
             ClusterVersion::V8,
         ),
     };
+    let version = if transaction.program.has_patch() { ClusterVersion::V8 } else { version };
     // The sender may have learned first of a keyspace or of the cluster version, so another replica may accept it.
     let names: Option<Vec<_>> =
         keyspaces.iter().map(|id| Some(&view.in_use.by_id(*id)?.name)).collect();
@@ -111,6 +112,10 @@ fn request_of(
     if names.len() > 1 {
         let finalized =
             topology.require_version(ClusterVersion::V8, "a transaction across keyspaces");
+        finalized.map_err(|refusal| Failure::unsupported(refusal.to_string()))?;
+    }
+    if transaction.program.has_patch() {
+        let finalized = topology.require_version(ClusterVersion::V8, "a patch");
         finalized.map_err(|refusal| Failure::unsupported(refusal.to_string()))?;
     }
     for (place, name) in (0..).zip(names) {

@@ -444,7 +444,7 @@ impl KeyChanges {
     }
 
     /// Runs programs of this size on a thread that fits. Programs with scripts have the deadline for those.
-    pub(super) async fn run_programs<T: Send + 'static>(
+    pub(in crate::request::changes) async fn run_programs<T: Send + 'static>(
         &self,
         scripts_until: Option<MonoTime>,
         bytes: usize,

@@ -16,10 +16,10 @@ use atoll_protocol::quorum::{Level, Responder, Tally};
 use atoll_protocol::record::Holder;
 use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{
-    Computation, Decision, Ending, Next, Proposal, Run, Step, Work, context_of,
+    Computation, Decision, Ending, Next, Outcome, Proposal, Run, Step, Work, context_of,
 };
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::types::RequestHorizon;
+use atoll_protocol::types::{Reply, RequestHorizon};
 use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
@@ -284,7 +284,7 @@ impl KeyChanges {
                 .is_some_and(|deadline| deadline.since(now) < now.since(began))
     }
 
-    /// Runs a script or a change of a large collection outside the stripe, where it would delay other writes.
+    /// Runs a script, a costly patch or a change of a large collection outside the stripe, where it would delay other writes.
     async fn compute(&self, computation: Computation, deadline: MonoTime) -> Run {
         if computation.has_script() {
             self.scripts().with_engine(deadline, |engine| computation.run(engine)).await
@@ -300,7 +300,10 @@ fn answer(
     ending: &Ending,
     acked: u16,
 ) {
-    let (outcome, replies) = (decision.outcome, std::mem::take(&mut decision.replies));
+    let (outcome, mut replies) = (decision.outcome, std::mem::take(&mut decision.replies));
+    if request.change.action.is_patch() && matches!(outcome, Outcome::Applied(_)) {
+        replies.extend(decision.cell.body.value().cloned().map(Reply::Bulk));
+    }
     let context = context_of(request.target.stored.binding(), &decision.cell);
     let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
     let needs_record = step.as_deref().is_none_or(Step::needs_record);

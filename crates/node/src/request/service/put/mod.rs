@@ -3,6 +3,7 @@
 mod forward;
 mod serial;
 mod edit;
+mod patch;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Validates changes of serial keys, and turns ordinary puts into changes, with their context as the condition.
+//! Validates changes of serial keys and patches, and turns ordinary puts into changes, with their context as the condition.
 
 use atoll_protocol::ids::{DcIndex, KeyspaceId, Name};
 use atoll_protocol::quorum::Level;
@@ -15,6 +15,7 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::PutRouter;
+use super::patch::check_patch;
 use crate::request::changes::{Decided, KeyChange, Preparation};
 use crate::request::check::{check_key, check_size, check_typed};
 use crate::request::coordinator::{Answer, Target};
@@ -45,61 +46,32 @@ impl PutRouter {
             Ok(target) => target,
             Err(failure) => return answer(Err(failure)),
         };
-        let target = params.check_keyspace(&target.keyspace).and_then(|()| {
-            if let Action::Redis(_) = change.action {
-                // Accept a Redis action only from a peer, which has taken the database's rules from the topology.
-                let detail = || "Redis operations need a Redis request".to_owned();
-                return forwarded.map(|_| target).ok_or_else(|| Invalid::Message { detail: detail() });
-            }
-            if matches!(change.action, Action::PutAtLeast(..)) && forwarded.is_none() {
-                let detail = "a client sends a minimum expiry as an extension".to_owned();
-                return Err(Invalid::Message { detail });
-            }
-            if !target.keyspace.id.is_serial() && target.kind != Kind::Merged {
-                let detail = format!(
-                    "conditions, counters and leases need a serial keyspace, and `{name}` is of the kind {}; create one with \
-                     `atoll keyspace create NAME --kind serial`. Counters without bounds also work with --kind merged",
-                    target.keyspace.conflict
-                );
-                return Err(Invalid::Keyspace { detail });
-            }
-            if matches!(change.action, Action::Put(_) | Action::PutUntil(_)) {
-                check_size(&target.keyspace, &target.key, &value)?;
-            }
-            if let Action::PutTyped(value_type, ..) | Action::PutAtLeast(value_type, _) = change.action {
-                check_typed(&target, value_type, &value)?;
-            }
-            Ok(target)
-        });
-        match target {
-            Ok(target)
-                if !matches!(change.action, Action::Redis(_)) && target.kind == Kind::Merged =>
-            {
-                self.add(target, change, level, params, preparation, answer);
-            }
-            Ok(target) => {
-                if forwarded.is_none()
-                    && quota::refuses(&change, value.len())
-                    && let Err(failure) = self.sizes.check_quota(&target)
-                {
-                    return answer(Err(failure));
-                }
-                if let Some(dc) = forwarded.and_then(|by| by.dc) {
-                    self.parts.key_changes.note_writer(
-                        target.stored.token(),
-                        dc,
-                        params.arrival.at,
-                    );
-                }
-                let hops = forwarded.map_or(0, |by| by.hops);
-                self.parts.key_changes.route(
-                    KeyChange { hops, ..self.bounded(target, level, change, value, params) },
-                    preparation,
-                    answer,
-                );
-            }
-            Err(invalid) => answer(Err(invalid.into())),
+        let checked = params.check_keyspace(&target.keyspace).map_err(Failure::from);
+        if let Err(failure) =
+            checked.and_then(|()| check_change(&target, change, &value, forwarded))
+        {
+            return answer(Err(failure));
         }
+        if target.kind == Kind::Merged
+            && !matches!(change.action, Action::Redis(_) | Action::Patch(_))
+        {
+            return self.add(target, change, level, params, preparation, answer);
+        }
+        if forwarded.is_none()
+            && quota::refuses(&change, value.len())
+            && let Err(failure) = self.sizes.check_quota(&target)
+        {
+            return answer(Err(failure));
+        }
+        if let Some(dc) = forwarded.and_then(|by| by.dc) {
+            self.parts.key_changes.note_writer(target.stored.token(), dc, params.arrival.at);
+        }
+        let hops = forwarded.map_or(0, |by| by.hops);
+        self.parts.key_changes.route(
+            KeyChange { hops, ..self.bounded(target, level, change, value, params) },
+            preparation,
+            answer,
+        );
     }
 
     /// Locates the key of a change. A step names its keyspace by ID, because that may have been dropped, and its name reused.
@@ -179,6 +151,40 @@ impl PutRouter {
         }
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         KeyChange { target, level, change, value, hops: 0, deadline, arrival }
+    }
+}
+
+/// Checks that the sender may ask for `change`, and that it suits the keyspace of `target`.
+fn check_change(
+    target: &Target,
+    change: Change,
+    value: &Bytes,
+    forwarded: Option<Forwarded>,
+) -> Result<(), Failure> {
+    let invalid = |detail: &str| Err(Invalid::Message { detail: detail.to_owned() }.into());
+    match change.action {
+        // A peer has checked these, and may have learned of a finalization first. It takes a database's rules from the topology.
+        Action::Redis(_) | Action::Patch(_) if forwarded.is_some() => Ok(()),
+        Action::Redis(_) => invalid("Redis operations need a Redis request"),
+        Action::Patch(_) => check_patch(target, change.condition, value),
+        Action::PutAtLeast(..) if forwarded.is_none() => {
+            invalid("a client sends a minimum expiry as an extension")
+        }
+        _ if !target.keyspace.id.is_serial() && target.kind != Kind::Merged => {
+            let detail = format!(
+                "conditions, counters and leases need a serial keyspace, and `{}` is of the kind {}; create one with \
+                 `atoll keyspace create NAME --kind serial`. Counters without bounds also work with --kind merged",
+                target.keyspace.name, target.keyspace.conflict
+            );
+            Err(Invalid::Keyspace { detail }.into())
+        }
+        Action::Put(_) | Action::PutUntil(_) => {
+            Ok(check_size(&target.keyspace, &target.key, value)?)
+        }
+        Action::PutTyped(value_type, ..) | Action::PutAtLeast(value_type, _) => {
+            Ok(check_typed(target, value_type, value)?)
+        }
+        Action::Read | Action::Delete | Action::Touch(_) | Action::Add(_) => Ok(()),
     }
 }
 
