@@ -1106,4 +1106,64 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the clients of a keyspace with local reads stop.
     RenewalsNeverEnd = "renewals-never-end", "Atoll 2027-01", "P9", Cluster,
         "writes wait for regions that do not read";
+
+    /// A listing does not wait until the index has followed the writes (`store/index`).
+    /// Circumstance: a query right after a write.
+    QuerySkipsCatchUp = "query-skips-catch-up", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses an acknowledged write";
+
+    /// A listing neither awaits nor reports locked keys (`store/index`).
+    /// Circumstance: a query right after a transaction has committed.
+    QueryIgnoresLocks = "query-ignores-locks", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses a committed transaction";
+
+    /// A node lists partitions that it has not built (`store/index`).
+    /// Circumstance: a query during a build.
+    BuildingNodeAnswers = "building-node-answers", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses values";
+
+    /// An index store is kept although the main store has lost writes that it has read (`store/index`).
+    /// Circumstance: a power loss with periodic durability.
+    IndexAheadOfLog = "index-ahead-of-log", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses the value that the loss has uncovered";
+
+    /// A pass ends at the sequence number of its end, not of its beginning (`store/index`).
+    /// Circumstance: a write behind a pass of several pages.
+    PositionAtPassEnd = "position-at-pass-end", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a write is never indexed";
+
+    /// Passes skip a partition until its build has ended (`store/index`).
+    /// Circumstance: a write behind a build of several pages.
+    FollowerSkipsBuilding = "follower-skips-building", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a write is never indexed";
+
+    /// A salvage marks no partition for a build (`store/index`).
+    /// Circumstance: a salvage uncovers an older record.
+    SalvageKeepsReady = "salvage-keeps-ready", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses the uncovered value";
+
+    /// A pass skips a key that it cannot read (`store/index`).
+    /// Circumstance: damage in a record that is not indexed yet.
+    UnreadableKeySkipped = "unreadable-key-skipped", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses a value instead of failing";
+
+    /// The indexes are not told of a removed key (`store/replica`).
+    /// Circumstance: an indexed value expires and is purged.
+    PurgedEntryKept = "purged-entry-kept", "Atoll 2027-01", "P9", Tests("atoll_node", "store::index::"),
+        "entries without records accumulate";
+
+    /// A key on which replicas differ is returned at its listed entry, whatever its value (`request/scan`).
+    /// Circumstance: a replica has missed a change of an indexed field.
+    RowNotVerified = "row-not-verified", "Atoll 2027-01", "P3", Cluster,
+        "a query returns a value that does not match";
+
+    /// A query leaves out the partitions that cannot be listed (`request/scan`).
+    /// Circumstance: some replica sets have no quorum.
+    QueryAnswersInPart = "query-answers-in-part", "Atoll 2027-01", "P3", Cluster,
+        "a query misses values instead of failing";
+
+    /// A node counts as clean before its index store is rewritten (`control/rebalance`).
+    /// Circumstance: an indexed keyspace adopts a residency rule.
+    IndexKeptAbroad = "index-kept-abroad", "Atoll 2027-01", "P13", Cluster,
+        "keys and indexed fields stay abroad";
 }

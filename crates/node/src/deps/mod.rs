@@ -19,6 +19,7 @@ use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::workers::{Worker, Workers};
 use crate::store::frontiers::FrontierStore;
+use crate::store::index::Indexes;
 use crate::store::meta::Meta;
 use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
@@ -67,6 +68,8 @@ pub struct Deps {
     pub replica: Replica,
     /// The replica's purge frontiers.
     pub frontiers: FrontierStore,
+    /// The replica's secondary indexes.
+    pub indexes: Indexes,
     /// When this node closes new keyspaces.
     pub closing: Closing,
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_protocol::ids::{DcIndex, Incarnation, NodeIndex};
+use atoll_protocol::directory::Progress;
+use atoll_protocol::ids::{DcIndex, DirectoryId, Incarnation, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, KeyspaceMap};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -17,6 +18,7 @@ use super::*;
 use crate::cluster::net::Peers;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::runtime::env::RealEnv;
+use crate::store::index::{IndexFolder, IndexParts};
 use crate::store::replica::{JoinRecords, ReplicaStart, StoredKey};
 use crate::telemetry::TraceSettings;
 
@@ -46,11 +48,23 @@ pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
     let cluster = Arc::new(Cluster::new(own, topology, keyspaces, meta.clone()));
     let conditions = Conditions::new(env.clone());
     let peers = Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0));
+    let workers = Workers::new(env.clone());
+    let indexes = Indexes::new(IndexParts {
+        env: env.clone(),
+        tasks: tasks.clone(),
+        workers: workers.clone(),
+        conditions: conditions.clone(),
+        meta: meta.clone(),
+        replica: replica.clone(),
+        folder: IndexFolder::new(Arc::new(RealDisk::new(folder.path())), &[], &Options::default()),
+        start: Progress { directory: DirectoryId(1), starts: 1, boot: 1, sequence: 0 },
+    });
     Deps {
+        indexes,
         leases: Leases::new(&env, &tasks, &conditions, &cluster, &peers),
         storage_tasks: tasks.clone(),
         tasks,
-        workers: Workers::new(env.clone()),
+        workers,
         counters: Counters::default(),
         conditions,
         tracer: Tracer::new(env.clone(), TraceSettings::default(), Arc::default()),

@@ -32,6 +32,9 @@ use crate::wire::to_json;
 
 pub use query::{Bounds, Query, QueryRange};
 
+/// The name of the call with which a coordinator asks a replica for entries.
+pub const LIST_METHOD: &str = "index.list";
+
 /// Identifies an index by its keyspace, name and definition.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,

@@ -85,6 +85,10 @@ pub enum ConditionKind {
     LocksStuck,
     /// The monotonic clocks of this node and of a peer run at different rates, so local reads do without their leases.
     ClockRateWrong,
+    /// Partitions of secondary indexes remain to be built.
+    IndexBuilding,
+    /// The secondary indexes do not keep up with writes, or cannot be written.
+    IndexBehind,
 }
 
 impl ConditionKind {
@@ -129,6 +133,8 @@ impl ConditionKind {
             Self::WritesFail => "writes-fail",
             Self::Copying => "copying",
             Self::LocksStuck => "locks-stuck",
+            Self::IndexBuilding => "index-building",
+            Self::IndexBehind => "index-behind",
             Self::CopyStalled => "copy-stalled",
             Self::HintsStalled => "hints-stalled",
         }
@@ -146,6 +152,7 @@ impl ConditionKind {
             | Self::ScalingAtMaximum
             | Self::CertificateEnds
             | Self::Copying
+            | Self::IndexBuilding
             | Self::HintsStalled
             | Self::CertificatesRefused => Severity::Notice,
             Self::DiskFull
@@ -175,6 +182,7 @@ impl ConditionKind {
             | Self::WritesFail
             | Self::CopyStalled
             | Self::LocksStuck
+            | Self::IndexBehind
             | Self::ClockRateWrong
             | Self::ClockWrong => Severity::Degraded,
         }

@@ -51,6 +51,18 @@ pub enum CursorError {
     OtherScan,
 }
 
+impl CursorError {
+    /// The message for the cursor of a query.
+    pub fn for_query(self) -> String {
+        match self {
+            Self::Damaged => self.to_string(),
+            Self::OtherScan => {
+                "the cursor belongs to another query; ask for the same index, operands and direction".to_owned()
+            }
+        }
+    }
+}
+
 impl Cursor {
     /// The cursor at `place` of the scan for `keys` of `keyspace` in `segment`.
     pub fn new((keyspace, keys, segment): (KeyspaceId, &KeyFilter, Segment), place: Bytes) -> Self {

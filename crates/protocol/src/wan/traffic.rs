@@ -77,7 +77,10 @@ impl Traffic {
             PeerRequest::Tree(_) | PeerRequest::Handoff(_) => {
                 return Self::new(Class::Bulk, Scope::Mixed);
             }
-            PeerRequest::Call(call) if call.method == crate::feed::peer::METHOD => {
+            PeerRequest::Call(call)
+                if [crate::feed::peer::METHOD, crate::index::LIST_METHOD]
+                    .contains(&&*call.method) =>
+            {
                 return Self {
                     class: Class::Request,
                     scope: Scope::Mixed,

@@ -8,8 +8,8 @@
 //! - Topology and keyspaces are stored before they are published. If the outcome of a write is unknown, the stored state is
 //!   published once the metadata is readable again.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
@@ -41,6 +41,7 @@ pub(crate) use health::{Impairment, OwnHealth};
 pub use removal::removal_reason;
 pub use replicas::{NextReplicas, PerReplica, Replicas};
 use seals::Seals;
+pub(crate) use view::ReplicaSets;
 pub use view::View;
 
 /// The cluster as one node knows it.
@@ -74,7 +75,11 @@ pub struct Cluster {
     /// Whether this cluster was founded beside a running one with the same name. Its data can then only be exported.
     pub(crate) is_duplicate: AtomicBool,
     pub(crate) health: OwnHealth,
+    /// Receives each stored topology before it is published.
+    observer: OnceLock<Observer>,
 }
+
+type Observer = Box<dyn Fn(&Topology) + Send + Sync>;
 
 impl Cluster {
     /// The cluster of `topology` as node `own` of datacenter `own_dc`.
@@ -110,7 +115,15 @@ impl Cluster {
             unreadable: AtomicU64::default(),
             is_duplicate: AtomicBool::default(),
             health: OwnHealth::default(),
+            observer: OnceLock::new(),
         }
+    }
+
+    /// Calls `observe` with the current topology, and with each later one before any request can use it. It must not block.
+    pub(crate) fn observe(&self, observe: impl Fn(&Topology) + Send + Sync + 'static) {
+        let _alone = self.change.lock();
+        observe(&self.view().topology);
+        assert!(self.observer.set(Box::new(observe)).is_ok(), "there is one observer");
     }
 
     /// The current snapshot.
@@ -207,6 +220,7 @@ impl Cluster {
         stored.inspect_err(|_| self.epoch_changed.notify_waiters())?;
         let view = Arc::new(before.followed_by(Arc::new(topology), before.gossiped.clone()));
         self.documents.remember(&view);
+        self.observer.get().inspect(|observe| observe(&view.topology));
         self.replace_view(&view);
         self.unstored.store(None);
         self.epoch.store(view.topology.epoch().0, Ordering::Release);

@@ -15,10 +15,12 @@ use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{ClusterVersion, Placement, TableId, Topology};
 use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{Gossip, PeerNotice};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::mutants::{Mutant, seeded_bug};
@@ -55,7 +57,12 @@ pub struct View {
     keyspaces_digest: u64,
     gossiped_digest: u64,
     encoded: EncodedTopology,
+    /// For queries of a whole keyspace, at a level that counts one datacenter or all: the partitions with the same replicas.
+    pub(crate) replica_sets: Mutex<VecMap<(KeyspaceId, Option<DcIndex>), ReplicaSets>>,
 }
+
+/// For each set of replicas, the first and last partition of each run of adjacent ones that it has.
+pub(crate) type ReplicaSets = Arc<[Vec<(Partition, Partition)>]>;
 
 #[derive(Clone, Debug)]
 struct EncodedTopology {
@@ -136,6 +143,7 @@ impl View {
             gossiped_digest: gossiped.digest(),
             gossiped,
             encoded,
+            replica_sets: Mutex::default(),
             topology,
             keyspaces,
             placement,

@@ -1,7 +1,7 @@
 //! Removes a keyspace from the files of a node that its new residency rule excludes.
 //!
 //! 1. Wait until the keyspace has no replica in this datacenter, and no request for one is in flight.
-//! 2. Wait until its hints are delivered. Drop its records, and clear the indexes and caches that have its keys.
+//! 2. Wait until its hints are delivered. Drop its records, clear the caches that have its keys, and rewrite the index store.
 //! 3. Rewrite all files of the main store and of the hint store ([`Engine::begin_expunge`]). The progress is stored.
 //! 4. Record in the topology that this node is clean.
 //!
@@ -59,6 +59,7 @@ struct Dropping {
     adoptions: Adoptions,
     not_before: MonoTime,
     next: Partition,
+    is_erasing_indexes: bool,
 }
 
 /// Continues a rewrite after a restart. Call it before any maintenance, which could otherwise copy an old dictionary.
@@ -114,7 +115,7 @@ impl Adopter {
 
     /// Does the next part of steps 1 and 2, and begins the rewrite after the last.
     async fn drop_next(&mut self, due: Adoptions) -> Result<Next, String> {
-        let Deps { env, replica, cluster, .. } = &self.moves.inner.deps;
+        let Deps { env, replica, cluster, indexes, .. } = &self.moves.inner.deps;
         let keyspaces: BTreeSet<KeyspaceId> = due.iter().map(|(id, _)| *id).collect();
         // Writes that failed on a full disk are retried later, and could put records back.
         self.dropping.take_if(|dropping| dropping.adoptions != due || replica.has_unwritten());
@@ -122,6 +123,7 @@ impl Adopter {
             adoptions: due.clone(),
             not_before: env.mono().after(KEPT_FOR),
             next: Partition(0),
+            is_erasing_indexes: false,
         });
         if env.mono() < dropping.not_before {
             return Ok(Next::Wait(POLL_INTERVAL));
@@ -140,6 +142,16 @@ impl Adopter {
             replica.forget_keys(partition, &keyspaces);
             dropping.next = Partition(partition.0 + 1);
             return Ok(Next::Step);
+        }
+        if indexes.has_files() && !seeded_bug(Mutant::IndexKeptAbroad) {
+            let (erasing, polled) = (indexes.clone(), indexes.clone());
+            if !dropping.is_erasing_indexes {
+                env.blocking(move || erasing.begin_erasure(&keyspaces)).await?;
+                dropping.is_erasing_indexes = true;
+            }
+            if !env.blocking(move || polled.is_erased()).await? {
+                return Ok(Next::Wait(POLL_INTERVAL));
+            }
         }
         (self.clear_delta_bases)();
         let [main, hints] = self.engines.clone();

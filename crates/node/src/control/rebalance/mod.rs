@@ -171,6 +171,10 @@ impl Moves {
             .with_transfers(move |moves, transfers| {
                 let mut progress: MoveProgress =
                     moves.inner.taken_over.progress(dc, &transfers.incoming);
+                // A new owner could not answer queries before its indexes have the copy.
+                progress
+                    .copied
+                    .retain(|copied| moves.inner.deps.indexes.is_built(Some(*copied), &|_| true));
                 if moves.inner.deps.replica.is_refusing() {
                     // With a full disk this node would fail writes as a new owner, so report only the moves that carry no data.
                     let unused =

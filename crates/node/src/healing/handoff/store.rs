@@ -26,6 +26,7 @@ use atoll_storage::{
 use bytes::{Buf, BufMut, Bytes};
 
 use super::backlog::Waiting;
+use crate::runtime::disk::empty_folder;
 use crate::store::replica::StoredKey;
 
 /// The tag bytes of the two entry kinds.
@@ -109,7 +110,7 @@ impl HintStore {
         match Self::try_open(disk, options) {
             Err(error @ Error::Corrupt { .. }) => {
                 tracing::error!(%error, "the hints are damaged and dropped; replicas are compared instead");
-                empty(&**disk).map_err(|_| error)?;
+                empty_folder(&**disk).map_err(|_| error)?;
                 Self::try_open(disk, options)
             }
             opened => opened,
@@ -322,14 +323,6 @@ fn count(engine: &Engine) -> Result<Found, Error> {
             None => return Ok(found),
         }
     }
-}
-
-/// Removes every file.
-fn empty(disk: &dyn Disk) -> std::io::Result<()> {
-    for name in disk.list("")? {
-        disk.remove(&name)?;
-    }
-    disk.sync_dir("").map_err(std::io::Error::other)
 }
 
 fn head(target: NodeIndex, kind: u8) -> Vec<u8> {

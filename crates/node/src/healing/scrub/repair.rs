@@ -247,10 +247,12 @@ impl Scrub {
     ) -> Result<(), Outcome> {
         let (engine, name, ranges) = (self.inner.engine.clone(), file.to_owned(), lost.to_vec());
         let tags = StoredKey::tags(waiting.iter().copied());
-        let done =
-            self.inner.deps.env.blocking(move || engine.quarantine(&name, &ranges, tags)).await;
+        let indexes = self.inner.deps.indexes.clone();
+        let quarantine =
+            move || indexes.around_salvage(&ranges, || engine.quarantine(&name, &ranges, tags));
+        let done = self.inner.deps.env.blocking(quarantine).await;
         self.inner.repair.rehash(lost);
-        done.map_err(|error| self.failed(file, &error))?;
+        done.map_err(Outcome::Later)?.map_err(|error| self.failed(file, &error))?;
         tracing::warn!(
             file,
             keyspaces = waiting.len(),
@@ -373,10 +375,16 @@ impl Scrub {
             tables_left = tables_left.saturating_sub(1);
             let (engine, name, given_up) =
                 (self.inner.engine.clone(), file.to_owned(), lost.clone());
-            let salvage = move || engine.salvage(&name, &given_up);
+            let indexes = self.inner.deps.indexes.clone();
+            let salvage =
+                move || indexes.around_salvage(&given_up, || engine.salvage(&name, &given_up));
             let env = &self.inner.deps.env;
             let (salvaged, worked) = env.blocking(env.timed(salvage)).await;
             self.inner.repair.rehash(&lost);
+            let salvaged = match salvaged {
+                Ok(salvaged) => salvaged,
+                Err(error) => return Outcome::Later(error),
+            };
             match salvaged {
                 Ok(Salvaged::Done) => {
                     // The recovery may have reduced the purge frontiers, which sessions need. A comparison restores them.

@@ -1,19 +1,118 @@
 //! One request of a scan to one node. A single partition is listed with the message that every release knows.
 
+use std::sync::atomic::Ordering;
+
 use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::index::LIST_METHOD;
 use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Extensions, PeerReply, PeerRequest, RangeRequest, Told};
 use bytes::Bytes;
 
 use super::Scans;
-use crate::cluster::net::CallError;
+use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::store::index::{EntryLists, EntryRequest};
 use crate::store::replica::{Span, SpanLists};
+
+/// What one node is asked in a round.
+pub(super) enum ListRequest {
+    Keys(RangeRequest),
+    Entries(EntryRequest),
+}
+
+/// Asks a replica for the entries of an index. The payload is an [`EntryRequest`]. The result is `None` if it cannot list them.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct ListEntries {}
+
+impl PeerMethod for ListEntries {
+    const NAME: &'static str = LIST_METHOD;
+    type Reply = Option<EntryLists>;
+
+    fn encode_reply(lists: Self::Reply) -> (PeerReply, Bytes) {
+        (PeerReply::Call("{}".to_owned()), encode_payload(&lists).unwrap_or_default())
+    }
+
+    fn decode_reply(_reply: PeerReply, payload: Bytes) -> Option<Self::Reply> {
+        decode_payload(&payload).ok()
+    }
+}
 
 impl Scans<'_> {
     /// Requests the lists of `spans` from `node`, which may be this node. Returns `None` on a failure or timeout.
     pub(super) async fn list(
+        &self,
+        node: NodeIndex,
+        planned: Epoch,
+        request: ListRequest,
+        spans: &[Span],
+        order: Order,
+        deadline: MonoTime,
+    ) -> Option<EntryLists> {
+        let (deps, request) = match request {
+            ListRequest::Entries(request) => (self.deps, request),
+            ListRequest::Keys(request) => {
+                let listed = self.list_keys(node, planned, request, spans, order, deadline).await?;
+                return Some(EntryLists { listed, ..EntryLists::default() });
+            }
+        };
+        deps.indexes.counts().nodes_asked.fetch_add(1, Ordering::Relaxed);
+        if node == deps.cluster.own() {
+            return deps
+                .env
+                .until(deadline, self.list_own_entries(request, planned, deadline))
+                .await?;
+        }
+        let payload = encode_payload(&request).ok()?;
+        let call = || {
+            deps.peers
+                .invoke(node, &ListEntries {}, deadline)
+                .planned(planned)
+                .payload(payload.clone())
+        };
+        match call().await {
+            // Retry once: if the peer has restarted, the call succeeds on its new connection.
+            Err(InvokeError::Call(CallError::Lost)) => call().await.ok()?,
+            answer => answer.ok()?,
+        }
+    }
+
+    /// Answers a peer's [`ListEntries`].
+    pub(crate) async fn list_for_peer(
+        &self,
+        payload: &[u8],
+        planned: Epoch,
+        deadline: MonoTime,
+    ) -> Option<EntryLists> {
+        let request: EntryRequest = decode_payload(payload).ok()?;
+        if !self.deps.replica.are_valid(&request.spans) {
+            return None;
+        }
+        self.list_own_entries(request, planned, deadline).await
+    }
+
+    async fn list_own_entries(
+        &self,
+        request: EntryRequest,
+        planned: Epoch,
+        deadline: MonoTime,
+    ) -> Option<EntryLists> {
+        let (keyspace, spans) = (request.keyspace, request.spans.clone());
+        let lists = self.deps.indexes.list(request, deadline).await.ok()?;
+        // Afterwards, because a partition may have been handed over and dropped meanwhile.
+        let (cluster, count) = (
+            self.deps.cluster.clone(),
+            spans.iter().map(|it| it.partitions().len()).sum::<usize>(),
+        );
+        let admits = move || {
+            spans.iter().flat_map(Span::partitions).all(|it| cluster.admits(keyspace, it, planned))
+        };
+        let counts = self.deps.env.walk(count, admits).await
+            && self.deps.leases.confirm_listing(keyspace, planned).await;
+        counts.then_some(lists)
+    }
+
+    async fn list_keys(
         &self,
         node: NodeIndex,
         planned: Epoch,

@@ -4,7 +4,7 @@
 //!    deadline, it asks all that help the level.
 //! 2. A node gets one request for all parts that have chosen it.  
 //! 3. The round ends before the first part that cannot be listed. If that is its first one and has moved, the round is replanned once
-//!    this node has the new topology.
+//!    this node has the new topology. The round of a query needs every part.
 //!
 //! Invariant: every partition before the end of the round has lists that meet the level among its own replicas.
 
@@ -14,19 +14,21 @@ use std::time::Duration;
 use atoll_protocol::collections::{VecMap, VecSet, sort};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{Failure, RangeRequest};
+use atoll_protocol::wire::{ErrorCode, Failure, RangeRequest};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use super::call::ListRequest;
 use super::listers::{Breadth, Listers, ReplicaList};
-use super::window::Window;
+use super::window::{Entries, Window};
 use super::{Filling, Scan, Scans};
-use crate::cluster::state::{PerReplica, Replicas};
+use crate::cluster::state::{PerReplica, ReplicaSets, Replicas};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Target, quorum_spec, unavailable};
 use crate::runtime::tasks::yield_to_ready;
-use crate::store::replica::{Span, SpanLists};
+use crate::store::index::{EntryLists, EntryRequest};
+use crate::store::replica::Span;
 
 /// The extra time for a listing compared with a get: a replica may yield to other requests for up to 200 ms.
 const LIST_ALLOWANCE: Duration = Duration::from_millis(200);
@@ -41,14 +43,16 @@ pub(super) struct Lists {
     pub(super) parts: Vec<(Partition, Vec<ReplicaList>)>,
     /// The first partition that could not be listed.
     pub(super) failed: Option<Partition>,
+    /// In a query, the stored keys that replicas have reported as locked.
+    pub(super) locked: Vec<Bytes>,
 }
 
 /// The partitions of a window that have the same replicas.
 struct Part {
     first: Partition,
-    /// The first and last partition of each run of adjacent ones.
-    runs: Vec<(Partition, Partition)>,
     listers: Listers,
+    /// Whether a replica has not built the index of a query.
+    is_unbuilt: bool,
     /// The replicas' listings, set once enough have answered to meet the consistency level.
     lists: Option<Vec<ReplicaList>>,
 }
@@ -59,7 +63,10 @@ struct Round<'a> {
     window: &'a Window,
     /// The groups of partitions that have the same replicas, ordered by their first partitions.
     parts: Vec<Part>,
+    /// The partitions of each part.
+    sets: ReplicaSets,
     failed: Option<Partition>,
+    locked: Vec<Bytes>,
     /// The time after which a replica is overdue.
     patience: Duration,
 }
@@ -68,13 +75,23 @@ impl Round<'_> {
     /// Removes the partition group at `index`, which cannot be listed, and all later ones from the round. Returns `failure` if
     /// none is left.
     fn end_before(&mut self, index: usize, failure: Failure) -> Result<(), Failure> {
+        if self.parts.get(index).is_some_and(|part| part.is_unbuilt) {
+            let detail = format!(
+                "too few replicas have all of it for {}; retry, and see `atoll index list -k {}` for the progress",
+                self.scan.level, self.scan.keyspace.name
+            );
+            return Err(Failure::coded(ErrorCode::IndexBuilding, detail));
+        }
+        if self.window.entries.is_some() && !seeded_bug(Mutant::QueryAnswersInPart) {
+            return Err(failure);
+        }
         self.failed = self.parts.get(index).map(|part| part.first).or(self.failed);
         self.parts.truncate(index);
         if self.parts.is_empty() { Err(failure) } else { Ok(()) }
     }
 
     fn unfinished(&self) -> impl Iterator<Item = (u16, &Part)> {
-        (0..).zip(&self.parts).filter(|(_, part)| part.lists.is_none())
+        (0..=u16::MAX).zip(&self.parts).filter(|(_, part)| part.lists.is_none())
     }
 
     /// Returns the next requests to send for the parts whose indices are in `changed`.
@@ -95,8 +112,8 @@ impl Round<'_> {
             match part.listers.ask(breadth, self.scan.told()) {
                 Ok(asked) => {
                     for (node, told) in asked {
-                        let spans =
-                            part.runs.iter().map(|&(first, last)| Span { first, last, list, told });
+                        let runs = self.sets.get(usize::from(list)).into_iter().flatten();
+                        let spans = runs.map(|&(first, last)| Span { first, last, list, told });
                         requests.entry(node).or_default().extend(spans);
                     }
                 }
@@ -110,20 +127,37 @@ impl Round<'_> {
     }
 
     /// The request for the partition ranges `spans`. Its limit is based on the fraction of the page that they should fill.
-    fn request(&self, spans: &[Span], filling: &Filling) -> RangeRequest {
+    fn request(&self, spans: &[Span], filling: &Filling) -> ListRequest {
         let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let first = spans.first().expect("a part has a partition");
         let count = spans.iter().map(|span| span.partitions().len()).sum();
         let limit = filling.limit(count, self.window.numbers.len());
-        RangeRequest {
-            keyspace: self.scan.keyspace.id,
-            start: self.window.start_of(first.first).into(),
-            end: Bytes::from(self.window.end_of(spans.last().unwrap_or(first).last)),
-            keys: self.scan.keys.clone(),
-            told: first.told,
-            keys_max: number(limit.items),
-            bytes_max: number(limit.bytes),
-            pace: self.scan.pace,
+        let (keyspace, keys_max, bytes_max) =
+            (self.scan.keyspace.id, number(limit.items), number(limit.bytes));
+        match &self.window.entries {
+            Some(Entries { index, range, group, lock_wait }) => {
+                ListRequest::Entries(EntryRequest {
+                    keyspace,
+                    index: *index,
+                    range: Bytes::copy_from_slice(&range.start)..Bytes::copy_from_slice(&range.end),
+                    order: filling.order,
+                    group: *group,
+                    spans: spans.to_vec(),
+                    keys_max,
+                    bytes_max,
+                    lock_wait: *lock_wait,
+                })
+            }
+            None => ListRequest::Keys(RangeRequest {
+                keyspace,
+                start: self.window.start_of(first.first).into(),
+                end: Bytes::from(self.window.end_of(spans.last().unwrap_or(first).last)),
+                keys: self.scan.keys.clone(),
+                told: first.told,
+                keys_max,
+                bytes_max,
+                pace: self.scan.pace,
+            }),
         }
     }
 
@@ -132,14 +166,20 @@ impl Round<'_> {
         &mut self,
         node: NodeIndex,
         spans: &[Span],
-        mut answer: Option<SpanLists>,
+        answer: Option<EntryLists>,
     ) -> VecSet<u16> {
         let asked: VecSet<u16> = spans.iter().map(|span| span.list).collect();
+        let (mut listed, mut unbuilt) = (None, VecSet::new());
+        if let Some(answer) = answer {
+            (listed, unbuilt) = (Some(answer.listed), answer.unbuilt.into_iter().collect());
+            self.locked.extend(answer.locked);
+        }
         for index in &asked {
             let Some(part) = self.parts.get_mut(usize::from(*index)) else { break };
-            let list = answer.as_mut().map(|answer| {
-                let (mut reply, records) = answer.lists.remove(index).unwrap_or_default();
-                reply.next.clone_from(&answer.next);
+            part.is_unbuilt |= unbuilt.contains(index);
+            let list = listed.as_mut().filter(|_| !unbuilt.contains(index)).map(|listed| {
+                let (mut reply, records) = listed.lists.remove(index).unwrap_or_default();
+                reply.next.clone_from(&listed.next);
                 (reply, records)
             });
             part.listers.note_answer(node, list);
@@ -176,34 +216,21 @@ impl Scans<'_> {
     ) -> Result<Round<'a>, Failure> {
         let now = self.deps.env.mono();
         let counts = |dc: DcIndex| !scan.level.is_local() || dc == scan.local;
-        let (mut parts, mut indices) = (Vec::<Part>::new(), BTreeMap::new());
-        let (mut at, mut patience) = (target.clone(), Duration::ZERO);
-        for (step, number) in window.numbers.clone().enumerate() {
+        let sets = replica_sets(target, window, scan.level.is_local().then_some(scan.local)).await;
+        let (mut parts, mut at, mut patience) = (Vec::new(), target.clone(), Duration::ZERO);
+        for (step, &(first, _)) in sets.iter().filter_map(|runs| runs.first()).enumerate() {
             share_thread(step).await;
-            let partition = Partition(number);
-            (at.partition, at.replicas) =
-                (partition, target.view.replicas(&scan.keyspace, partition));
-            let index = *indices.entry(roles(&at.replicas, counts)).or_insert(parts.len());
-            if let Some(part) = parts.get_mut(index) {
-                match part.runs.last_mut() {
-                    Some((_, last)) if last.0 + 1 == number => *last = partition,
-                    _ => part.runs.push((partition, partition)),
-                }
-                continue;
-            }
+            (at.partition, at.replicas) = (first, target.view.replicas(&scan.keyspace, first));
             let mut replicas = self.coordinator.nearest_first(&at, now);
             patience =
                 patience.max(self.coordinator.patience(&replicas, &[], scan.deadline.since(now)));
             replicas.retain(|replica| counts(replica.dc));
             let listers = Listers::new(quorum_spec(&at, scan.level, scan.local)?, replicas);
-            parts.push(Part {
-                first: partition,
-                runs: vec![(partition, partition)],
-                listers,
-                lists: None,
-            });
+            parts.push(Part { first, listers, is_unbuilt: false, lists: None });
         }
-        Ok(Round { scan, target, window, parts, failed: None, patience: patience + LIST_ALLOWANCE })
+        let lock_wait = window.entries.as_ref().and_then(|entries| entries.lock_wait);
+        let patience = patience + LIST_ALLOWANCE + lock_wait.unwrap_or_default();
+        Ok(Round { scan, target, window, parts, sets, failed: None, locked: Vec::new(), patience })
     }
 
     /// One attempt of [`list_everywhere`](Self::list_everywhere), by the topology of `target`.
@@ -258,8 +285,39 @@ impl Scans<'_> {
             };
         }
         let finished = |part: Part| (part.first, part.lists.expect("it has met the level"));
-        Ok(Lists { parts: round.parts.into_iter().map(finished).collect(), failed: round.failed })
+        let parts = round.parts.into_iter().map(finished).collect();
+        Ok(Lists { parts, failed: round.failed, locked: round.locked })
     }
+}
+
+/// Groups the partitions of `window` by their replicas in the datacenter `local`, or in all. Every query of a whole keyspace needs
+/// the same groups, so the view keeps them.
+async fn replica_sets(target: &Target, window: &Window, local: Option<DcIndex>) -> ReplicaSets {
+    let Target { view, keyspace, .. } = target;
+    let is_shared = window.entries.as_ref().is_some_and(|entries| entries.group.is_none());
+    if is_shared && let Some(sets) = view.replica_sets.lock().get(&(keyspace.id, local)) {
+        return sets.clone();
+    }
+    let (mut sets, mut places) = (Vec::<Vec<(Partition, Partition)>>::new(), BTreeMap::new());
+    for (step, partition) in window.numbers.clone().map(Partition).enumerate() {
+        share_thread(step).await;
+        let roles =
+            roles(&view.replicas(keyspace, partition), |dc| local.is_none_or(|local| dc == local));
+        let place = *places.entry(roles).or_insert(sets.len());
+        let Some(runs) = sets.get_mut(place) else {
+            sets.push(vec![(partition, partition)]);
+            continue;
+        };
+        match runs.last_mut() {
+            Some((_, last)) if last.0 + 1 == partition.0 => *last = partition,
+            _ => runs.push((partition, partition)),
+        }
+    }
+    let sets = ReplicaSets::from(sets);
+    if is_shared {
+        view.replica_sets.lock().insert((keyspace.id, local), sets.clone());
+    }
+    sets
 }
 
 /// Returns each replica with its role in a move, for the datacenters that `counts` accepts. Partitions with equal results have

@@ -11,11 +11,13 @@
 //!    the network only once.
 //! 4. If a partition other than the first cannot be read, the page ends before it, and the next page reports the error.
 //! 5. A reverse scan covers one group, and so one partition. Its rounds move the end of the range instead of the start.
+//! 6. A query of a secondary index is a scan in another order (`query.rs`).
 //!
 //! Invariants
 //! - A page contains every key in the range that it covers, except keys that a get at its level would not find.
 //! - A cursor reveals nothing about other keyspaces (`request/place.rs`).
 
+mod query;
 mod resolve;
 mod listing;
 mod call;
@@ -47,6 +49,9 @@ use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 
 use window::Window;
+
+pub(crate) use call::ListEntries;
+pub(crate) use query::Query;
 
 /// The time budget of one page, which keeps scans responsive.
 const WORK_MAX: Duration = Duration::from_millis(50);
@@ -242,21 +247,27 @@ impl Filling {
         most.min(fit(room.items, self.used.items)).min(fit(room.bytes, self.used.bytes))
     }
 
+    /// Appends an item, or ends the page before it and returns false. In a query, its position is `entry` instead of its key.
+    fn push(&mut self, found: Found, entry: Option<&[u8]>) -> bool {
+        let record = found.record.as_ref().map_or(0, Record::encoded_len);
+        // A record that may fill a frame gets a page of its own.
+        if record > PIECE_BYTES_MIN && self.used.items > 0 || self.room().is_used_up() {
+            self.used = self.whole;
+            self.page.next = Some(self.order.position_of(entry.unwrap_or(found.stored.as_bytes())));
+            return false;
+        }
+        self.used.items += 1;
+        self.used.bytes += ITEM_BYTES + found.stored.as_bytes().len() + record;
+        self.page.items.push(found);
+        true
+    }
+
     /// Appends the results of one window; `behind` is the position after it. Returns whether the page includes the whole window.
     fn add(&mut self, part: ScanPage, behind: Option<Vec<u8>>) -> bool {
         self.page.examined += part.examined;
         self.page.items.reserve(part.items.len());
-        for found in part.items {
-            let record = found.record.as_ref().map_or(0, Record::encoded_len);
-            // A record that may fill a frame gets a page of its own.
-            if record > PIECE_BYTES_MIN && self.used.items > 0 || self.room().is_used_up() {
-                self.used = self.whole;
-                self.page.next = Some(self.order.position_of(found.stored.as_bytes()));
-                return false;
-            }
-            self.used.items += 1;
-            self.used.bytes += ITEM_BYTES + found.stored.as_bytes().len() + record;
-            self.page.items.push(found);
+        if !part.items.into_iter().all(|found| self.push(found, None)) {
+            return false;
         }
         let is_whole = part.next.is_none();
         self.short_lists += u32::from(!is_whole);
@@ -327,7 +338,7 @@ impl Scans<'_> {
         let bytes = step.map_or(BYTES_MAX, |bytes| bytes as usize);
         let whole = PageBudget { items: scan.items_max.max(1), bytes };
         let mut filling = Filling::new(order, Some(order.beginning(&scan.range).to_vec()), whole);
-        let rtt = self.round_trip_of(scan);
+        let rtt = self.round_trip_at(scan, &scan.range.start);
         let latest = began.after(scan.deadline.since(began) / 3);
         let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
         let (mut at_once, mut rounds, mut clearings) = (1, 0, Vec::new());
@@ -368,9 +379,9 @@ impl Scans<'_> {
         Ok(filling.page)
     }
 
-    /// The round trip to the farthest replica that the level of `scan` needs where it begins.
-    fn round_trip_of(&self, scan: &Scan) -> Duration {
-        let target = self.target_at(scan, &scan.range.start);
+    /// The round trip to the farthest replica that the level of `scan` needs at the position `start`.
+    fn round_trip_at(&self, scan: &Scan, start: &[u8]) -> Duration {
+        let target = self.target_at(scan, start);
         let Ok(spec) = quorum_spec(&target, scan.level, scan.local) else { return Duration::ZERO };
         let replicas = self.coordinator.nearest_first(&target, self.deps.env.mono());
         let asked = enough(&spec, &replicas).unwrap_or_default();

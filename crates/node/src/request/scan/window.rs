@@ -1,7 +1,9 @@
 //! The adjacent partitions that one round of a scan reads.
 
 use std::ops::Range;
+use std::time::Duration;
 
+use atoll_protocol::index::IndexId;
 use atoll_protocol::token::{Partition, Partitions, Token};
 
 use crate::store::replica::StoredKey;
@@ -12,7 +14,19 @@ pub(super) struct Window {
     pub(super) range: Range<Vec<u8>>,
     /// The partition numbers; never empty.
     pub(super) numbers: Range<u32>,
+    /// Set in a query, which lists these instead of the keys of the range.
+    pub(super) entries: Option<Entries>,
     partitions: Partitions,
+}
+
+/// The entries of an index that a round lists.
+pub(super) struct Entries {
+    pub(super) index: IndexId,
+    pub(super) range: Range<Vec<u8>>,
+    /// The token of all keys, in a query of one group.
+    pub(super) group: Option<Token>,
+    /// How long replicas wait for locks; `None` if the level ignores them.
+    pub(super) lock_wait: Option<Duration>,
 }
 
 impl Window {
@@ -27,7 +41,7 @@ impl Window {
         let last = number(token_in(&range.end).saturating_sub(is_excluded.into()));
         let more = u32::try_from(count.saturating_sub(1)).unwrap_or(u32::MAX);
         let last = last.clamp(first, first.saturating_add(more));
-        let mut window = Self { range, numbers: first..last + 1, partitions };
+        let mut window = Self { range, numbers: first..last + 1, entries: None, partitions };
         window.range.end = window.end_of(Partition(last));
         window
     }

@@ -59,3 +59,11 @@ impl Disk for DiskFolder {
         self.disk.lock_exclusive(&self.place(path))
     }
 }
+
+/// Durably removes all files in the root of `disk`.
+pub(crate) fn empty_folder(disk: &dyn Disk) -> io::Result<()> {
+    for name in disk.list("")? {
+        disk.remove(&name)?;
+    }
+    disk.sync_dir("").map_err(io::Error::other)
+}

@@ -28,6 +28,7 @@ use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 use crate::runtime::env::Env;
 
 pub use folder::DiskFolder;
+pub(crate) use folder::empty_folder;
 pub use meter::SyncMeter;
 pub(crate) use smooth::SmoothDisk;
 pub(crate) use space::disk_space;

@@ -23,6 +23,7 @@ use crate::control::rebalance::resume_cleaning;
 use crate::healing::handoff::HintStore;
 use crate::runtime::disk::{DiskFolder, MeteredDisk, SyncMeter};
 use crate::runtime::env::Env;
+use crate::store::index::IndexFolder;
 use crate::store::meta::{FirstStart, LastStop, Meta, MetaError, Owner};
 use crate::store::replica::JoinRecords;
 
@@ -41,6 +42,8 @@ pub struct Data {
     pub syncs: Arc<SyncMeter>,
     /// The hints for others.
     pub hints: HintStore,
+    /// The folder of the secondary indexes, which is opened when there are any.
+    pub indexes: IndexFolder,
     /// The metadata, with its owner verified.
     pub meta: Arc<Meta>,
     /// The topology to serve with.
@@ -90,7 +93,7 @@ impl Data {
         let engine = Arc::new(engine?);
         let path = format!("of {}", claim.owner);
         let unusable = |detail| StartError::DataDirectory { path: path.clone(), detail };
-        create_meta(&*places.root, &meta, unusable)?;
+        let names = create_meta(&*places.root, &meta, unusable)?;
         let meta = Arc::new(meta(META)?);
         // On a full disk, release the engine's reserved space: erasing and purging must write metadata before they free any.
         let reserve = Arc::downgrade(&engine);
@@ -127,6 +130,7 @@ error => error.into(),
             engine,
             syncs,
             hints,
+            indexes: IndexFolder::new(places.root.clone(), &names, &options),
             meta,
             topology,
             keyspaces,
@@ -166,12 +170,12 @@ error => error.into(),
 }
 
 /// Creates the metadata file if it is missing. It is built under a temporary name, because redb cannot open a file whose creation
-/// was interrupted. The directory is synced too, since redb syncs only the file.
+/// was interrupted. The directory is synced too, since redb syncs only the file. Returns the names that it had before.
 pub(super) fn create_meta(
     root: &dyn Disk,
     open: impl Fn(&str) -> Result<Meta, MetaError>,
     unusable: impl Fn(String) -> StartError,
-) -> Result<(), StartError> {
+) -> Result<Vec<String>, StartError> {
     let failed = |error: std::io::Error| unusable(error.to_string());
     let names = root.list("").map_err(failed)?;
     let has = |name: &str| names.iter().any(|found| found == name);
@@ -182,5 +186,6 @@ pub(super) fn create_meta(
         drop(open(META_NEW)?);
         root.rename(META_NEW, META).map_err(failed)?;
     }
-    root.sync_dir("").map_err(|error| unusable(error.to_string()))
+    root.sync_dir("").map_err(|error| unusable(error.to_string()))?;
+    Ok(names)
 }

@@ -213,6 +213,14 @@ impl Node {
         &self.deps.replica
     }
 
+    /// Checks that the secondary indexes are built, and have exactly the entries of the records. Blocks on disk, and reads all data.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check_indexes(&self) -> Result<(), String> {
+        self.deps.indexes.verify()
+    }
+
     /// Its failure detector.
     pub fn detection(&self) -> &Detection {
         &self.detection
@@ -334,7 +342,8 @@ impl Node {
     /// # Errors
     /// A storage or metadata error. The next start then uses a new incarnation.
     pub async fn stop(self) -> Result<(), StartError> {
-        let Deps { env, tasks, storage_tasks, peers, meta, replica, .. } = self.deps.clone();
+        let Deps { env, tasks, storage_tasks, peers, meta, replica, indexes, .. } =
+            self.deps.clone();
         tracing::info!(operations = self.coordinator.operations().running(), "stopping: draining");
         if seeded_bug(Mutant::CleanMarkerEarly) {
             let sequence = self.engine.snapshot().sequence();
@@ -377,6 +386,7 @@ impl Node {
             }
             // Close the hints last, so that an error there cannot prevent the records from being flushed.
             replicated.into_iter().for_each(|stamp| handoff.mark_complete(stamp));
+            indexes.close();
             hints.close()?;
             Ok::<(), StartError>(())
         });

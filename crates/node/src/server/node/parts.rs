@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::directory::Progress;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::Topology;
@@ -25,6 +26,7 @@ use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::Workers;
 use crate::server::config::Durability;
 use crate::store::frontiers::FrontierStore;
+use crate::store::index::{IndexFolder, IndexParts, Indexes};
 use crate::store::meta::Meta;
 use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
@@ -68,6 +70,8 @@ pub struct NodeParts {
     pub scrub: RateLimit,
     /// Where hints are kept.
     pub hints: HintStore,
+    /// Where secondary indexes are kept.
+    pub indexes: IndexFolder,
     /// The size and age limits of hints.
     pub hint_limits: HandoffLimits,
     /// The engine's fsync statistics.
@@ -96,11 +100,26 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
     let conditions = Conditions::new(env.clone());
     let peers =
         Arc::new(Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence));
+    let (workers, own) = (Workers::new(env.clone()), parts.life.directory.directory);
+    let (directory, boot) = (own.id, parts.facts.boot);
+    let indexes = Indexes::new(IndexParts {
+        env: env.clone(),
+        tasks: storage_tasks.clone(),
+        workers: workers.clone(),
+        conditions: conditions.clone(),
+        meta: meta.clone(),
+        replica: replica.clone(),
+        folder: parts.indexes.clone(),
+        start: Progress { directory, starts: own.starts, boot, sequence: own.sequence },
+    });
+    let defined = indexes.clone();
+    cluster.observe(move |topology| defined.define(topology));
     Deps {
+        indexes,
         leases: Leases::new(env, &tasks, &conditions, &cluster, &peers),
         tasks,
         storage_tasks,
-        workers: Workers::new(env.clone()),
+        workers,
         counters: replica.counters().clone(),
         conditions,
         tracer: parts.tracer.clone(),

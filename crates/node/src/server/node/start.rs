@@ -127,6 +127,7 @@ impl NodeOptions {
             purge: PurgePacing { after: config.repair.purge_after },
             scrub: RateLimit { bytes_per_second_max: config.storage.scrub_bytes_per_second_max },
             hints: data.hints,
+            indexes: data.indexes,
             hint_limits: hint_limits(config),
             syncs: data.syncs,
             tracer,

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::KEY_BYTES_MAX;
-use atoll_protocol::scan::KeyFilter;
+use atoll_protocol::scan::{KeyFilter, after_prefix};
 use atoll_protocol::token::{Grouping, Partition, Partitions, Token};
 use atoll_storage::KeyTags;
 use bytes::{Buf, Bytes};
@@ -84,12 +84,7 @@ impl StoredKey {
     pub fn group_range((token, keyspace): (Token, KeyspaceId), keys: &KeyFilter) -> Range<Vec<u8>> {
         let head = Self::before(token, keyspace).bytes;
         let begin = [&head[..], keys.first()].concat();
-        let mut end = [&head[..], &keys.prefix].concat();
-        // Compute the smallest byte string above all strings with this prefix.
-        while end.pop_if(|last| *last == u8::MAX).is_some() {}
-        if let Some(last) = end.last_mut() {
-            *last += 1;
-        }
+        let mut end = after_prefix([&head[..], &keys.prefix].concat());
         if !keys.to.is_empty() {
             end = end.min([&head[..], &keys.to].concat());
         }

@@ -27,6 +27,7 @@
 //! Source: Dynamo §4.3–4.4; one writer per partition in place of a lock is the single-writer principle.
 
 mod remains;
+mod indexed;
 mod changes;
 mod watchers;
 mod commit;
@@ -103,7 +104,7 @@ pub use keys::{BINDING, StoredKey};
 pub(crate) use leaf_set::LeafSet;
 pub use merge::JoinRecords;
 pub use mint::{CLOCK_AHEAD_MAX, Expiry, MintError, MintRequest};
-pub(crate) use range::LOCKED_DIGEST;
+pub(crate) use range::{BYTES_MAX as LIST_BYTES_MAX, KEYS_MAX as LIST_KEYS_MAX, LOCKED_DIGEST};
 pub use read::ReadSource;
 pub(crate) use remains::PeerRecord;
 pub use serial::Ballot;
@@ -169,6 +170,7 @@ struct Inner {
     key_index: KeyIndex,
     sizes: sizes::Samples,
     watchers: watchers::Watchers,
+    index_signals: indexed::IndexSignals,
     /// Allows one task at a time to pause the stripes, or to prepare and commit an ingestion.
     ingesting: tokio::sync::Mutex<()>,
 }
@@ -292,6 +294,7 @@ impl Replica {
             key_index,
             sizes,
             watchers: watchers::Watchers::default(),
+            index_signals: indexed::IndexSignals::default(),
             ingesting: tokio::sync::Mutex::default(),
         });
         let groups = count.div_ceil(STRIPES_PER_COMMITTER);

@@ -30,10 +30,10 @@ pub(crate) const LOCKED_DIGEST: u64 = u64::MAX;
 pub(super) const LISTS_MAX: usize = 16;
 
 /// The maximum number of keys per page.
-pub(super) const KEYS_MAX: u32 = 4_096;
+pub(crate) const KEYS_MAX: u32 = 4_096;
 
 /// The maximum size of a page. A message is limited to 1 MiB, excluding its payload.
-pub(super) const BYTES_MAX: u32 = 768 * 1_024;
+pub(crate) const BYTES_MAX: u32 = 768 * 1_024;
 
 impl Replica {
     /// Lists the keys of a range in `order`. Records, if requested, are returned separately.
@@ -132,26 +132,35 @@ impl Inner {
             let page = indexed.unwrap_or_else(|| engine.scan(range, limit, &takes, None));
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
-                let record = super::read::whole(record)?;
-                let is_flagged = keyspace.is_serial() && *told != Told::Digests;
-                let digest =
-                    if is_flagged { self.serial_digest(&record) } else { record_digest(&record) };
-                let bytes = match told {
-                    Told::Digests => None,
-                    Told::Sizes => value_bytes(record, now)?,
-                    _ if record.len() > PIECE_BYTES_MIN => None,
-                    Told::Records => {
-                        let length = u32::try_from(record.len()).ok();
-                        records.push(record);
-                        length
-                    }
-                };
-                Ok(RangeEntry { key, digest, bytes })
+                let (entry, record) = self.describe(*keyspace, key, record, *told, now)?;
+                records.extend(record);
+                Ok::<_, ReplicaError>(entry)
             };
             (page.entries.into_iter().map(entry).collect::<Result<_, _>>()?, page.next)
         };
         let (next, examined) = (next.map(Bytes::from), examined.get());
         Ok((RangeReply { entries, next, examined }, records, visited.get()))
+    }
+
+    /// The entry of a stored `record` under the name `key`, and the record if it is to be sent.
+    pub(super) fn describe(
+        &self,
+        keyspace: KeyspaceId,
+        key: Bytes,
+        record: Bytes,
+        told: Told,
+        now: WallTime,
+    ) -> Result<(RangeEntry, Option<Bytes>), ReplicaError> {
+        let record = super::read::whole(record)?;
+        let is_flagged = keyspace.is_serial() && told != Told::Digests;
+        let digest = if is_flagged { self.serial_digest(&record) } else { record_digest(&record) };
+        let (bytes, sent) = match told {
+            Told::Digests => (None, None),
+            Told::Sizes => (value_bytes(record, now)?, None),
+            _ if record.len() > PIECE_BYTES_MIN => (None, None),
+            Told::Records => (u32::try_from(record.len()).ok(), Some(record)),
+        };
+        Ok((RangeEntry { key, digest, bytes }, sent))
     }
 
     /// The digest of a serial record, changed so that the coordinator reads the key with a get if its value may be undecided.
@@ -167,7 +176,7 @@ impl Inner {
     }
 
     /// Builds the page by looking up the keys in the key index, instead of scanning. Returns `None` if the index does not help.
-    fn read_indexed(
+    pub(super) fn read_indexed(
         &self,
         keyspace: KeyspaceId,
         range: &Range<&[u8]>,

@@ -37,6 +37,7 @@ impl Replica {
         let dropped = self.inner.engine.drop_ranges(&ranges);
         if dropped.is_ok() {
             self.inner.sizes.note_dropped(&ranges);
+            self.inner.index_signals.note_dropped();
         }
         dropped.map_err(|error| ReplicaError::Storage(error.to_string()))
     }
@@ -60,7 +61,10 @@ impl Replica {
         let written = self.inner.engine.write(batch);
         written.map_err(|error| ReplicaError::Storage(error.to_string()))?;
         self.inner.sizes.note(keys.iter().map(|key| (key.as_bytes(), Stored::Nothing)));
-        keys.iter().for_each(|key| self.marks().mark(key.token()));
+        for key in keys {
+            self.marks().mark(key.token());
+            self.inner.index_signals.note_removed(key);
+        }
         Ok(())
     }
 

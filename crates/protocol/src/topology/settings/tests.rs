@@ -136,3 +136,37 @@ fn a_topology_remembers_local_reads() {
     assert_eq!(reopened.keyspaces_with_leases().collect::<Vec<_>>(), [CARTS]);
     assert!(reopened.extended_settings(CARTS).unwrap().extended().is_empty());
 }
+
+#[test]
+fn a_topology_remembers_indexes() {
+    let json = r#"{"indexes":{"by_date":{"fields":["a/b:number"],"key_prefix":"o:","requires":"all","scope":"keyspace"}}}"#;
+    let indexed = set(&open(RELEASED[0]), json).unwrap();
+    let reopened = Topology::from_document(&indexed.to_document().unwrap()).unwrap();
+    assert_eq!(serde_json::to_string(reopened.extended_settings(CARTS).unwrap()).unwrap(), json);
+    assert_eq!(set(&reopened, r#"{"indexes":{}}"#).unwrap().indexes().count(), 0);
+}
+
+#[test]
+fn indexes_that_do_not_fit_are_refused() {
+    let many = |count: usize, prefix: &str| {
+        let one =
+            |number| format!(r#""i{number}":{{"fields":["a:string"],"key_prefix":"{prefix}"}}"#);
+        format!(r#"{{"indexes":{{{}}}}}"#, (0..count).map(one).collect::<Vec<_>>().join(","))
+    };
+    let cases = [
+        (r#"{"indexes":{"i":{"fields":[]}}}"#.to_owned(), "0 fields"),
+        (r#"{"indexes":{"i":{"fields":["a:string","/a:string"]}}}"#.to_owned(), "twice"),
+        (
+            r#"{"indexes":{"i":{"fields":["a:string"],"scope":"group"}}}"#.to_owned(),
+            "has no groups",
+        ),
+        (r#"{"data_types":true,"indexes":{"i":{"fields":["a:string"]}}}"#.to_owned(), "merged"),
+        (many(257, ""), "at most 256"),
+        (many(256, &"p".repeat(1_024)), "would exceed"),
+    ];
+    for (json, words) in cases {
+        let refusal = set(&open(RELEASED[0]), &json).unwrap_err().to_string();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    assert!(set(&open(RELEASED[0]), &many(256, "")).is_ok());
+}

@@ -242,8 +242,9 @@ impl Moves {
             let Some(shares) = transfers.shares.get(&keyspace) else { continue };
             let left = copies.awaited(keyspace, shares, self.inner.deps.env.mono());
             progress.left.push((keyspace, u32::try_from(left).unwrap_or(u32::MAX)));
-            let since =
-                next.joint.filter(|since| is_decided && copies.is_complete(keyspace, *since));
+            let is_ready =
+                is_decided && self.inner.deps.indexes.is_built(None, &|id| id == keyspace);
+            let since = next.joint.filter(|since| is_ready && copies.is_complete(keyspace, *since));
             progress.complete.extend(since.map(|since| (keyspace, since)));
         }
         progress

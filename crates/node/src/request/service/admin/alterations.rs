@@ -47,7 +47,8 @@ impl AdminService {
             .check_extended()
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
         let view = self.cluster.view();
-        let versions: [Option<(ClusterVersion, &str)>; 4] = [
+        let versions: [Option<(ClusterVersion, &str)>; 5] = [
+            settings.indexes.is_some().then_some((ClusterVersion::V8, "an index")),
             settings.reads.is_some().then_some((ClusterVersion::V8, "the setting `reads`")),
             settings.residency.is_some().then_some((ClusterVersion::V7, "a residency rule")),
             (settings.data_types == Some(true))

@@ -6,11 +6,12 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{ClusterVersion, LinkChange};
 use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
-    AcceptLoss, AddNode, AlterKeyspace, Build, CheckEdits, ClusterIdentity, CreateKeyspace,
-    FinalizeUpgrade, GetAudit, GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest,
-    GetKeyspaceSettings, GetKeyspaceSizes, GetLocalReads, GetNetwork, GetPolicy, GetReplication,
-    GetResidency, GetTablesInUse, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync,
-    ResidencyReport, SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
+    AcceptLoss, AddNode, AlterKeyspace, Build, CheckEdits, ClusterIdentity, CreateIndex,
+    CreateKeyspace, DropIndex, FinalizeUpgrade, GetAudit, GetBuild, GetCertificates,
+    GetClusterIdentity, GetEpochDigest, GetIndexes, GetKeyspaceSettings, GetKeyspaceSizes,
+    GetLocalReads, GetNetwork, GetPolicy, GetReplication, GetResidency, GetTablesInUse, GetTraffic,
+    GetUpgrade, KeyspaceCreated, LimitRate, PollSync, ResidencyReport, SetDefaultAccess,
+    SetLocalAddress, SetRateLimit, StartSync,
 };
 use atoll_protocol::wire::{Invalid, NodeReply};
 
@@ -29,6 +30,7 @@ use crate::request::coordinator::{AskHolder, ReadDigest};
 use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
 use crate::request::reports::{Reports, ShortReport};
+use crate::request::scan::ListEntries;
 use crate::request::service::transaction;
 use crate::request::sizes::PollSizes;
 use atoll_protocol::transaction::GetLock;
@@ -37,6 +39,8 @@ use bytes::Bytes;
 pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),
     Route::new::<CreateKeyspace>(),
+    Route::new::<CreateIndex>(),
+    Route::new::<DropIndex>(),
     Route::new::<GetKeyspaceSettings>(),
     Route::new::<GetKeyspaceSizes>(),
     Route::new::<GetLock>(),
@@ -65,6 +69,10 @@ pub(super) const METHODS: &[Route] = &[
     Route::on_every_node::<GetReplication>(),
     Route::on_every_node::<UseToken>(),
     Route::on_every_node::<GetLocalReads>(),
+    Route::on_every_node::<GetIndexes>(),
+    from_peer!(|_: ListEntries, call| {
+        call.reports.parts.scans().list_for_peer(&call.payload, call.planned, call.deadline).await
+    }),
     from_peer!(|renew: Renew, call| {
         call.reports.parts.deps.leases.grant(call.from, call.planned, &renew)
     }),

@@ -3,6 +3,7 @@
 mod actions;
 mod action_details;
 mod methods;
+mod indexes;
 mod clients;
 mod network;
 mod sync;

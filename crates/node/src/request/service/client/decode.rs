@@ -10,7 +10,8 @@ use atoll_protocol::change::Change;
 use atoll_protocol::codec::{self, CodecError};
 use atoll_protocol::feed::{CancelFeed, ReadFeed};
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::{DcIndex, Epoch};
+use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::index::Query;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::Order;
@@ -82,6 +83,7 @@ pub(super) enum Operation {
     /// A change, with the session of an addition.
     Serial(SerialRequest, Option<Preparation>),
     Scan(ScanRequest, ValueForm, Order),
+    Query(Box<Query>),
     Records(RecordsRequest, ValueForm),
     Transaction(Box<TransactionCall>),
     Feed(Box<ReadFeed>),
@@ -137,6 +139,10 @@ pub(super) fn decode(
     if let Operation::Feed(feed) = &operation {
         requirements = Access { rule: feed.rule(), class: Class::Data }.into();
     }
+    if let Operation::Query(query) = &operation {
+        requirements = Access { rule: query.rule(), class: Class::Data }.into();
+        requirements.count = nodes_for(view, own_dc, query);
+    }
     if let Operation::CancelFeed(cancel) = &operation {
         // Cancelling a feed frees resources, so it gets the `Discovery` class, which is exempt from client limits.
         requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
@@ -145,7 +151,7 @@ pub(super) fn decode(
         && matches!(operation, Operation::Serial(..) | Operation::Get { .. });
     let traffic: Traffic = match operation {
         Operation::Contexts(_) | Operation::Puts(_) => Traffic::Bulk,
-        Operation::Transaction(_) => Traffic::Application,
+        Operation::Transaction(_) | Operation::Query(_) => Traffic::Application,
         _ if operation.key().is_empty() => Traffic::Other,
         _ if request.extensions.is_bulk && !is_renewal => Traffic::Bulk,
         _ => Traffic::Application,
@@ -174,6 +180,7 @@ impl Operation {
             Self::Contexts(_)
             | Self::Puts(_)
             | Self::Scan(..)
+            | Self::Query(_)
             | Self::Records(..)
             | Self::Feed(_)
             | Self::CancelFeed(_)
@@ -195,7 +202,7 @@ impl Operation {
             | Self::Redis(RedisRequest { keyspace, level: Some(level), .. }, _) => {
                 (&*keyspace, level)
             }
-
+            Self::Query(query) => (&query.keyspace, &mut query.level),
             Self::Redis(..)
             | Self::Records(..)
             | Self::Transaction(_)
@@ -223,6 +230,7 @@ impl Operation {
             Self::Redis(redis, _) => redis.level,
             Self::Transaction(_) => Some(Level::Quorum),
             Self::Scan(..)
+            | Self::Query(_)
             | Self::Records(..)
             | Self::Feed(_)
             | Self::CancelFeed(_)
@@ -268,6 +276,7 @@ impl Operation {
             Self::Contexts(_)
             | Self::Puts(_)
             | Self::Scan(..)
+            | Self::Query(_)
             | Self::Records(..)
             | Self::Feed(_)
             | Self::CancelFeed(_)
@@ -276,12 +285,25 @@ impl Operation {
     }
 }
 
-/// The level at which `request` runs. An addition needs no majority in a merged keyspace.
+/// The requests that a query counts as: one for a group, and otherwise one for each node that it may ask.
+fn nodes_for(view: &View, dc: DcIndex, query: &Query) -> usize {
+    if query.bounds.group.is_some() {
+        return 1;
+    }
+    let counts = |node: &NodeIndex| {
+        !query.level.is_local() || view.topology.node(*node).is_some_and(|it| it.dc == dc)
+    };
+    view.topology.node_indices().filter(counts).count()
+}
+
+/// The level at which `request` runs. An addition or a patch needs no majority outside a serial keyspace.
 pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
-    let is_edit = matches!(request.change.action, Action::Add(_))
-        && view
-            .keyspace(&request.keyspace)
-            .is_some_and(|keyspace| view.kind(keyspace) == Kind::Merged);
+    let kind = || view.keyspace(&request.keyspace).map(|keyspace| view.kind(keyspace));
+    let is_edit = match request.change.action {
+        Action::Add(_) => kind() == Some(Kind::Merged),
+        Action::Patch(_) => kind() == Some(Kind::Siblings),
+        _ => false,
+    };
     if is_edit { request.level } else { write_level(request.level) }
 }
 
@@ -365,6 +387,8 @@ fn convert_call(call: &wire::Call) -> Result<Operation, Failure> {
         Operation::Transaction(Box::new(TransactionCall::Single(call_params(call)?)))
     } else if call.method == RunAcross::NAME {
         Operation::Transaction(Box::new(TransactionCall::Across(call_params(call)?)))
+    } else if call.method == Query::NAME {
+        Operation::Query(Box::new(call_params(call)?))
     } else if call.method == CancelFeed::NAME {
         Operation::CancelFeed(call_params(call)?)
     } else {

@@ -12,6 +12,7 @@ mod redis;
 mod edit;
 mod feed;
 mod records;
+mod query;
 mod scan;
 mod get;
 mod refusals;
@@ -229,6 +230,7 @@ impl ClientService {
                 self.change(serial, payload, params, session, reply_to)
             }
             Operation::Scan(scan, form, order) => self.scan(scan, form, order, params, reply_to),
+            Operation::Query(query) => self.query(query, params, reply_to),
             Operation::Records(records, form) => {
                 self.records(records, form, &RecordsUse::decode(&payload), params, reply_to)
             }
@@ -242,7 +244,7 @@ impl ClientService {
         }
     }
 
-    /// Begins a conditional write or an addition.
+    /// Begins a conditional write, an addition or a patch.
     fn change(
         &self,
         request: SerialRequest,
@@ -262,7 +264,10 @@ impl ClientService {
             Box::new(move |result| {
                 reply_to.record_latency(asked, params.arrival.at, result.as_ref().err());
                 match result {
-                    Ok(decided) => reply_to.send(&Reply::Serial(decided.reply), Bytes::new()),
+                    Ok(decided) => {
+                        let value = decided.patched_value();
+                        reply_to.send(&Reply::Serial(decided.reply), value);
+                    }
                     Err(failure) => reply_to.fail(failure),
                 }
             }),

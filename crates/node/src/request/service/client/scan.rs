@@ -92,17 +92,7 @@ impl ClientService {
         } else {
             ScanPage::default()
         };
-        let now = self.env.wall();
-        let with_values = page.items.iter().filter(|found| found.record.is_some());
-        let bytes: usize = with_values.map(|found| found.value_bytes as usize).sum();
-        let mut values = BytesMut::with_capacity(bytes.min(PIECE_BYTES_MAX));
-        let items = page
-            .items
-            .into_iter()
-            .filter_map(|found| item(found, now, form, &mut values).transpose())
-            .collect::<Result<_, _>>()?;
-        let cursor = page.next.map(|next| beginning.at(next.into()).encode());
-        Ok((Reply::Page { items, cursor, examined: page.examined }, values.freeze()))
+        page_reply(page, &beginning, self.env.wall(), form)
     }
 
     /// Validates a page request. Returns the scan, and the cursor for the start of its key range.
@@ -183,6 +173,25 @@ impl ClientService {
         };
         Ok((scan, beginning))
     }
+}
+
+/// The reply for `page` of the scan or query that has this `beginning`, with the values that are live at `now`.
+pub(super) fn page_reply(
+    page: ScanPage,
+    beginning: &Cursor,
+    now: WallTime,
+    form: ValueForm,
+) -> Result<(Reply, Bytes), Failure> {
+    let with_values = page.items.iter().filter(|found| found.record.is_some());
+    let bytes: usize = with_values.map(|found| found.value_bytes as usize).sum();
+    let mut values = BytesMut::with_capacity(bytes.min(PIECE_BYTES_MAX));
+    let items = page
+        .items
+        .into_iter()
+        .filter_map(|found| item(found, now, form, &mut values).transpose())
+        .collect::<Result<_, _>>()?;
+    let cursor = page.next.map(|next| beginning.at(next.into()).encode());
+    Ok((Reply::Page { items, cursor, examined: page.examined }, values.freeze()))
 }
 
 fn invalid(detail: String) -> Failure {

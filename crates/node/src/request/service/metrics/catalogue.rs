@@ -48,6 +48,14 @@ metrics! {
     CATCH_UP = gauge "atoll.replication.catch_up" "s", "Estimated time until the backlog for another datacenter is sent; absent while it is not shrinking.";
     DETOUR = gauge "atoll.replication.detour" "{link}", "1 while writes reach a datacenter through a third one.";
 
+    INDEX_BYTES = gauge "atoll.index.size" "By", "Disk space of all secondary indexes.";
+    INDEX_LAG = gauge "atoll.index.lag" "s", "How far the secondary indexes are behind the writes. Above 0.1 s, writes of indexed keys are slowed down.";
+    INDEX_UNBUILT = gauge "atoll.index.unbuilt" "{partition}", "Partitions that remain to be built, in all secondary indexes.";
+    INDEX_EXAMINED = counter "atoll.index.examined" "{entry}", "Index entries that this node has examined for queries, including deleted ones.";
+    QUERY_PAGES = counter "atoll.query.pages" "{page}", "Pages of queries that this node has coordinated.";
+    QUERY_NODES = counter "atoll.query.requests" "{request}", "Requests to replicas for these pages, including those to this node.";
+    QUERY_READS = counter "atoll.query.second_reads" "{key}", "Keys that queries have read again, because replicas differed or the key was locked.";
+
     PUBSUB_SUBSCRIPTIONS = gauge "atoll.pubsub.subscriptions" "{subscription}", "Channel and pattern subscriptions of this node's clients.";
     PUBSUB_PUBLISHED = counter "atoll.pubsub.published" "{message}", "Messages that clients published at this node.";
     PUBSUB_DELIVERED = counter "atoll.pubsub.delivered" "{message}", "Messages queued for this node's subscribers, counted once per subscription.";

@@ -12,6 +12,7 @@
 #![expect(clippy::cast_precision_loss, reason = "metrics are floats everywhere")]
 
 mod clients;
+mod indexes;
 mod pubsub;
 mod replication;
 mod sizes;
@@ -77,6 +78,7 @@ impl Service {
             families.extend(service.of_cluster(&shared));
             families.extend(service.of_peers(&shared));
             families.extend(service.of_replication(&shared));
+            families.extend(indexes::of_indexes(&service.parts.deps.indexes));
             families
         };
         families.extend(self.parts.deps.env.blocking(slow).await);

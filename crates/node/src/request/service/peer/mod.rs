@@ -413,8 +413,12 @@ impl PeerService {
         let Asked { from: link, payload, params: RequestParams { deadline, .. }, planned } = asked;
         let (reports, pubsub, from) = (&*self.reports, &self.pubsub, link.peer);
         // A feed call may be a long poll, so it reserves nothing while it runs. The caller of a holder has reserved the record.
-        let has_records =
-            [atoll_protocol::feed::peer::METHOD, AskHolder::NAME].contains(&&*call.method);
+        let has_records = [
+            atoll_protocol::feed::peer::METHOD,
+            AskHolder::NAME,
+            atoll_protocol::index::LIST_METHOD,
+        ]
+        .contains(&&*call.method);
         let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
         let (reply, payload) = call.serve().await;
         (reply, if has_records { self.count_unsent(link, payload) } else { payload })

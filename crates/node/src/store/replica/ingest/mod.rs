@@ -165,6 +165,7 @@ impl Inner {
             self.marks.mark(token);
             self.deletions.note(token, dead_from);
         }
+        self.index_signals.note_ingested(&contents.places);
         self.writes.wake();
         self.watchers.wake_all();
         Ok(contents.records)

@@ -152,6 +152,9 @@ impl Inner {
                 .map(|record| Stored::Record(record.encoded_len(), record.live_until()));
             self.sizes.note([(key.as_bytes(), stored.unwrap_or(Stored::Nothing))]);
             self.marks.mark(key.token());
+            if record.is_none() {
+                self.index_signals.note_removed(key);
+            }
             if let Some(at) = record.as_ref().and_then(deletions::dead_from) {
                 self.note_dead_from(key, at);
             }

@@ -47,6 +47,8 @@ impl Stripe {
             self.versions.clear();
         }
         self.pause += self.inner.engine.write_pause(bytes);
+        self.pause +=
+            self.inner.index_signals.note_written(draft.writes().map(|pending| &pending.key));
         self.mark_written(draft);
         self.report_failure(&result);
         self.settle_mints(draft, &result);
@@ -62,7 +64,7 @@ impl Stripe {
         }
     }
 
-    /// Reports the keys of a batch to change feeds, anti-entropy and the purge.
+    /// Reports the keys of a batch to change feeds, anti-entropy, the purge and the indexes.
     fn mark_written(&self, draft: &Draft) {
         self.inner.watchers.wake(draft.writes().map(|pending| &pending.key));
         for Pending { key, write, is_minted } in draft.writes() {
@@ -71,6 +73,9 @@ impl Stripe {
             }
             if let Some(at) = write.image().and_then(|image| image.dead_from) {
                 self.inner.note_dead_from(key, at);
+            }
+            if matches!(write, Write::Purge) {
+                self.inner.index_signals.note_removed(key);
             }
         }
     }
@@ -114,7 +119,7 @@ impl Stripe {
         pauses
     }
 
-    /// Applies backpressure while compaction is behind. Jobs queue up meanwhile, and are rejected when the queue is full.
+    /// Applies backpressure while compaction or the indexes are behind. Jobs queue up meanwhile, and are rejected when the queue is full.
     pub(super) async fn slow_down(&mut self) {
         if self.pause >= PAUSE_MIN {
             self.inner.env.sleep(std::mem::take(&mut self.pause).min(PAUSE_MAX)).await;

@@ -1,0 +1,268 @@
+//! Lists a range of an index for a query, with the digest or the record of each key.
+//!
+//! 1. Follow the main store up to its sequence number at the arrival of the request.
+//! 2. A locked key may have committed a value that no cell shows. Wait for the locks that exist now, and follow again.
+//! 3. List the entries of the requested partitions, and report the locks that have remained.
+//!
+//! Invariant: a list is complete up to its end, or it is reported as unbuilt.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use atoll_protocol::collections::VecSet;
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::index::IndexId;
+use atoll_protocol::limits::Limit;
+use atoll_protocol::record::Lock;
+use atoll_protocol::scan::Order;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::{Partition, Token};
+use atoll_protocol::wire::Told;
+use atoll_storage::ScanLimit;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::layout::{self, HEAD_BYTES, Section};
+use super::store::{IndexError, LocalIndex, Store};
+use super::{Indexes, Open};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::store::replica::{
+    LIST_BYTES_MAX, LIST_KEYS_MAX, ReplicaError, Span, SpanLists, StoredKey,
+};
+
+/// The most entries and deleted entries that one listing passes. They take a few milliseconds.
+const EXAMINED_MAX: usize = 32_768;
+
+/// The most pages of a pass that one job does. Between jobs, the deadline is checked.
+const FOLLOWED_PAGES_MAX: usize = 4;
+
+/// How often a listing looks at the locks that it waits for.
+const LOCK_CHECKS: u32 = 8;
+
+/// The most locks that a listing reports. The coordinator gets each of these keys.
+const LOCKED_KEYS_MAX: usize = 4_096;
+
+/// A coordinator's request for entries.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct EntryRequest {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) index: IndexId,
+    pub(crate) range: Range<Bytes>,
+    pub(crate) order: Order,
+    /// The token of all keys, in a query of one group.
+    pub(crate) group: Option<Token>,
+    /// The partitions, in ascending order.
+    pub(crate) spans: Vec<Span>,
+    pub(crate) keys_max: u32,
+    pub(crate) bytes_max: u32,
+    /// How long to wait for locks; `None` if the level ignores them.
+    pub(crate) lock_wait: Option<Duration>,
+}
+
+/// The answer to an [`EntryRequest`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct EntryLists {
+    /// As for a scan, with entries in place of stored keys.
+    pub(crate) listed: SpanLists,
+    /// The lists that have a partition which is not built.
+    pub(crate) unbuilt: Vec<u16>,
+    /// The stored keys whose locks have outlasted the wait.
+    pub(crate) locked: Vec<Bytes>,
+}
+
+/// A listing between two jobs.
+struct Listing {
+    request: EntryRequest,
+    /// The sequence number that the index must have reached.
+    sequence: u64,
+    /// The locks that it waits for, once it has first caught up.
+    locks: Option<BTreeMap<StoredKey, Lock>>,
+    checks_left: u32,
+}
+
+enum Turn {
+    /// Continue after this pause.
+    Wait(Box<Listing>, Duration),
+    Done(EntryLists),
+}
+
+impl EntryRequest {
+    fn span_of(&self, partition: Partition) -> Option<&Span> {
+        let span = self.spans.get(self.spans.partition_point(|span| span.last < partition))?;
+        (span.first <= partition).then_some(span)
+    }
+
+    fn all_unbuilt(&self) -> EntryLists {
+        EntryLists {
+            unbuilt: self.spans.iter().map(|span| span.list).collect(),
+            ..EntryLists::default()
+        }
+    }
+}
+
+impl Indexes {
+    /// Lists entries, once the index has every write that this replica has now.
+    pub(crate) async fn list(
+        &self,
+        request: EntryRequest,
+        deadline: MonoTime,
+    ) -> Result<EntryLists, ReplicaError> {
+        let (env, replica) = (&self.inner.env, &self.inner.replica);
+        let sequence = if seeded_bug(Mutant::QuerySkipsCatchUp) { 0 } else { replica.sequence() };
+        let mut listing =
+            Box::new(Listing { request, sequence, locks: None, checks_left: LOCK_CHECKS });
+        while env.mono() < deadline {
+            let indexes = self.clone();
+            match replica.run_index_listing(deadline, move || indexes.take_turn(listing)).await? {
+                Turn::Done(lists) => return Ok(lists),
+                Turn::Wait(rest, Duration::ZERO) => listing = rest,
+                Turn::Wait(rest, pause) => {
+                    env.sleep(pause).await;
+                    listing = rest;
+                    listing.sequence = replica.sequence();
+                }
+            }
+        }
+        Err(ReplicaError::Overloaded(Limit::OperationsInflight))
+    }
+
+    fn take_turn(&self, listing: Box<Listing>) -> Result<Turn, ReplicaError> {
+        let open = self.inner.open.read();
+        let Some(open) = &*open else { return Ok(Turn::Done(listing.request.all_unbuilt())) };
+        self.list_when_ready(open, listing).map_err(|error| match self.noted(error) {
+            IndexError::Records(error) => error,
+            error => ReplicaError::Storage(error.to_string()),
+        })
+    }
+
+    fn list_when_ready(&self, open: &Open, mut listing: Box<Listing>) -> Result<Turn, IndexError> {
+        let (store, id) = (&open.store, listing.request.index);
+        let Some(local) = store.find(id) else {
+            return Ok(Turn::Done(listing.request.all_unbuilt()));
+        };
+        let is_behind = || store.position.load(Ordering::Acquire) < listing.sequence;
+        for _ in (0..FOLLOWED_PAGES_MAX).take_while(|_| is_behind()) {
+            self.follow(&mut open.writer.lock(), listing.sequence)?;
+        }
+        if is_behind() {
+            return Ok(Turn::Wait(listing, Duration::ZERO));
+        }
+        let mut locked = Vec::new();
+        if let Some(wait) =
+            listing.request.lock_wait.filter(|_| !seeded_bug(Mutant::QueryIgnoresLocks))
+        {
+            let locks = self.remaining_locks(store, &local, &mut listing);
+            if !locks.is_empty() && listing.checks_left > 0 {
+                (listing.locks, listing.checks_left) = (Some(locks), listing.checks_left - 1);
+                return Ok(Turn::Wait(listing, wait / LOCK_CHECKS));
+            }
+            if locks.len() > LOCKED_KEYS_MAX {
+                return Err(ReplicaError::Overloaded(Limit::OperationsInflight).into());
+            }
+            locked = locks.keys().map(|key| key.bytes().clone()).collect();
+        }
+        let request = &listing.request;
+        let is_incomplete = |partition| request.span_of(partition).map(|span| span.list);
+        let mut unbuilt: VecSet<u16> =
+            local.unbuilt.lock().iter().filter_map(is_incomplete).collect();
+        if seeded_bug(Mutant::BuildingNodeAnswers) {
+            unbuilt = VecSet::new();
+        }
+        if request.spans.iter().all(|span| unbuilt.contains(&span.list)) {
+            return Ok(Turn::Done(request.all_unbuilt()));
+        }
+        let listed = self.read_entries(store, &local, request)?;
+        // The entries may have been dropped meanwhile.
+        if !store.find(id).is_some_and(|current| Arc::ptr_eq(&current, &local)) {
+            return Ok(Turn::Done(request.all_unbuilt()));
+        }
+        Ok(Turn::Done(EntryLists { listed, unbuilt: unbuilt.into_iter().collect(), locked }))
+    }
+
+    /// The locks of the requested keys that the listing has waited for so far; at first, all of them.
+    fn remaining_locks(
+        &self,
+        store: &Store,
+        local: &LocalIndex,
+        listing: &mut Listing,
+    ) -> BTreeMap<StoredKey, Lock> {
+        let (request, current) = (&listing.request, store.locks.lock());
+        if let Some(mut awaited) = listing.locks.take() {
+            awaited.retain(|key, lock| current.get(key) == Some(lock));
+            return awaited;
+        }
+        let (first, last) =
+            request.group.map_or((Token(0), Token(u64::MAX)), |token| (token, token));
+        let is_requested = |key: &StoredKey| {
+            StoredKey::keyspace_in(key.as_bytes()) == Some(request.keyspace)
+                && local.index.covers(&key.user_key())
+                && request.span_of(key.partition(self.inner.replica.partitions())).is_some()
+        };
+        let near = current
+            .range(StoredKey::before(first, KeyspaceId(0))..)
+            .take_while(|(key, _)| key.token() <= last);
+        near.filter(|(key, _)| is_requested(key)).map(|(key, lock)| (key.clone(), *lock)).collect()
+    }
+
+    fn read_entries(
+        &self,
+        store: &Store,
+        local: &LocalIndex,
+        request: &EntryRequest,
+    ) -> Result<SpanLists, IndexError> {
+        let (replica, index, order) = (&self.inner.replica, &local.index, request.order);
+        let mut range =
+            layout::range(index.id, Section::Entries, &request.range.start..&request.range.end);
+        let mut keys_left = request.keys_max.clamp(1, LIST_KEYS_MAX) as usize;
+        let mut bytes_left = request.bytes_max.clamp(1, LIST_BYTES_MAX) as usize;
+        let (mut listed, mut examined) = (SpanLists::default(), 0);
+        while range.start < range.end && listed.next.is_none() {
+            let scan = store.engine.for_tags(&|_| true);
+            let scan = if order == Order::Reverse { scan.reversed() } else { scan };
+            // One entry more than is wanted shows where the next page starts. Pages grow while they have few requested entries.
+            let limit = ScanLimit {
+                entries_max: keys_left + 1 + examined / 4,
+                bytes_max: LIST_BYTES_MAX as usize,
+            };
+            let page = scan.scan(&range.start..&range.end, limit, &|_| true, None)?;
+            examined += page.examined;
+            let deleted = page.examined.saturating_sub(page.entries.len());
+            self.inner.deleted_passed.fetch_add(deleted as u64, Ordering::Relaxed);
+            for entry in page.entries.into_iter().map(|(key, _)| key.slice(HEAD_BYTES..)) {
+                if keys_left == 0 || bytes_left == 0 {
+                    listed.next = Some(order.position_of(&entry).into());
+                    break;
+                }
+                let malformed =
+                    || ReplicaError::Storage("an index has a malformed entry".to_owned());
+                let key =
+                    StoredKey::new(index.keyspace, index.key_in(&entry).ok_or_else(malformed)?);
+                let Some(span) = request.span_of(key.partition(replica.partitions())) else {
+                    continue;
+                };
+                let Some((entry, record)) = replica.describe(&key, entry, span.told)? else {
+                    continue;
+                };
+                // A record without a size was too large to send. It was still read, so it uses up the limit.
+                let unknown = if span.told == Told::Records { LIST_BYTES_MAX } else { 0 };
+                bytes_left = bytes_left
+                    .saturating_sub(entry.key.len() + entry.bytes.unwrap_or(unknown) as usize);
+                keys_left -= 1;
+                let (list, records) = listed.lists.entry(span.list).or_default();
+                list.entries.push(entry);
+                list.examined += 1;
+                records.extend(record);
+            }
+            let Some(next) = page.next.filter(|_| listed.next.is_none()) else { break };
+            if examined >= EXAMINED_MAX {
+                listed.next = next.get(HEAD_BYTES..).map(Bytes::copy_from_slice);
+            }
+            range = order.remainder(range, next);
+        }
+        self.inner.counts.entries_examined.fetch_add(examined as u64, Ordering::Relaxed);
+        Ok(listed)
+    }
+}
