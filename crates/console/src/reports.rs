@@ -127,5 +127,7 @@ async fn tombstones(call: Call) -> Reply<Vec<NodeResult<tombstones::Tombstones>>
 async fn storage(call: Call) -> Reply<NodeList<storage::Storage>> {
     let reports = call.client.storage().await?;
     let activity = call.client.activity().await?;
-    Ok(on_blocking_thread(move || storage::document(&reports, &activity)).await)
+    // Older nodes have no such report.
+    let indexes = call.client.index_progress().await.unwrap_or_default();
+    Ok(on_blocking_thread(move || storage::document(&reports, &activity, &indexes)).await)
 }

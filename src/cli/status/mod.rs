@@ -68,13 +68,19 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
     if args.subject == Subject::Storage {
         let reports = client.storage().await.map_err(Error::read)?;
         let activity = client.activity().await.map_err(Error::read)?;
+        // Older nodes have no such report.
+        let indexes = client.index_progress().await.unwrap_or_default();
         client.close().await;
         return match args.output.output {
             ReportFormat::Table if args.all.summarizes(reports.len()) => {
                 console.data(large::storage(&reports))
             }
-            ReportFormat::Table => console.data(storage::lines(&reports, &activity).join("\n")),
-            ReportFormat::Json => console.json(&documents::storage::document(&reports, &activity)),
+            ReportFormat::Table => {
+                console.data(storage::lines(&reports, &activity, &indexes).join("\n"))
+            }
+            ReportFormat::Json => {
+                console.json(&documents::storage::document(&reports, &activity, &indexes))
+            }
         };
     }
     if args.workers == Subject::Workers || args.counters == Subject::Counters {

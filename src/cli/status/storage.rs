@@ -1,6 +1,6 @@
 //! `atoll status --storage`: what each node's storage engine holds, does in the background, and waits for.
 //!
-//! Three tables, a line per node in each; the JSON document has the same facts and more of them.
+//! Three tables, and a fourth if there are secondary indexes, with a line per node in each; the JSON document has the same facts and more of them.
 //!
 //! Invariants
 //! - Counters are since the start of the node; a node that does not answer says why in the first table.
@@ -8,13 +8,18 @@
 use std::time::Duration;
 
 use atoll_admin::documents::storage::value_sizes_of;
-use atoll_client::admin::{ActivityReport, StorageReport, StorageStatus};
+use atoll_client::Name;
+use atoll_client::admin::{ActivityReport, NodeIndexes, NodeReply, StorageReport, StorageStatus};
 use atoll_protocol::wire::{CacheUsageStatus, FilesStatus, SyncKind, SyncSpans, WorkStatus};
 
-use super::super::output::{Align, Columns, NOTHING, round_trip, size};
+use super::super::output::{Align, Columns, NOTHING, columns, round_trip, size};
 
 /// The tables.
-pub(super) fn lines(reports: &[StorageReport], activity: &[ActivityReport]) -> Vec<String> {
+pub(super) fn lines(
+    reports: &[StorageReport],
+    activity: &[ActivityReport],
+    indexes: &[NodeReply<NodeIndexes>],
+) -> Vec<String> {
     let mut lines = Vec::new();
     for (title, table) in [
         ("what it holds", holdings(reports, activity)),
@@ -27,7 +32,28 @@ pub(super) fn lines(reports: &[StorageReport], activity: &[ActivityReport]) -> V
         lines.push(title.to_owned());
         lines.extend(table.lines(2));
     }
+    let indexed =
+        indexes.iter().filter_map(|reply| Some((&reply.node, reply.result.as_ref().ok()?)));
+    let indexed: Vec<_> = indexed.filter(|(_, own)| !own.indexes.is_empty()).collect();
+    if !indexed.is_empty() {
+        lines.extend([String::new(), "secondary indexes".to_owned()]);
+        lines.extend(index_sizes(&indexed).lines(2));
+    }
     lines
+}
+
+fn index_sizes(nodes: &[(&Name, &NodeIndexes)]) -> Columns {
+    let mut table = columns(&["NODE"], &["INDEXES", "BUILDING", "SIZE"]);
+    for (node, own) in nodes {
+        let building = own.indexes.iter().filter(|index| index.built < index.partitions).count();
+        table.row([
+            node.to_string(),
+            own.indexes.len().to_string(),
+            building.to_string(),
+            size(own.bytes),
+        ]);
+    }
+    table
 }
 
 fn holdings(reports: &[StorageReport], activity: &[ActivityReport]) -> Columns {

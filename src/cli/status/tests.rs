@@ -289,7 +289,7 @@ fn storage_reports() -> Vec<StorageReport> {
 
 #[test]
 fn storage_is_three_tables_with_a_line_per_node() {
-    let lines = storage::lines(&storage_reports(), &[]);
+    let lines = storage::lines(&storage_reports(), &[], &[]);
     let words = |line: usize| lines[line].split_whitespace().collect::<Vec<_>>().join(" ");
     assert_eq!(words(0), "what it holds");
     assert_eq!(
@@ -312,7 +312,7 @@ fn storage_is_three_tables_with_a_line_per_node() {
 #[test]
 fn storage_as_a_document_has_every_fact() {
     let reports = storage_reports();
-    let document = serde_json::to_value(documents::storage::document(&reports, &[])).unwrap();
+    let document = serde_json::to_value(documents::storage::document(&reports, &[], &[])).unwrap();
     let [up, silent] = &document["nodes"].as_array().unwrap()[..] else { panic!("{document}") };
     assert_eq!((&up["node"], &up["state"]), (&"eu-1".into(), &"up".into()));
     assert_eq!(

@@ -12,6 +12,7 @@ pub mod repair;
 pub mod ring;
 pub mod scaling;
 pub mod storage;
+pub mod indexes;
 pub mod tombstones;
 pub mod topology;
 pub mod usage;

@@ -1,13 +1,16 @@
 //! The document of `atoll status --storage`.
 
 use atoll_client::Name;
-use atoll_client::admin::{Activity, ActivityReport, StorageReport, StorageStatus};
+use atoll_client::admin::{
+    Activity, ActivityReport, NodeIndexes, NodeReply, StorageReport, StorageStatus,
+};
 use atoll_protocol::report::activity::{DiskSpace, VALUE_SIZES};
 use atoll_protocol::wire::{FilesStatus, ScrubStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus};
 use atoll_storage::ValueSizes;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::indexes;
 use super::per_node::NodeList;
 
 /// The storage engine of one node. Counters reset at process start.
@@ -24,6 +27,8 @@ pub struct Storage {
     unsorted_bytes: Option<u64>,
     /// The stored size of sorted values divided by their uncompressed size. Null if the node has not reported it.
     compression_ratio: Option<f64>,
+    /// The disk space of its secondary indexes. Null if the node has not reported it.
+    index_bytes: Option<u64>,
     memtable_bytes: u64,
     memtables_sealed: u64,
     wal_bytes: u64,
@@ -95,10 +100,16 @@ struct SyncLatency {
 }
 
 /// The document of `status --storage`.
-pub fn document(reports: &[StorageReport], activity: &[ActivityReport]) -> NodeList<Storage> {
+pub fn document(
+    reports: &[StorageReport],
+    activity: &[ActivityReport],
+    indexes: &[NodeReply<NodeIndexes>],
+) -> NodeList<Storage> {
     NodeList::of(reports.iter().map(|StorageReport { node, dc, told }| {
         let disk = activity_of(node, activity).and_then(DiskSpace::from_activity);
-        (node, dc, told.as_ref().map(|status| up(status, value_sizes_of(node, activity), disk)))
+        let (values, index_bytes) =
+            (value_sizes_of(node, activity), indexes::bytes_of(node, indexes));
+        (node, dc, told.as_ref().map(|status| up(status, values, disk, index_bytes)))
     }))
 }
 
@@ -125,7 +136,12 @@ fn scrub(scrub: ScrubStatus) -> Scrub {
     Scrub { cycles, files, bytes, found, mended, gathered, damaged, unmendable }
 }
 
-fn up(status: &StorageStatus, values: Option<ValueSizes>, disk: Option<DiskSpace>) -> Storage {
+fn up(
+    status: &StorageStatus,
+    values: Option<ValueSizes>,
+    disk: Option<DiskSpace>,
+    index_bytes: Option<u64>,
+) -> Storage {
     let files = |files: &FilesStatus| Files { files: files.files, bytes: files.bytes };
     let work = |work: WorkStatus| Work { units: work.units, bytes: work.bytes };
     Storage {
@@ -136,6 +152,7 @@ fn up(status: &StorageStatus, values: Option<ValueSizes>, disk: Option<DiskSpace
         value_live_bytes: status.value_live_bytes,
         unsorted_bytes: values.map(|values| values.unsorted_bytes),
         compression_ratio: values.map(ValueSizes::compression_ratio),
+        index_bytes,
         memtable_bytes: status.memtable_bytes,
         memtables_sealed: status.memtables_sealed,
         wal_bytes: status.wal_bytes,
