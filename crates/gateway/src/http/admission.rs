@@ -43,8 +43,12 @@ fn refusal() -> Problem {
 /// `None` for an operation that is exempt.
 fn default_timeout(operation: Operation) -> Option<Duration> {
     match operation {
-        Operation::Changes | Operation::Keyspaces | Operation::Keyspace | Operation::Status => None,
-        Operation::Scan => Some(SCAN_TIMEOUT_DEFAULT),
+        Operation::Changes
+        | Operation::Indexes
+        | Operation::Keyspaces
+        | Operation::Keyspace
+        | Operation::Status => None,
+        Operation::Scan | Operation::Query => Some(SCAN_TIMEOUT_DEFAULT),
         Operation::Batch => Some(TRANSACTION_TIMEOUT_DEFAULT),
         _ => Some(KEY_TIMEOUT_DEFAULT),
     }
@@ -58,7 +62,8 @@ fn classify(Head { method, target, timeout }: &Head<'_>) -> Option<(Operation, D
     let method = if *method == "HEAD" { "GET" } else { method };
     let is_meant = |endpoint: &&Endpoint| {
         let own = endpoint.path.strip_prefix("/v1/keyspaces/{keyspace}/");
-        own == Some(route) && endpoint.operation.method() == method
+        own.is_some_and(|own| own.strip_suffix("/{index}").unwrap_or(own) == route)
+            && endpoint.operation.method() == method
     };
     let operation = ENDPOINTS.iter().find(is_meant)?.operation;
     let default = default_timeout(operation)?;
@@ -168,8 +173,7 @@ impl Api {
     }
 
     fn count_refusal(&self, operation: Operation) {
-        let is_read = operation.method().is_safe();
-        self.host.count_expired(if is_read { Right::Read } else { Right::Write });
+        self.host.count_expired(if operation.is_read() { Right::Read } else { Right::Write });
     }
 }
 

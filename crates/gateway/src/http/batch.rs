@@ -12,8 +12,6 @@ use atoll_client::{Client, Context, Keyspace, Precondition, RequestId, Version, 
 use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -22,7 +20,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::api::Api;
-use super::body::parse_object;
+use super::body::{bytes_of, parse_object};
 use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, values_of};
@@ -50,7 +48,7 @@ pub(super) struct Batch<'a> {
     #[serde(borrow)]
     #[schemars(with = "Vec<BatchOperation>", length(max = OPERATIONS_MAX))]
     operations: Vec<&'a RawValue>,
-    /// Run all operations as one transaction of up to four serial keyspaces: up to 100 gets, or up to 100 puts, deletes, adds and checks. It takes
+    /// Run all operations as one transaction of up to four serial keyspaces: up to 100 gets, or up to 100 puts, deletes, adds, patches and checks. It takes
     /// an `Idempotency-Key`. If it fails, the response is a problem, and nothing was written unless that says `may_have_applied`.
     #[serde(default)]
     atomic: bool,
@@ -88,7 +86,7 @@ pub(super) struct BatchOperation {
     renew_ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
     context: Option<String>,
-    /// For a put, delete or check in a serial keyspace, or an add in an atomic batch: succeed only if the key has this version.
+    /// For a put, delete, patch or check in a serial keyspace, or an add in an atomic batch: succeed only if the key has this version.
     #[serde(default, deserialize_with = "not_null")]
     #[schemars(with = "Integer")]
     if_version: Option<Integer>,
@@ -107,6 +105,12 @@ pub(super) struct BatchOperation {
     /// For an edit: its changes. Any mistake in them fails only this operation.
     #[schemars(with = "Option<EditRequest>")]
     edit: Option<Box<RawValue>>,
+    /// For a patch: a JSON Merge Patch or a JSON Patch. Any mistake in it fails only this operation.
+    #[serde(default)]
+    #[schemars(schema_with = "patch_schema")]
+    patch: Option<Box<RawValue>>,
+    /// For a patch: as the parameter `create`.
+    create: Option<bool>,
     /// For an add or edit: as `Idempotency-Key`, but refused unless the keyspace is merged.
     request_id: Option<String>,
 }
@@ -122,6 +126,7 @@ enum Verb {
     Touch,
     Add,
     Edit,
+    Patch,
     Check,
 }
 
@@ -184,6 +189,9 @@ pub(super) struct BatchResult {
     /// For an edit: its sums.
     #[serde(skip_serializing_if = "Option::is_none")]
     edit: Option<EditResult>,
+    /// For a patch: the new value, as JSON text. Absent in an atomic batch, and if the values of the batch exceed their limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) error: Option<Problem>,
 }
@@ -354,7 +362,10 @@ async fn run(
 }
 
 /// The problems that depend on a key's value. They show that its replicas work.
-const ANSWERS: [Code; 8] = [
+const ANSWERS: [Code; 11] = [
+    Code::KeyNotFound,
+    Code::Siblings,
+    Code::PatchFailed,
     Code::ConditionFailed,
     Code::OutOfBounds,
     Code::NotAnInteger,
@@ -370,6 +381,7 @@ fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
         Ok(Outcome::Found(found)) => {
             Feedback::Served(found.values().iter().map(|value| value.bytes().len()).sum())
         }
+        Ok(Outcome::Patched(patched)) => Feedback::Served(patched.value().len()),
         Ok(_) => Feedback::Served(0),
         // Only a refused touch may have had an effect, and it is safe to repeat.
         Err(problem) if problem.code == Code::Overloaded.name() => Feedback::Refused,
@@ -395,6 +407,7 @@ impl BatchOperation {
             Verb::Touch => Operation::Touch,
             Verb::Add => Operation::Add,
             Verb::Edit => Operation::Edit,
+            Verb::Patch => Operation::Patch,
         };
         self.check_members(operation, options.atomicity)?;
         options.condition = self.condition()?;
@@ -414,6 +427,7 @@ impl BatchOperation {
             (Param::By, self.by.as_ref().map(Integer::text)),
             (Param::Min, self.min.as_ref().map(Integer::text)),
             (Param::Max, self.max.as_ref().map(Integer::text)),
+            (Param::Create, self.create.map(|create| create.to_string())),
         ] {
             let Some(text) = text else { continue };
             if !operation.params().contains(&param) {
@@ -423,12 +437,17 @@ impl BatchOperation {
         }
         let once = self.request_id.map(|text| text.parse::<RequestId>()).transpose();
         options.once = once.map_err(|error| Problem::invalid(format!("`request_id`: {error}")))?;
-        let value: Bytes = match (operation, self.edit) {
+        let value: Bytes = match (operation, self.edit.or(self.patch)) {
             (Operation::Put, _) => bytes_of("value", self.value, self.value_base64)?.into(),
-            (Operation::Edit, Some(edit)) => Bytes::copy_from_slice(edit.get().as_bytes()),
+            (_, Some(changes)) => Bytes::copy_from_slice(changes.get().as_bytes()),
             (Operation::Edit, None) => {
                 return Err(Problem::invalid(
                     r#"an edit needs `edit`, such as {"type": "set", "insert": ["a"]}"#,
+                ));
+            }
+            (Operation::Patch, None) => {
+                return Err(Problem::invalid(
+                    r#"a patch needs `patch`, such as {"status": "paid"}"#,
                 ));
             }
             _ => Bytes::new(),
@@ -443,18 +462,20 @@ impl BatchOperation {
         match self.op {
             Verb::Get | Verb::Check | Verb::Touch => false,
             Verb::Add | Verb::Edit => self.request_id.is_none(),
-            Verb::Put | Verb::Set | Verb::Delete => true,
+            Verb::Put | Verb::Set | Verb::Delete | Verb::Patch => true,
         }
     }
 
     /// Refuses the members of other operations, except those that are parameters.
     fn check_members(&self, operation: Operation, atomicity: Atomicity) -> Result<(), Problem> {
         let has_value = self.value.is_some() || self.value_base64.is_some();
-        let takes_condition = matches!(self.op, Verb::Put | Verb::Set | Verb::Delete | Verb::Check)
-            || operation == Operation::Add && atomicity == Atomicity::Transaction;
+        let takes_condition =
+            matches!(self.op, Verb::Put | Verb::Set | Verb::Delete | Verb::Patch | Verb::Check)
+                || operation == Operation::Add && atomicity == Atomicity::Transaction;
         for (member, is_given, is_taken) in [
             ("value", has_value, operation == Operation::Put),
             ("edit", self.edit.is_some(), operation == Operation::Edit),
+            ("patch", self.patch.is_some(), operation == Operation::Patch),
             ("request_id", self.request_id.is_some(), operation.takes_request_id()),
             ("if_version", self.if_version.is_some(), takes_condition),
             ("if_absent", self.if_absent == Some(true), takes_condition),
@@ -502,22 +523,29 @@ impl Integer {
 }
 
 impl Collected<'_> {
-    /// Fails only for reads, if their values do not fit.
+    /// Fails only for reads, if their values do not fit. A patch loses its value instead.
     fn add(&mut self, index: usize, outcome: Outcome) -> Result<(), Problem> {
         let is_read = matches!(outcome, Outcome::Found(_));
-        let result = BatchResult::of(outcome).encode();
+        let result = BatchResult::of(outcome);
+        let mut encoded = result.encode();
         if is_read {
-            let bytes = result.get().len();
-            if self.read_bytes + bytes > READ_BYTES_MAX {
-                let detail = format!(
-                    "the values of a batch are limited to {READ_BYTES_MAX} bytes; read this key in another request"
-                );
-                return Err(Problem::new(Code::TooLarge, detail));
-            }
-            self.memory.grow(bytes)?;
-            self.read_bytes += bytes;
+            self.reserve(encoded.get().len())?;
+        } else if result.value.is_some() && self.reserve(encoded.get().len()).is_err() {
+            encoded = BatchResult { value: None, ..result }.encode();
         }
-        self.results.insert(index, result);
+        self.results.insert(index, encoded);
+        Ok(())
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
+        if self.read_bytes + bytes > READ_BYTES_MAX {
+            let detail = format!(
+                "the values of a batch are limited to {READ_BYTES_MAX} bytes; read this key in another request"
+            );
+            return Err(Problem::new(Code::TooLarge, detail));
+        }
+        self.memory.grow(bytes)?;
+        self.read_bytes += bytes;
         Ok(())
     }
 
@@ -548,6 +576,10 @@ impl BatchResult {
                 ..after(added.written())
             },
             Outcome::Edited(written, result) => Self { edit: Some(result), ..after(&written) },
+            Outcome::Patched(patched) => Self {
+                value: Some(String::from_utf8_lossy(patched.value()).into_owned()),
+                ..after(patched.written())
+            },
             Outcome::Deleted(context) => at(&context, None),
             Outcome::Checked => Self::default(),
         }
@@ -571,20 +603,11 @@ fn not_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Integer>, D::Er
     Integer::deserialize(from).map(Some)
 }
 
-fn bytes_of(
-    member: &str,
-    text: Option<String>,
-    base64: Option<String>,
-) -> Result<Vec<u8>, Problem> {
-    match (text, base64) {
-        (Some(text), None) => Ok(text.into_bytes()),
-        (None, Some(base64)) => STANDARD.decode(base64).map_err(|error| {
-            Problem::invalid(format!(
-                "`{member}_base64` is not standard base64 with padding: {error}"
-            ))
-        }),
-        _ => Err(Problem::invalid(format!("give exactly one of `{member}` and `{member}_base64`"))),
-    }
+pub(super) fn patch_schema(_: &mut SchemaGenerator) -> Schema {
+    schemars::json_schema!({"anyOf": [
+        {"type": "object", "description": "A JSON Merge Patch (RFC 7396)."},
+        {"type": "array", "items": {"type": "object"}, "description": "A JSON Patch (RFC 6902), with the additional operation `increment`."},
+    ]})
 }
 
 fn session_schema(_: &mut SchemaGenerator) -> Schema {

@@ -5,6 +5,8 @@
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::HeaderMap;
@@ -57,6 +59,23 @@ pub(super) fn parse_object<'a, T: Deserialize<'a>>(
         return Err(malformed(&"it is not an object"));
     }
     serde_json::from_slice(body).map_err(|error| malformed(&error))
+}
+
+/// The bytes of a request's `member`, which is given as text or in base64.
+pub(super) fn bytes_of(
+    member: &str,
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Vec<u8>, Problem> {
+    match (text, base64) {
+        (Some(text), None) => Ok(text.into_bytes()),
+        (None, Some(base64)) => STANDARD.decode(base64).map_err(|error| {
+            Problem::invalid(format!(
+                "`{member}_base64` is not standard base64 with padding: {error}"
+            ))
+        }),
+        _ => Err(Problem::invalid(format!("give exactly one of `{member}` and `{member}_base64`"))),
+    }
 }
 
 /// Reads at most `limit` bytes. Memory is reserved as they arrive, so announcing a length holds none.

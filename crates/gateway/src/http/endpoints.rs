@@ -1,12 +1,13 @@
 //! The table of endpoints.
 
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
+use atoll_protocol::patch;
 use hyper::Method;
 
 use super::params::Param::{
-    self, By, Contains, Context, Cursor, ExpiresAt, Field, Flags, From, Key, KeysOnly, Level,
-    Limit, LowestFirst, Max, Min, MinExpiresAt, Prefix, Rank, RenewTtl, Reverse, Score, Segment,
-    Session, SiblingsOnly, Sloppy, Timeout, To, Top, Ttl, Types,
+    self, By, Contains, Context, Create, Cursor, ExpiresAt, Field, Flags, From, Key, KeysOnly,
+    Level, Limit, LowestFirst, Max, Min, MinExpiresAt, Prefix, Rank, RenewTtl, Reverse, Score,
+    Segment, Session, SiblingsOnly, Sloppy, Timeout, To, Top, Ttl, Types,
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
@@ -14,6 +15,9 @@ pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// The body of an edit: a collection of the largest size in base64, with room for the JSON syntax.
 const EDIT_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX_CEILING;
+
+/// The body of a query: a group and nine operands of 1 KiB with every byte escaped, and a cursor of 15 KiB.
+const QUERY_BYTES_MAX: usize = 96 << 10;
 
 /// The body of a feed request: a cursor with three positions for each of 1,024 nodes.
 const CHANGES_BYTES_MAX: usize = 256 << 10;
@@ -27,9 +31,12 @@ pub(super) enum Operation {
     Touch,
     Add,
     Edit,
+    Patch,
     Lookup,
     Batch,
     Scan,
+    Query,
+    Indexes,
     Changes,
     Keyspaces,
     Keyspace,
@@ -43,7 +50,7 @@ pub(super) struct Endpoint {
     pub(super) path: &'static str,
 }
 
-pub(super) const ENDPOINTS: [Endpoint; 20] = [
+pub(super) const ENDPOINTS: [Endpoint; 24] = [
     Operation::Get.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Put.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Delete.at("/v1/keyspaces/{keyspace}/keys/{key}"),
@@ -56,10 +63,14 @@ pub(super) const ENDPOINTS: [Endpoint; 20] = [
     Operation::Add.at("/v1/keyspaces/{keyspace}/add"),
     Operation::Edit.at("/v1/keyspaces/{keyspace}/edit/{key}"),
     Operation::Edit.at("/v1/keyspaces/{keyspace}/edit"),
+    Operation::Patch.at("/v1/keyspaces/{keyspace}/keys/{key}"),
+    Operation::Patch.at("/v1/keyspaces/{keyspace}/keys"),
     Operation::Lookup.at("/v1/keyspaces/{keyspace}/lookup/{key}"),
     Operation::Lookup.at("/v1/keyspaces/{keyspace}/lookup"),
     Operation::Batch.at("/v1/keyspaces/{keyspace}/batch"),
     Operation::Scan.at("/v1/keyspaces/{keyspace}/scan"),
+    Operation::Query.at("/v1/keyspaces/{keyspace}/query/{index}"),
+    Operation::Indexes.at("/v1/keyspaces/{keyspace}/indexes"),
     Operation::Changes.at("/v1/keyspaces/{keyspace}/changes"),
     Operation::Keyspace.at("/v1/keyspaces/{keyspace}"),
     Operation::Keyspaces.at("/v1/keyspaces"),
@@ -80,9 +91,12 @@ impl Operation {
             Self::Touch => "touch",
             Self::Add => "add",
             Self::Edit => "edit",
+            Self::Patch => "patch",
             Self::Lookup => "lookup",
             Self::Batch => "batch",
             Self::Scan => "scan",
+            Self::Query => "query",
+            Self::Indexes => "indexes",
             Self::Changes => "changes",
             Self::Keyspaces => "keyspaces",
             Self::Keyspace => "keyspace",
@@ -98,6 +112,7 @@ impl Operation {
             Self::Touch => "Extend a key's TTL, and read its value",
             Self::Add => "Add to a counter, and read the sum",
             Self::Edit => "Change a map, set or sorted set atomically",
+            Self::Patch => "Change fields of a JSON value atomically, and read the new value",
             Self::Lookup => {
                 "Read a part of a collection: exactly one of field, contains, score, rank and top"
             }
@@ -107,6 +122,10 @@ impl Operation {
             Self::Scan => {
                 "List a page of keys. Continue until there is no cursor, even after an empty page"
             }
+            Self::Query => {
+                "Find a page of values by an index. Continue until there is no cursor, even after an empty page"
+            }
+            Self::Indexes => "List the secondary indexes, with the progress of their builds",
             Self::Changes => "Read a page of a change feed, waiting for a change if there is none",
             Self::Keyspaces => "List the keyspaces that the caller may use",
             Self::Keyspace => "Show the settings of a keyspace",
@@ -118,14 +137,28 @@ impl Operation {
         match self {
             Self::Put => Method::PUT,
             Self::Delete => Method::DELETE,
-            Self::Touch | Self::Add | Self::Edit | Self::Batch | Self::Changes => Method::POST,
+            Self::Patch => Method::PATCH,
+            Self::Touch | Self::Add | Self::Edit | Self::Batch | Self::Query | Self::Changes => {
+                Method::POST
+            }
             Self::Get
             | Self::Lookup
             | Self::Scan
+            | Self::Indexes
             | Self::Keyspaces
             | Self::Keyspace
             | Self::Status => Method::GET,
         }
+    }
+
+    /// Whether it changes nothing. A query is a `POST` only because it has a body.
+    pub(super) fn is_read(self) -> bool {
+        self == Self::Query || self.method().is_safe()
+    }
+
+    /// Whether it takes `If-Match` and `If-None-Match`.
+    pub(super) fn takes_condition(self) -> bool {
+        matches!(self, Self::Put | Self::Delete | Self::Patch)
     }
 
     /// Its parameters; the key is first.
@@ -148,6 +181,7 @@ impl Operation {
             Self::Touch => &[Key, Level, Timeout, Session, Ttl, Types],
             Self::Add => &[Key, Level, Timeout, Session, Ttl, RenewTtl, By, Min, Max],
             Self::Edit => &[Key, Level, Timeout, Session, Ttl, RenewTtl],
+            Self::Patch => &[Key, Level, Timeout, Session, Create],
             Self::Lookup => {
                 &[Key, Level, Timeout, Session, Field, Contains, Score, Rank, Top, LowestFirst]
             }
@@ -166,8 +200,9 @@ impl Operation {
                 Reverse,
                 Segment,
             ],
+            Self::Query => &[Level, Timeout, Limit, Cursor, KeysOnly, Types, Reverse],
             Self::Changes => &[Level, Timeout, Limit],
-            Self::Keyspaces | Self::Keyspace | Self::Status => &[],
+            Self::Indexes | Self::Keyspaces | Self::Keyspace | Self::Status => &[],
         }
     }
 
@@ -180,6 +215,8 @@ impl Operation {
         match self {
             Self::Put => RECORD_BYTES_MAX_CEILING,
             Self::Edit => EDIT_BYTES_MAX,
+            Self::Patch => patch::TEXT_BYTES_MAX,
+            Self::Query => QUERY_BYTES_MAX,
             Self::Batch => BATCH_BYTES_MAX,
             Self::Changes => CHANGES_BYTES_MAX,
             _ => 0,

@@ -2,7 +2,7 @@
 
 use atoll_client::{
     Added, AtomicBatch, Batch, BatchRequest, BatchResult, Client, Context, Error, ErrorKind,
-    Keyspace, RequestId, Session, Versions, Written,
+    Keyspace, Patch, Patched, RequestId, Session, Versions, Written,
 };
 use atoll_protocol::types::{Part, RankOrder};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, flags_of, rfc3339, values_of};
 use super::lookup::LookupResult;
-use super::params::{Atomicity, Options, Replaces, Types};
+use super::params::{Atomicity, IfMissing, Options, Replaces, Types};
 use super::problem::{Code, Problem};
 use super::reply::{
     BINARY, CONTEXT, EXPIRES_AT, FLAGS, REPEATED, Reply, SESSION, SIBLINGS, SUM, TYPE,
@@ -25,6 +25,7 @@ pub(super) enum Outcome {
     Deleted(Context),
     Added(Added),
     Edited(Written, EditResult),
+    Patched(Patched),
     Checked,
 }
 
@@ -84,7 +85,7 @@ pub(super) fn open(client: &Client, session: Option<&Session>, keyspace: &str) -
     session.map_or_else(|| client.keyspace(keyspace), |session| session.keyspace(keyspace))
 }
 
-/// Executes a put, delete, addition, edit, touch or get.
+/// Executes a put, delete, addition, edit, patch, touch or get.
 pub(super) async fn execute(
     keyspace: &Keyspace,
     operation: Operation,
@@ -100,6 +101,7 @@ pub(super) async fn execute(
         BatchRequest::Touch(touch) => touch.await.map(BatchResult::Touched),
         BatchRequest::Add(add) => add.await.map(BatchResult::Added),
         BatchRequest::Edit(edit) => edit.await.map(BatchResult::Edited),
+        BatchRequest::Patch(patch) => patch.await.map(BatchResult::Patched),
         BatchRequest::Check(check) => check.await.map(|()| BatchResult::Checked),
         _ => unreachable!("`prepare` builds no other request"),
     };
@@ -154,6 +156,7 @@ pub(super) fn prepare(
             let edit = keyspace.edit(key, changes.value_type(), changes.fields()?);
             return Ok((configured!(edit, options, ttl, renew_ttl, once).into(), Some(changes)));
         }
+        (Operation::Patch, _) => patch(keyspace, key, options, &value)?,
         (Operation::Touch, _) => {
             let ttl = options
                 .ttl
@@ -170,6 +173,20 @@ pub(super) fn prepare(
         _ => configured!(keyspace.get(key).with_types(), options).into(),
     };
     Ok((request, None))
+}
+
+fn patch(
+    keyspace: &Keyspace,
+    key: &[u8],
+    options: &Options,
+    text: &[u8],
+) -> Result<BatchRequest, Problem> {
+    let mut patch =
+        keyspace.patch(key, Patch::json(text).map_err(Error::from)?).only_if(options.condition);
+    if options.if_missing == IfMissing::Create {
+        patch = patch.create();
+    }
+    Ok(configured!(patch, options).into())
 }
 
 /// Makes `batch` a transaction with the request ID `once`, and the timeout and trace of `options`.
@@ -258,6 +275,7 @@ impl Outcome {
             (BatchResult::Written(written), _) => Self::Written(written),
             (BatchResult::Deleted(deleted), _) => Self::Deleted(deleted.context().clone()),
             (BatchResult::Added(added), _) => Self::Added(added),
+            (BatchResult::Patched(patched), _) => Self::Patched(patched),
             (BatchResult::Checked, _) => Self::Checked,
             (BatchResult::Edited(edited), Some(changes)) => {
                 Self::Edited(edited.written().clone(), changes.into_result(&edited))
@@ -272,6 +290,9 @@ impl Outcome {
             Self::Checked => Reply::no_content(),
             Self::Added(added) => sum_of(&added).with(REPEATED, added.is_repeat().to_string()),
             Self::Edited(written, result) => Reply::json(&result).tagged(written.version()),
+            Self::Patched(patched) => Reply::ok(BINARY, patched.value().clone())
+                .tagged(patched.written().version())
+                .with(CONTEXT, patched.written().context().to_base64url()),
             Self::Written(written) => Reply::no_content()
                 .tagged(written.version())
                 .with(CONTEXT, written.context().to_base64url())
@@ -284,7 +305,7 @@ impl Outcome {
 impl Problem {
     /// This problem, which arose after `operation` was executed.
     pub(super) fn after(mut self, operation: Operation) -> Self {
-        self.may_have_applied |= !operation.method().is_safe();
+        self.may_have_applied |= !operation.is_read();
         self
     }
 }

@@ -22,6 +22,7 @@ mod changes;
 mod keys;
 mod edit;
 mod lookup;
+mod query;
 mod scan;
 mod cluster;
 mod session_tokens;

@@ -9,7 +9,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use super::batch::{Batch, BatchResults};
+use super::batch::{Batch, BatchResults, patch_schema};
 use super::changes::{ChangesPage, ChangesRequest};
 use super::cluster::{Keyspace, Keyspaces, Status};
 use super::console::{ConsoleSession, SESSION_PATH};
@@ -18,6 +18,7 @@ use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{HEADER_PREFIX, Param};
 use super::preconditions::IDEMPOTENCY_KEY;
 use super::problem::{Code, Problem};
+use super::query::{Indexes, QueryRequest};
 use super::reply::{BINARY, CONTEXT, EXPIRES_AT, FLAGS, JSON, PROBLEM, SESSION, SIBLINGS, TYPE};
 use super::scan::Page;
 use crate::console::{Input, Route};
@@ -124,7 +125,7 @@ fn of_route(
     schemas: &mut SchemaGenerator,
     replies: &mut SchemaGenerator,
 ) -> Described {
-    let mut parameters: Vec<_> = keyspace_parameter(route.path).into_iter().collect();
+    let mut parameters = name_parameters(route.path);
     let mut body: Option<Value> = None;
     match route.input {
         Input::Nothing => {}
@@ -157,11 +158,15 @@ fn of_route(
     }
 }
 
-fn keyspace_parameter(path: &str) -> Option<Value> {
+/// The names of the keyspace and the index in `path`.
+fn name_parameters(path: &str) -> Vec<Value> {
     let pattern = format!("^[A-Za-z0-9][A-Za-z0-9._-]{{0,{}}}$", NAME_BYTES_MAX - 1);
     let schema = json!({"type": "string", "pattern": pattern});
-    let parameter = json!({"name": "keyspace", "in": "path", "required": true, "schema": schema, "example": "default"});
-    path.contains("{keyspace}").then_some(parameter)
+    let names = [("keyspace", "default"), ("index", "by_customer")].into_iter();
+    names
+        .filter(|(name, _)| path.contains(&format!("{{{name}}}")))
+        .map(|(name, example)| json!({"name": name, "in": "path", "required": true, "schema": schema, "example": example}))
+        .collect()
 }
 
 fn parameters(endpoint: Endpoint) -> Vec<Value> {
@@ -177,7 +182,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             "schema": param.schema(),
         })
     };
-    let mut all: Vec<_> = keyspace_parameter(endpoint.path).into_iter().collect();
+    let mut all = name_parameters(endpoint.path);
     if endpoint.has_key_in_path() {
         all.push(describe(Param::Key, "path", ""));
     }
@@ -196,7 +201,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             "schema": {"type": "string", "format": "uuid"},
         }));
     }
-    if matches!(endpoint.operation, Operation::Put | Operation::Delete) {
+    if endpoint.operation.takes_condition() {
         for (name, pattern, description) in [
             (
                 "if-match",
@@ -225,6 +230,12 @@ fn request_body(operation: Operation, schemas: &mut SchemaGenerator) -> Option<V
         }
         Operation::Changes => {
             Some(json!({"content": {JSON: {"schema": schemas.subschema_for::<ChangesRequest>()}}}))
+        }
+        Operation::Query => {
+            Some(json!({"content": {JSON: {"schema": schemas.subschema_for::<QueryRequest>()}}}))
+        }
+        Operation::Patch => {
+            Some(json!({"required": true, "content": {JSON: {"schema": patch_schema(schemas)}}}))
         }
         Operation::Edit => Some(
             json!({"required": true, "content": {JSON: {"schema": schemas.subschema_for::<EditRequest>()}}}),
@@ -271,6 +282,12 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
                 json!({"description": "The write has met its consistency level.", "headers": headers}),
             );
         }
+        Operation::Patch => {
+            return (
+                200,
+                json!({"description": "The new value.", "headers": headers, "content": binary()}),
+            );
+        }
         Operation::Add => {
             let headers = json!({
                 "atoll-sum": header("The sum as text, since some JSON parsers round above 2^53."),
@@ -285,7 +302,8 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
         Operation::Lookup => schemas.subschema_for::<super::lookup::LookupResult>(),
         Operation::Edit => schemas.subschema_for::<EditResult>(),
         Operation::Batch => schemas.subschema_for::<BatchResults>(),
-        Operation::Scan => schemas.subschema_for::<Page>(),
+        Operation::Scan | Operation::Query => schemas.subschema_for::<Page>(),
+        Operation::Indexes => schemas.subschema_for::<Indexes>(),
         Operation::Changes => schemas.subschema_for::<ChangesPage>(),
         Operation::Keyspaces => schemas.subschema_for::<Keyspaces>(),
         Operation::Keyspace => schemas.subschema_for::<Keyspace>(),

@@ -19,7 +19,7 @@ pub(super) fn request_id(
 ) -> Result<Option<RequestId>, Problem> {
     match operation {
         Operation::Add | Operation::Edit | Operation::Batch => parse_request_id(headers),
-        Operation::Put | Operation::Delete => {
+        Operation::Put | Operation::Delete | Operation::Patch => {
             let fix = "omit the header, or send the write to a serial keyspace as an atomic batch";
             refuse_request_id(headers, fix).map(|()| None)
         }
@@ -27,6 +27,8 @@ pub(super) fn request_id(
         | Operation::Touch
         | Operation::Lookup
         | Operation::Scan
+        | Operation::Query
+        | Operation::Indexes
         | Operation::Changes
         | Operation::Keyspaces
         | Operation::Keyspace
@@ -60,16 +62,16 @@ pub(super) fn condition(
     operation: Operation,
     headers: &HeaderMap,
 ) -> Result<Precondition, Problem> {
-    if operation.method().is_safe() {
+    if operation.is_read() {
         return Ok(Precondition::Always);
     }
     let (mut matches, mut differs) =
         (headers.get_all(IF_MATCH).iter(), headers.get_all(IF_NONE_MATCH).iter());
     let condition = match (matches.next(), differs.next(), matches.chain(differs).next()) {
         (None, None, _) => return Ok(Precondition::Always),
-        _ if !matches!(operation, Operation::Put | Operation::Delete) => {
+        _ if !operation.takes_condition() => {
             return Err(Problem::invalid(
-                "only PUT and DELETE take `If-Match` and `If-None-Match`",
+                "only PUT, PATCH and DELETE take `If-Match` and `If-None-Match`",
             ));
         }
         (None, Some(tag), None) if tag == "*" => Some(Precondition::Absent),

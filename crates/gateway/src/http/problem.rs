@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use atoll_client::{Error, ErrorCode, ErrorKind, Failure, Invalid};
+use atoll_client::{Error, ErrorCode, ErrorKind, Failure, Invalid, PatchRejection};
 use atoll_protocol::limits::Limit;
 use hyper::StatusCode;
 use schemars::JsonSchema;
@@ -54,6 +54,7 @@ codes! {
     UnknownHost = "unknown-host", FORBIDDEN;
     KeyNotFound = "key-not-found", NOT_FOUND;
     KeyspaceNotFound = "keyspace-not-found", NOT_FOUND;
+    IndexNotFound = "index-not-found", NOT_FOUND;
     RouteNotFound = "route-not-found", NOT_FOUND;
     MethodNotAllowed = "method-not-allowed", METHOD_NOT_ALLOWED;
     BodyTimeout = "body-timeout", REQUEST_TIMEOUT;
@@ -65,6 +66,7 @@ codes! {
     OutOfBounds = "out-of-bounds", CONFLICT;
     NotANumber = "not-a-number", CONFLICT;
     WrongType = "wrong-type", CONFLICT;
+    PatchFailed = "patch-failed", CONFLICT;
     StaleContext = "stale-context", CONFLICT;
     StalePlan = "stale-plan", CONFLICT;
     CursorNotLocal = "cursor-not-local", CONFLICT;
@@ -78,6 +80,7 @@ codes! {
     Internal = "internal", INTERNAL_SERVER_ERROR;
     Storage = "storage", SERVICE_UNAVAILABLE;
     Unavailable = "unavailable", SERVICE_UNAVAILABLE;
+    IndexBuilding = "index-building", SERVICE_UNAVAILABLE;
     Overloaded = "overloaded", SERVICE_UNAVAILABLE;
     SessionBehind = "session-behind", SERVICE_UNAVAILABLE;
     Timeout = "timeout", GATEWAY_TIMEOUT;
@@ -105,10 +108,10 @@ pub(super) struct Problem {
     /// Seconds to wait before a retry; absent if a retry does not help.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) retry_after: Option<u32>,
-    /// With `siblings` and `key-not-found`: a write with this context replaces exactly what was read.
+    /// With `siblings` and `key-not-found`, except after a patch: a write with this context replaces exactly what was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) context: Option<String>,
-    /// With `siblings`: the concurrent values.
+    /// With `siblings`, except after a patch: the concurrent values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) values: Option<Box<[Value]>>,
     /// With `condition-failed`: the version of the value, if the key has one.
@@ -247,7 +250,22 @@ impl From<Full> for Problem {
     }
 }
 
+fn code_of_rejection(rejection: PatchRejection) -> Code {
+    match rejection {
+        PatchRejection::KeyMissing => Code::KeyNotFound,
+        PatchRejection::NotJson => Code::WrongType,
+        PatchRejection::Siblings(_) => Code::Siblings,
+        PatchRejection::TooLarge { .. } => Code::TooLarge,
+        PatchRejection::NotANumber(_) => Code::NotANumber,
+        PatchRejection::OutOfBounds(_) | PatchRejection::Inexact(_) => Code::OutOfBounds,
+        _ => Code::PatchFailed,
+    }
+}
+
 fn code_of(error: &Error) -> Code {
+    if let Error::PatchFailed(rejection) = error {
+        return code_of_rejection(*rejection);
+    }
     if let Error::Invalid(invalid) | Error::Failed { failure: Failure::Invalid(invalid), .. } =
         error
     {
@@ -260,6 +278,9 @@ fn code_of(error: &Error) -> Code {
             (_, Some(ErrorCode::TooManyTallies)) => Code::TooManyTallies,
             (_, Some(ErrorCode::StaleContext)) => Code::StaleContext,
             (_, Some(ErrorCode::NeedsDataTypes)) => Code::NeedsDataTypes,
+            (_, Some(ErrorCode::IndexNotFound)) => Code::IndexNotFound,
+            (_, Some(ErrorCode::IndexBuilding)) => Code::IndexBuilding,
+            (_, Some(ErrorCode::PatchFailed)) => Code::PatchFailed,
             (Invalid::TooLarge { .. }, _) => Code::TooLarge,
             (Invalid::UnknownKeyspace { .. }, _) => Code::KeyspaceNotFound,
             (Invalid::Level { .. }, _) => Code::LevelImpossible,

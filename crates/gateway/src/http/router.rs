@@ -22,7 +22,7 @@ use super::params::{Atomicity, Options, Param, percent_decode};
 use super::problem::{Code, Problem};
 use super::reply::{JSON, Reply};
 use super::{
-    admin, batch, body, changes, cluster, console, json, keys, openapi, preconditions, scan,
+    admin, batch, body, changes, cluster, console, json, keys, openapi, preconditions, query, scan,
 };
 use crate::console::WebConsole;
 use crate::memory::Reservation;
@@ -105,7 +105,7 @@ impl Api {
             // The credential may have been revoked during the wait.
             Box::pin(self.authenticate(head, self.host.env().mono())).await?;
         }
-        // The result of a write is never dropped: a batch has reserved its own, an edit's resembles its body, and the others are short.
+        // Only writes that return a value can lose their result: a batch has reserved its own, an edit's resembles its body, and the others are short.
         if !matches!(
             operation,
             Operation::Add
@@ -137,13 +137,18 @@ impl Api {
             | Operation::Touch
             | Operation::Lookup
             | Operation::Add
-            | Operation::Edit => {
+            | Operation::Edit
+            | Operation::Patch => {
                 keys::serve(&self.tokens, client, keyspace, operation, options, body).await
             }
             Operation::Batch => {
                 Box::pin(batch::serve(self, client, keyspace, options, &body, memory)).await
             }
             Operation::Scan => Box::pin(scan::serve(client.keyspace(keyspace), options)).await,
+            Operation::Query => {
+                Box::pin(query::serve(client.keyspace(keyspace), options, &body)).await
+            }
+            Operation::Indexes => Box::pin(query::list(client, keyspace)).await,
             Operation::Changes => {
                 Box::pin(changes::serve(client.keyspace(keyspace), options, &body, &peer.hang_up))
                     .await
@@ -160,7 +165,7 @@ impl Api {
 /// The keyspace, which is empty if the path has none, and the parameters. axum's extractors would refuse keys that are not UTF-8.
 fn parse(endpoint: Endpoint, head: &Parts) -> Result<(&str, Options), Problem> {
     let mut segments = head.uri.path().splitn(6, '/');
-    let (keyspace, key) = (segments.nth(3), segments.nth(1));
+    let (keyspace, last) = (segments.nth(3), segments.nth(1));
     keyspace
         .map(Name::new)
         .transpose()
@@ -168,8 +173,10 @@ fn parse(endpoint: Endpoint, head: &Parts) -> Result<(&str, Options), Problem> {
     let mut options =
         Options::parse(endpoint.params(), head.uri.query().unwrap_or_default(), &head.headers)?;
     options.condition = preconditions::condition(endpoint.operation, &head.headers)?;
-    if let Some(key) = key {
-        options.set(Param::Key, &percent_decode(key)?)?;
+    match last.map(percent_decode).transpose()? {
+        Some(key) if endpoint.has_key_in_path() => options.set(Param::Key, &key)?,
+        Some(index) => options.scan.index = String::from_utf8_lossy(&index).into_owned(),
+        None => {}
     }
     if !head.method.is_safe() {
         body::check_write_headers(&head.headers)?;

@@ -1,6 +1,6 @@
-//! One page of a scan.
+//! One page of a scan or a query.
 
-use atoll_client::{Error, Failure, Invalid, Item, Keyspace};
+use atoll_client::{Error, Failure, Invalid, Item, Keyspace, Scan};
 use atoll_protocol::scan::{CursorError, Order};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -10,10 +10,10 @@ use super::params::{Options, ScanOptions};
 use super::problem::{Code, Problem};
 use super::reply::Reply;
 
-/// A page of a scan.
+/// A page of a scan or a query.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Page {
-    /// Sorted only within a group. May be empty although the scan continues.
+    /// A scan sorts them only within a group. May be empty although there is a cursor.
     items: Vec<PageItem>,
     /// Pass it to get the next page; null at the end.
     cursor: Option<String>,
@@ -37,11 +37,15 @@ struct PageItem {
 }
 
 pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply, Problem> {
-    let ScanOptions { prefix, from, to, limit, cursor, is_keys_only, values_min, order, segment } =
-        &options.scan;
+    let ScanOptions { prefix, from, to, segment, .. } = &options.scan;
+    let scan = keyspace.scan().prefix(prefix).from(from).to(to).segment(segment.index, segment.of);
+    page(scan, options).await
+}
+
+/// Reads a page of `scan`, with the options that scans and queries share.
+pub(super) async fn page(mut scan: Scan, options: &Options) -> Result<Reply, Problem> {
+    let ScanOptions { limit, cursor, is_keys_only, values_min, order, .. } = &options.scan;
     let is_keys_only = *is_keys_only && *values_min == 0;
-    let mut scan =
-        keyspace.scan().prefix(prefix).from(from).to(to).segment(segment.index, segment.of);
     if *order == Order::Reverse {
         scan = scan.reverse();
     }

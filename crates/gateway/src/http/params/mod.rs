@@ -78,6 +78,7 @@ pub(super) enum Param {
     Rank,
     Top,
     LowestFirst,
+    Create,
 }
 
 /// The parameters of one request.
@@ -108,6 +109,15 @@ pub(super) struct Options {
     pub(super) parts: Vec<Part>,
     pub(super) order: RankOrder,
     pub(super) value_type: Option<ValueType>,
+    pub(super) if_missing: IfMissing,
+}
+
+/// What a patch does if its key has no value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum IfMissing {
+    #[default]
+    Fail,
+    Create,
 }
 
 /// The types of values that the caller understands.
@@ -120,6 +130,8 @@ pub(super) enum Types {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ScanOptions {
+    /// For a query: the index in its path.
+    pub(super) index: String,
     pub(super) prefix: Vec<u8>,
     pub(super) from: Vec<u8>,
     pub(super) to: Vec<u8>,
@@ -193,6 +205,7 @@ impl Param {
             Self::Rank => "rank",
             Self::Top => "top",
             Self::LowestFirst => "lowest_first",
+            Self::Create => "create",
         }
     }
 
@@ -210,7 +223,7 @@ impl Param {
                 "The consistency level. Default: LOCAL_QUORUM. LOCAL is the datacenter of this node."
             }
             Self::Timeout => {
-                "Seconds, or a number with a unit, such as `500ms`. Default: 1s, for scans and feeds 10s. Clamped to the range from 100ms to 60s."
+                "Seconds, or a number with a unit, such as `500ms`. Default: 1s, for scans, queries and feeds 10s. Clamped to the range from 100ms to 60s."
             }
             Self::Ttl => "Time to live: seconds, or a number with a unit, such as `30m`.",
             Self::ExpiresAt => {
@@ -229,14 +242,14 @@ impl Param {
             Self::To => "End key (exclusive).",
             Self::Limit => "The most keys in the page. Default: 1000.",
             Self::Cursor => {
-                "The cursor of the previous page. Repeat its prefix, range, segment and direction."
+                "The cursor of the previous page. Repeat its prefix, range, segment, bounds and direction."
             }
             Self::KeysOnly => "Omit values and contexts.",
             Self::SiblingsOnly => {
                 "Omit the keys of the page that have no siblings. Overrides `keys_only`."
             }
             Self::Reverse => {
-                "Descending order. `prefix` must lie within one group; `from` remains the lower bound."
+                "Descending order. In a scan, `prefix` must lie within one group, and `from` remains the lower bound."
             }
             Self::Segment => {
                 "`I/N`: only part I of N equal parts, numbered from 0; for parallel scans."
@@ -254,6 +267,7 @@ impl Param {
             Self::Rank => "Read the rank of this member of a sorted set; the highest score has 0.",
             Self::Top => "Read this many members of a sorted set, highest score first.",
             Self::LowestFirst => "Count `rank` and `top` from the lowest score.",
+            Self::Create => "If the key has no value, apply the patch to `{}`.",
             Self::Flags => "The memcached flags to store with the value. Default: 0.",
         }
     }
@@ -280,6 +294,7 @@ impl Param {
             | Self::SiblingsOnly
             | Self::Reverse
             | Self::Types
+            | Self::Create
             | Self::LowestFirst => {
                 json!({"type": "boolean"})
             }
@@ -404,9 +419,9 @@ impl Options {
             Param::Rank => self.parts.push(Part::Rank(name(), RankOrder::default())),
             Param::Top => self.parts.push(Part::Top(unsigned()?, RankOrder::default())),
             Param::LowestFirst if flag()? => self.order = RankOrder::LowestFirst,
-            Param::LowestFirst => {}
+            Param::Create if flag()? => self.if_missing = IfMissing::Create,
             Param::Reverse if flag()? => self.scan.order = Order::Reverse,
-            Param::Reverse => self.scan.order = Order::Forward,
+            Param::LowestFirst | Param::Create | Param::Reverse => {}
             Param::Segment => self.scan.segment = parse_segment(text)?,
             Param::KeysOnly => self.scan.is_keys_only = flag()?,
             Param::SiblingsOnly => self.scan.values_min = if flag()? { 2 } else { 0 },
