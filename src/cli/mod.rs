@@ -37,6 +37,7 @@ mod suggestions;
 mod fault;
 mod files;
 mod flags;
+mod index;
 mod init;
 mod install;
 mod layout;
@@ -152,9 +153,11 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Touch(args) => data::touch(args, console).await,
             Command::Add(args) => data::add(args, console).await,
             Command::Edit(args) => data::edit(args, console).await,
+            Command::Patch(args) => data::patch(args, console).await,
             Command::Batch(args) => data::batch(args, console).await,
             Command::Lease(args) => lease::lease(args, console).await,
             Command::Scan(args) => data::scan(args, console).await,
+            Command::Query(args) => data::query(args, console).await,
             Command::Watch(args) => data::watch(args, console).await,
             Command::Changes(args) => data::changes(args, console).await,
             Command::Export(args) => data::export(args, console).await,
@@ -170,6 +173,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Upgrade(args) => upgrade::upgrade(args, console).await,
             Command::Explain(args) => explain::explain(args, console).await,
             Command::Keyspace(args) => keyspace::keyspace(args, console).await,
+            Command::Index(args) => index::index(args, console).await,
             Command::Password(args) => password::password(args, console).await,
             Command::Redis(args) => Box::pin(redis::redis(args, console)).await,
             Command::Hints(args) => hints::hints(args, console).await,

@@ -10,13 +10,16 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     (
         "Data commands",
         &[
-            "set", "get", "delete", "put", "touch", "add", "edit", "batch", "lease", "scan",
-            "watch", "changes",
+            "set", "get", "delete", "put", "touch", "add", "edit", "patch", "batch", "lease",
+            "scan", "query", "watch", "changes",
         ],
     ),
     ("Import and backup commands", &["load", "export", "backup"]),
     ("Set-up commands", &["init", "install", "node", "config", "cert"]),
-    ("Keyspace and access commands", &["app", "keyspace", "redis", "password", "client", "audit"]),
+    (
+        "Keyspace and access commands",
+        &["app", "keyspace", "index", "redis", "password", "client", "audit"],
+    ),
     ("Monitoring commands", &["status", "top", "console", "ring", "explain"]),
     (
         "Maintenance commands",

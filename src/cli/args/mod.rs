@@ -14,8 +14,8 @@ use clap::{ColorChoice, CommandFactory, Parser, Subcommand};
 
 use super::{
     app, audit, backup, cert, client, config, console, data, demo, dev, explain, fault, hints,
-    init, install, keyspace, load, manual, node, password, redis, repair, ring, scale, sim, status,
-    storage, tombstones, top, topology, upgrade,
+    index, init, install, keyspace, load, manual, node, password, redis, repair, ring, scale, sim,
+    status, storage, tombstones, top, topology, upgrade,
 };
 
 /// Help wraps at this column, also in wider terminals.
@@ -66,9 +66,15 @@ pub(super) enum Command {
     ///
     /// The options can be repeated, and apply atomically: removals first, additions last. Prints the sum of each --add on its own line.
     Edit(data::EditArgs),
+    /// Change fields of a JSON value atomically, and print the new value
+    ///
+    /// An object is a JSON Merge Patch (RFC 7396), such as `{"status": "paid", "coupon": null}`. An array is a JSON Patch (RFC 6902), with the
+    /// additional operation `increment`: `[{"op": "increment", "path": "/stock", "value": -2, "min": 0}]`. A serial keyspace accepts both, and a
+    /// siblings keyspace only objects. Exits with 9 if a `test` or a bound fails.
+    Patch(data::PatchArgs),
     /// Run operations on several keys, from a file or a pipe
     ///
-    /// Each line is an operation of an HTTP batch, such as `{"op": "add", "key": "visits", "by": 2}`: get, set, delete, touch, add, edit or check.
+    /// Each line is an operation of an HTTP batch, such as `{"op": "add", "key": "visits", "by": 2}`: get, set, delete, touch, add, edit, patch or check.
     /// Nothing runs if a line is malformed or a key is repeated. Only with --atomic is the batch a transaction. Prints one JSON result per operation, in input
     /// order, with its `line`. Exits with 5 if the outcome of any write is unknown, and otherwise with the code of the first failure.
     /// Reading a missing key or siblings is not a failure. The first Ctrl-C lets the batch finish.
@@ -77,6 +83,11 @@ pub(super) enum Command {
     Lease(super::lease::LeaseArgs),
     /// Scan a key group, a range, a prefix or a whole keyspace
     Scan(data::ScanArgs),
+    /// Find JSON values by their fields, with a secondary index
+    ///
+    /// Give --eq for each leading field. --gt, --gte, --lt, --lte and --prefix apply to the next field. Values are plain text, without JSON
+    /// quotes, and bytes are in base64. A key whose fields are being written can appear twice, or not at all.
+    Query(data::QueryArgs),
     /// Print the keys with a prefix, or one key, as they change
     Watch(data::WatchArgs),
     /// Follow the changes of a keyspace, with a cursor for resuming
@@ -106,6 +117,8 @@ pub(super) enum Command {
     Explain(explain::ExplainArgs),
     /// Create, show, alter and drop keyspaces, and manage access to them
     Keyspace(keyspace::KeyspaceArgs),
+    /// Create, list and drop secondary indexes of JSON values
+    Index(index::IndexArgs),
     /// Create, list and revoke passwords for HTTP, Redis and memcached clients
     Password(password::PasswordArgs),
     /// List clients with their access, and limit their request rates

@@ -43,6 +43,8 @@ mod feed;
 mod slices;
 mod many;
 mod lookup;
+mod patch;
+mod query;
 mod print;
 mod scan;
 mod session;
@@ -60,6 +62,8 @@ pub(super) use batch::{BatchArgs, batch};
 pub(super) use edit::{EditArgs, edit};
 pub(super) use export::{ExportArgs, export};
 pub(super) use feed::{ChangesArgs, WatchArgs, changes, watch};
+pub(super) use patch::{PatchArgs, patch};
+pub(super) use query::{QueryArgs, query};
 pub(super) use scan::{ScanArgs, scan};
 
 /// What all of them have.

@@ -23,6 +23,15 @@ use crate::cli::retry;
 pub(in crate::cli) struct ScanArgs {
     #[command(flatten)]
     which: WhichArgs,
+    #[command(flatten)]
+    pages: PagesArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Which pages of a scan or query are printed, and how.
+#[derive(Debug, Args)]
+pub(super) struct PagesArgs {
     /// Print keys without values
     #[arg(long)]
     keys_only: bool,
@@ -33,13 +42,11 @@ pub(in crate::cli) struct ScanArgs {
     /// Stop after N keys and print the cursor for resuming to stderr
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Resume an earlier scan from this cursor
+    /// Resume an earlier run of the same command from this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<Cursor>,
     #[command(flatten)]
     output: ReportArg,
-    #[command(flatten)]
-    connect: ConnectArgs,
 }
 
 /// Whether keys are only counted.
@@ -109,69 +116,83 @@ impl WhichArgs {
 
 /// `atoll scan`.
 pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Result<(), Error> {
-    let ScanArgs { which, keys_only, count, order, limit, after, output, connect: how } = args;
-    let shown = match (count.count, keys_only) {
-        (true, _) => Shown::Count,
-        (false, true) => Shown::Keys,
-        (false, false) => Shown::Values,
-    };
-    let client = connect_for(&how, &which.keyspace.keyspace).await?;
+    let ScanArgs { which, pages, connect } = args;
     let name = which.keyspace.keyspace.clone();
+    let client = connect_for(&connect, &name).await?;
     let prefix = which.prefix.clone().unwrap_or_default().to_string_lossy().into_owned();
-    let mut scan = which.into_scan(&client.keyspace(name.as_str())).with_types();
-    if shown != Shown::Values {
-        scan = scan.keys_only();
-    }
-    if order.reverse {
-        scan = scan.reverse();
-    }
-    if let Some(cursor) = after {
-        scan = scan.after(cursor);
-    }
-    let mut left = limit.unwrap_or(u64::MAX);
-    let (mut found, mut examined) = (0, 0);
-    loop {
-        // A page with fewer items than are wanted still ends at its cursor.
-        let size = u32::try_from(left).unwrap_or(0);
-        scan = scan.page_size(if size <= 10_000 { size } else { 0 });
-        // Before anything is found, a failure costs no work and is told at once.
-        let page = if examined == 0 { scan.page().await } else { retry::page(&scan).await };
-        let page = page.map_err(Error::read)?;
-        examined += page.examined();
-        let next = page.cursor().cloned();
-        let items = page.into_items();
-        found += items.len() as u64;
-        left = left.saturating_sub(items.len() as u64);
-        if shown != Shown::Count {
-            print(&name, &items, (shown, output.output), console)?;
-        }
-        match next {
-            None => break,
-            Some(cursor) if left == 0 => {
-                console.flush()?;
-                let flag = if order.reverse { "--reverse " } else { "" };
-                console.talk(format!("there may be more: {flag}--after {cursor}"));
-                break;
-            }
-            Some(cursor) => scan = scan.after(cursor),
-        }
-    }
+    let nothing = |examined: u64| {
+        let hint = prefix.split_once(['*', '?', '%']).map(|(plain, _)| {
+            format!("\na prefix is not a pattern: for all keys that begin with `{plain}`, write only that")
+        });
+        let examined = counted(examined, "key");
+        format!("no such key in keyspace `{name}`; {examined} examined{}", hint.unwrap_or_default())
+    };
+    pages.print(which.into_scan(&client.keyspace(name.as_str())), &name, nothing, console).await?;
     client.close().await;
-    if shown == Shown::Count {
-        return console.data(found.to_string());
-    }
-    if found == 0 && output.output == ReportFormat::Table {
-        console.talk(format!(
-            "no such key in keyspace `{name}`; {} examined",
-            counted(examined, "key")
-        ));
-        if let Some((plain, _)) = prefix.split_once(['*', '?', '%']) {
-            console.talk(format!(
-                "a prefix is not a pattern: for all keys that begin with `{plain}`, write only that"
-            ));
-        }
-    }
     Ok(())
+}
+
+impl PagesArgs {
+    /// Prints the pages of `scan`. `nothing` describes an empty result, given the number of keys examined.
+    pub(super) async fn print(
+        self,
+        scan: Scan,
+        keyspace: &Name,
+        nothing: impl FnOnce(u64) -> String,
+        console: &mut Console,
+    ) -> Result<(), Error> {
+        let Self { keys_only, count, order, limit, after, output } = self;
+        let shown = match (count.count, keys_only) {
+            (true, _) => Shown::Count,
+            (false, true) => Shown::Keys,
+            (false, false) => Shown::Values,
+        };
+        let mut scan = scan.with_types();
+        if shown != Shown::Values {
+            scan = scan.keys_only();
+        }
+        if order.reverse {
+            scan = scan.reverse();
+        }
+        if let Some(cursor) = after {
+            scan = scan.after(cursor);
+        }
+        let mut left = limit.unwrap_or(u64::MAX);
+        let (mut found, mut examined) = (0, 0);
+        loop {
+            // A page with fewer items than are wanted still ends at its cursor.
+            let size = u32::try_from(left).unwrap_or(0);
+            scan = scan.page_size(if size <= 10_000 { size } else { 0 });
+            // Before anything is found, a failure costs no work and is told at once.
+            let page = if examined == 0 { scan.page().await } else { retry::page(&scan).await };
+            let page = page.map_err(Error::read)?;
+            examined += page.examined();
+            let next = page.cursor().cloned();
+            let items = page.into_items();
+            found += items.len() as u64;
+            left = left.saturating_sub(items.len() as u64);
+            if shown != Shown::Count {
+                print(keyspace, &items, (shown, output.output), console)?;
+            }
+            match next {
+                None => break,
+                Some(cursor) if left == 0 => {
+                    console.flush()?;
+                    let flag = if order.reverse { "--reverse " } else { "" };
+                    console.talk(format!("there may be more: {flag}--after {cursor}"));
+                    break;
+                }
+                Some(cursor) => scan = scan.after(cursor),
+            }
+        }
+        if shown == Shown::Count {
+            return console.data(found.to_string());
+        }
+        if found == 0 && output.output == ReportFormat::Table {
+            console.talk(nothing(examined));
+        }
+        Ok(())
+    }
 }
 
 fn print(

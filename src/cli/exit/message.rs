@@ -7,7 +7,9 @@
 //! - A failed write always says whether it may have been applied, and only once.
 
 use atoll_client::admin::{Rejection, RejectionReason};
-use atoll_client::{Error as ClientError, ErrorKind, Failure, Level, ProfileError, Tried};
+use atoll_client::{
+    Error as ClientError, ErrorCode, ErrorKind, Failure, Level, ProfileError, Tried,
+};
 use atoll_node::server::config::ConfigError;
 use atoll_node::server::node::StartError;
 
@@ -96,10 +98,15 @@ fn parts(error: &Error) -> (String, Vec<String>) {
 
 fn parts_of_client(error: &ClientError, intent: Intent) -> (String, Vec<String>) {
     let (what, mut more) = match error {
-        ClientError::Failed { node, failure, .. } if error.is_not_understood() => (
-            format!("{node} runs an older release, which does not know this request"),
-            vec![format!("it answered: {failure}"), "try: upgrade all nodes first".to_owned()],
-        ),
+        ClientError::Failed { node, failure, .. }
+            if error.is_not_understood()
+                && !failure.to_string().contains("atoll upgrade finalize") =>
+        {
+            (
+                format!("{node} runs an older release, which does not know this request"),
+                vec![format!("it answered: {failure}"), "try: upgrade all nodes first".to_owned()],
+            )
+        }
         // Requests of released clients get the failure of a put for it.
         ClientError::Failed {
             node,
@@ -170,6 +177,9 @@ fn outcome(error: &ClientError, intent: Intent, said: &str) -> Option<&'static s
 /// What to do about it, where the text itself does not say.
 fn advice(error: &ClientError, intent: Intent) -> Option<&'static str> {
     match error.kind() {
+        _ if error.code() == Some(ErrorCode::IndexBuilding) => {
+            Some("try: again once `atoll index list` shows it as ready")
+        }
         ErrorKind::Unavailable if error.to_string().contains("acknowledge-loss") => None,
         ErrorKind::Unavailable if intent == Intent::Change => {
             Some("try: again in a moment; `atoll status` shows the nodes")

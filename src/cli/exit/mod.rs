@@ -25,7 +25,7 @@ use std::io;
 use std::path::PathBuf;
 
 use atoll_admin::Error as AdminError;
-use atoll_client::{Error as ClientError, ErrorCode, ErrorKind, ProfileError};
+use atoll_client::{Error as ClientError, ErrorCode, ErrorKind, PatchRejection, ProfileError};
 use atoll_gateway::GatewayError;
 use atoll_node::control::pki::issue::CertError;
 use atoll_node::server::config::ConfigError;
@@ -186,6 +186,7 @@ pub(super) fn exit_code(error: &Error) -> u8 {
         Error::Profile(ProfileError::NoAdmin) => 7,
         Error::Profile(_) => 2,
         Error::Client { error, .. } if error.code() == Some(ErrorCode::CursorExpired) => 10,
+        Error::Client { error: ClientError::PatchFailed(PatchRejection::KeyMissing), .. } => 3,
         Error::Client { error, .. } | Error::Unfinished(error) => code_of_kind(error.kind()),
         Error::Command { code } | Error::Reported { code } => *code,
         Error::Timeout { .. } => 5,

@@ -180,6 +180,9 @@ pub(super) fn print_report(
         extended.others.residency = None;
         console.data(format!("residency: {}", atoll_admin::status::describe_residency(&rule)))?;
     }
+    for (name, definition) in extended.others.indexes.take().unwrap_or_default() {
+        console.data(format!("index {name}: {}", crate::cli::index::describe(&definition)))?;
+    }
     for (name, value) in extended.others.members() {
         console.data(format!("{name}: {value}"))?;
     }
