@@ -300,6 +300,7 @@ impl Job<'_> {
             let discard = target::how_to_discard(&target.keyspace);
             self.check_data_types(&target, &format!("{discard}; then repeat the restore")).await?;
             report.warnings.extend(self.raise_versions(&target).await?);
+            report.warnings.extend(self.create_indexes(&target).await?);
             targets.push(target);
         }
         for target in &targets {

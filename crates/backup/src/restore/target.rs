@@ -10,7 +10,7 @@ use atoll_protocol::limits::NAME_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Database, DatabaseEdit, KeyspaceSettings, Right};
-use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace};
+use atoll_protocol::wire::methods::{AlterKeyspace, CreateIndex, CreateKeyspace};
 use atoll_protocol::wire::{
     Call, Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request, to_json,
 };
@@ -74,7 +74,26 @@ impl Job<'_> {
         settings.residency = None;
         settings.version_floor = None;
         settings.data_types = None;
+        settings.indexes = None;
         self.alter(target, &settings).await
+    }
+
+    /// Creates the saved indexes, so that the nodes index the keys as they arrive. Returns a warning for each that is refused.
+    pub(super) async fn create_indexes(&self, target: &Target<'_>) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::new();
+        for (index, definition) in target.backup.settings.index_definitions() {
+            let create =
+                CreateIndex::new(target.keyspace.name.clone(), index.clone(), definition.clone());
+            match self.cluster.call(&create).await {
+                Err(SendError::Failed(Failure::Invalid(reason))) => warnings.push(format!(
+                    "keyspace `{}` did not get the index `{index}` ({reason}); create it with `atoll index create`: {}",
+                    target.name,
+                    to_json(definition)
+                )),
+                created => _ = created?,
+            }
+        }
+        Ok(warnings)
     }
 
     async fn lacks_data_types(&self, target: &Target<'_>) -> Result<bool, Error> {
