@@ -130,6 +130,8 @@ impl Executor {
             Op::Delete => self.delete(state).await,
             Op::Add => self.add(state).await,
             Op::Transfer => self.transfer(state).await,
+            Op::Query => self.query(state).await,
+            Op::Patch => self.patch(state).await,
         };
         let service = self.timeline.now().saturating_sub(begun);
         if outcome.is_ok() && self.timeline.end().is_some_and(|end| begun + service > end) {

@@ -1,4 +1,4 @@
-//! Gets, batches of gets and scans, with the checks of `--validate`.
+//! Gets, batches of gets, scans and queries, with the checks of `--validate`.
 
 use atoll_client::Operation;
 use bytes::Bytes;
@@ -66,6 +66,15 @@ impl Executor {
             }
             first = next;
         }
+        Ok(())
+    }
+
+    /// Reads the values from a random `id` on. Those of JSON values begin with eight hexadecimal digits.
+    pub(super) async fn query(&self, state: &mut RequestState<'_>) -> Result<(), Failure> {
+        let from = format!("{:08x}", state.request.salt >> 32);
+        let rows = state.driver.query(&from, state.request.level).await?;
+        state.facts.missing = u64::from(rows.is_empty());
+        rows.iter().for_each(|values| note_values(values, &mut state.facts));
         Ok(())
     }
 

@@ -69,7 +69,9 @@ async fn percentiles_around_a_stall(server: Server, op: Op) -> [u64; 5] {
 #[tokio::test]
 async fn a_stall_gives_the_calculated_percentiles() {
     for server in [Server::Native, Server::Redis, Server::Http] {
-        for op in Op::ALL.into_iter().filter(|op| (server, *op) != (Server::Redis, Op::Scan)) {
+        let lacks =
+            |op: &Op| server == Server::Redis && matches!(op, Op::Scan | Op::Query | Op::Patch);
+        for op in Op::ALL.into_iter().filter(|op| !lacks(op)) {
             let found = percentiles_around_a_stall(server, op).await;
             assert_eq!(found, [0, 50, 200, 290, 300], "{server:?} {op:?}");
         }

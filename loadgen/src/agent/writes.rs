@@ -13,7 +13,7 @@ use super::execute::{Executor, RequestState};
 use super::memory::Known;
 use super::verify::{Attempt, Outcome};
 use super::write_order::PendingWrite;
-use crate::driver::{Failure, Replaces, Stored};
+use crate::driver::{Failure, PATCH, Replaces, Stored};
 use crate::plan::{Check, Kind, Writes};
 use crate::workload::mix::Op;
 use crate::workload::value::Origin;
@@ -129,6 +129,13 @@ impl Executor {
             self.ledger.lock().accounts.note(self.attempt(state, from, &moved), to);
         }
         moved
+    }
+
+    pub(super) async fn patch(&self, state: &mut RequestState<'_>) -> Result<(), Failure> {
+        let key = self.key(state.request.key);
+        state.facts.bytes_written = (key.len() + PATCH.len()) as u64;
+        state.facts.bytes_read = state.driver.patch(&key, state.request.level).await?.len() as u64;
+        Ok(())
     }
 
     /// Reads the key first, if a put needs its context and none is cached.

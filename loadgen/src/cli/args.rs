@@ -139,7 +139,7 @@ pub(super) struct ChoiceArgs {
     /// YCSB core workload: a, b, c, d, e or f
     #[arg(long, value_name = "NAME", conflicts_with = "mix")]
     pub(super) workload: Option<String>,
-    /// Weighted operation mix, such as get=95,put=5; operations: get, put, insert, update, delete, scan, add, mget, mput, transfer
+    /// Weighted operation mix, such as get=95,put=5; operations: get, put, insert, update, delete, scan, add, mget, mput, transfer, query, patch
     #[arg(long, value_name = "MIX")]
     pub(super) mix: Option<Mix>,
     /// Number of keys in an mget or mput

@@ -42,7 +42,7 @@ pub(crate) struct Request {
     pub(crate) insertion: Option<u64>,
     /// The value size in bytes for a write, or the number of keys for a scan.
     pub(crate) length: u32,
-    /// Selects the contents of the value.
+    /// Selects the contents of the value, or the start of a query.
     pub(crate) salt: u64,
 }
 
@@ -120,7 +120,7 @@ impl Draws {
         };
         let prng = &mut self.prng;
         let length = match op {
-            Op::Get | Op::Mget | Op::Delete | Op::Add | Op::Transfer => 0,
+            Op::Get | Op::Mget | Op::Delete | Op::Add | Op::Transfer | Op::Query | Op::Patch => 0,
             Op::Scan => u32::try_from(prng.between(1, SCAN_KEYS_MAX)).unwrap_or(1),
             Op::Put | Op::Mput | Op::Insert | Op::Update => self.values.length(prng),
         };

@@ -56,6 +56,14 @@ impl Driver for DryRun {
         answer(vec![Default::default()])
     }
 
+    fn query<'a>(&'a self, _: &'a str, _: Level) -> Reply<'a, Vec<Vec<Bytes>>> {
+        answer(vec![Vec::new()])
+    }
+
+    fn patch<'a>(&'a self, _: &'a str, _: Level) -> Reply<'a, Bytes> {
+        answer(Bytes::new())
+    }
+
     fn uses_contexts(&self) -> bool {
         true
     }

@@ -45,6 +45,10 @@ impl Failure {
         Self::new(ErrorKind::Internal, format!("unexpected reply: {problem}"))
     }
 
+    pub(super) fn no_json() -> Self {
+        Self::new(ErrorKind::Invalid, "only Atoll's SDK and HTTP API have queries and patches")
+    }
+
     pub(super) fn contended() -> Self {
         Self::new(ErrorKind::Conflict, "other writers kept changing the key")
     }

@@ -32,12 +32,22 @@ use futures_util::future::{BoxFuture, join_all, try_join_all};
 use crate::endpoint::Protocol;
 use crate::error::Error;
 use crate::plan::{Answers, Plan};
+use crate::workload::mix::Op;
 
 pub(crate) use failure::Failure;
 pub(crate) use native::{connect_client, nodes_up};
 
 /// How often an update starts over because of other writers, in the drivers that run the loop themselves.
 const UPDATE_ROUNDS_MAX: u32 = 16;
+
+/// The index that queries read. Its field is `id:string`.
+const INDEX: &str = "by_id";
+
+/// The values that a query reads: a page of a list in an application.
+const QUERY_ROWS: u32 = 50;
+
+/// What a patch changes.
+pub(crate) const PATCH: &str = r#"[{"op":"increment","path":"/logins","value":1}]"#;
 
 /// The result of an operation.
 pub(crate) type Reply<'a, T> = BoxFuture<'a, Result<T, Failure>>;
@@ -82,6 +92,16 @@ pub(crate) trait Driver: Send + Sync {
     /// Returns the keys in `range` with their values.
     fn scan<'a>(&'a self, range: KeyRange<'a>, level: Level)
     -> Reply<'a, Vec<(Bytes, Vec<Bytes>)>>;
+
+    /// Returns the values of up to [`QUERY_ROWS`] keys whose `id` is at least `from`.
+    fn query<'a>(&'a self, _from: &'a str, _level: Level) -> Reply<'a, Vec<Vec<Bytes>>> {
+        Box::pin(async { Err(Failure::no_json()) })
+    }
+
+    /// Applies [`PATCH`], creating a missing key, and returns the new value.
+    fn patch<'a>(&'a self, _key: &'a str, _level: Level) -> Reply<'a, Bytes> {
+        Box::pin(async { Err(Failure::no_json()) })
+    }
 
     fn get_many<'a>(&'a self, keys: &'a [String], level: Level) -> Reply<'a, Vec<Found>> {
         Box::pin(try_join_all(keys.iter().map(move |key| self.get(key, level))))
@@ -170,6 +190,20 @@ pub(crate) async fn connect(
     index: usize,
     connections: usize,
 ) -> Result<Arc<dyn Driver>, Error> {
+    let driver = open(plan, index, connections).await?;
+    if plan.workload.mix.has(Op::Query)
+        && let Err(failure) = driver.query("", Level::LocalQuorum).await
+        && !failure.is_retryable
+    {
+        return Err(Error::usage(format!(
+            "`query` needs an index ({}): run `atoll index create {INDEX} -k {} --field id:string`",
+            failure.message, plan.target.keyspace
+        )));
+    }
+    Ok(driver)
+}
+
+async fn open(plan: &Plan, index: usize, connections: usize) -> Result<Arc<dyn Driver>, Error> {
     if plan.target.answers == Answers::Generator {
         return Ok(Arc::new(dry_run::DryRun));
     }

@@ -1,19 +1,26 @@
 //! Drives Atoll through its SDK.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use atoll_client::admin::{Grouping, NodeState};
 use atoll_client::{
-    Client, Context, Deleted, Keyspace, Level, Operation, ProfileFile, Role, Value, Versions,
-    Written,
+    Client, Context, Deleted, Keyspace, Level, Operation, Patch, ProfileFile, Role, Value,
+    Versions, Written,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::support::{KeyspaceKind, check_keyspace};
-use super::{Counters, Driver, Found, KeyRange, NextValue, Replaces, Reply, Stored};
+use super::{
+    Counters, Driver, Found, INDEX, KeyRange, NextValue, PATCH, QUERY_ROWS, Replaces, Reply, Stored,
+};
 use crate::error::Error;
 use crate::plan::{Plan, Target};
+
+/// [`PATCH`], validated once.
+static INCREMENT: LazyLock<Patch> =
+    LazyLock::new(|| Patch::json(PATCH).expect("it is a valid constant").create());
 
 /// Applies the TTL of the plan to one of the SDK's requests, which share no trait.
 macro_rules! with_ttl {
@@ -173,6 +180,24 @@ impl Driver for Native {
                 found.push((Bytes::copy_from_slice(item.key()), values_of(item.versions())));
             }
             Ok(found)
+        })
+    }
+
+    fn query<'a>(&'a self, from: &'a str, level: Level) -> Reply<'a, Vec<Vec<Bytes>>> {
+        let query = self.space.query(INDEX).gte(from).limit(QUERY_ROWS.into()).level(level);
+        Box::pin(async move {
+            let (mut items, mut rows) = (query.items(), Vec::new());
+            while let Some(item) = items.next().await? {
+                rows.push(values_of(item.versions()));
+            }
+            Ok(rows)
+        })
+    }
+
+    fn patch<'a>(&'a self, key: &'a str, level: Level) -> Reply<'a, Bytes> {
+        Box::pin(async move {
+            let patched = self.space.patch(key, INCREMENT.clone()).level(level).await?;
+            Ok(patched.value().clone())
         })
     }
 

@@ -28,10 +28,13 @@ pub(super) fn check_keyspace(
              {wanted}`, and load and run with --keyspace ycsb"
         )));
     }
-    if mix.has(Op::Transfer) && kind != KeyspaceKind::Serial {
+    if let Some(op) = mix.ops().find(|op| matches!(op, Op::Transfer | Op::Patch))
+        && kind != KeyspaceKind::Serial
+    {
         return Err(Error::usage(format!(
-            "`transfer` needs a serial keyspace, which `{name}` is not: run `atoll keyspace create accounts --kind serial`, and \
-             use --keyspace accounts"
+            "`{}` needs a serial keyspace, which `{name}` is not: run `atoll keyspace create accounts --kind serial`, and \
+             use --keyspace accounts",
+            op.name()
         )));
     }
     if mix.has(Op::Add) && kind == KeyspaceKind::Plain {

@@ -9,6 +9,7 @@ use atoll_client::connection::{Connection, Frame, Identity, SendError};
 use atoll_protocol::codec::encode_payload;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, DirectoryId};
+use atoll_protocol::index::Query;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::serial::{Outcome, Version};
 use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -136,6 +137,12 @@ impl Connection for Node {
             Request::Get(_) => Reply::Get { context, cells: Vec::new(), answered: 1 },
             Request::Put(_) => Reply::Put(acknowledged),
             Request::Scan(_) => Reply::Page { items: Vec::new(), cursor: None, examined: 0 },
+            Request::Call(call) if call.method == Query::NAME => {
+                Reply::Page { items: Vec::new(), cursor: None, examined: 0 }
+            }
+            Request::Serial(request) if request.change.action.is_patch() => {
+                Reply::Serial(SerialReply { outcome: Outcome::Applied(Version(1)), acknowledged })
+            }
             Request::Serial(_) => {
                 Reply::Serial(SerialReply { outcome: Outcome::Sum(Version(1), 1), acknowledged })
             }

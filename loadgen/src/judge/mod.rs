@@ -143,7 +143,8 @@ fn warnings(report: &Report) -> Vec<String> {
         let reads = total.sum(Some(op));
         2 * reads.facts.missing > reads.latency.len() * keys
     };
-    let reads = [(Op::Get, 1), (Op::Scan, 1), (Op::Mget, plan.workload.batch as u64)];
+    let reads =
+        [(Op::Get, 1), (Op::Scan, 1), (Op::Query, 1), (Op::Mget, plan.workload.batch as u64)];
     let candidates = [
         (plan.target.answers == Answers::Generator, "NO CLUSTER: every request was answered here, at once; these are times of the generator alone".to_owned()),
         (matches!(plan.pace, Pace::Closed { .. }), "CLOSED LOOP: latencies are service times; a client that waits sends nothing, so stalls are under-reported".to_owned()),

@@ -72,6 +72,12 @@ impl Plan {
                 self.workload.lengths
             ));
         }
+        let reads_fields = workload.mix.has(Op::Query) || workload.mix.has(Op::Patch);
+        if reads_fields && (is_checked || !workload.lengths.is_json) {
+            problems.push(
+                "`query` and `patch` need plain JSON values: load and run with --value json:1k, and without --validate and --verify".to_owned(),
+            );
+        }
         if is_checked && self.target.answers == Answers::Generator {
             problems.push(
                 "--no-cluster keeps no values that --validate or --verify could check: leave one out"

@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 use super::support::{KeyspaceKind, SETUP_TIMEOUT, check_keyspace, unusable};
 use super::{
-    Counters, Driver, Failure, Found, KeyRange, NextValue, Replaces, Reply, Stored,
-    UPDATE_ROUNDS_MAX,
+    Counters, Driver, Failure, Found, INDEX, KeyRange, NextValue, PATCH, QUERY_ROWS, Replaces,
+    Reply, Stored, UPDATE_ROUNDS_MAX,
 };
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -257,6 +257,34 @@ impl Driver for Http {
                     return Ok(found);
                 }
             }
+        })
+    }
+
+    fn query<'a>(&'a self, from: &'a str, level: Level) -> Reply<'a, Vec<Vec<Bytes>>> {
+        Box::pin(async move {
+            let (mut rows, mut cursor) = (Vec::new(), None::<String>);
+            loop {
+                let limit = (QUERY_ROWS as usize - rows.len()).to_string();
+                let body = json!({ "gte": from, "cursor": cursor }).to_string();
+                let request = self.request("POST", &["query", INDEX], &[("limit", &limit)], level);
+                let page: Page =
+                    self.transport.fetch(request.body(body.into()), Read, self.timeout).await?;
+                for item in page.items {
+                    rows.push(decode(item.values)?);
+                }
+                cursor = page.cursor;
+                if cursor.is_none() || rows.len() >= QUERY_ROWS as usize {
+                    return Ok(rows);
+                }
+            }
+        })
+    }
+
+    fn patch<'a>(&'a self, key: &'a str, level: Level) -> Reply<'a, Bytes> {
+        let request = self.request("PATCH", &["keys", key], &[("create", "true")], level);
+        Box::pin(async move {
+            let lease = self.transport.lease(self.timeout).await?;
+            Ok(lease.send(request.body(PATCH.into()), Write).await?.body?)
         })
     }
 

@@ -73,6 +73,7 @@ impl Redis {
             Op::Get => return self.get(key, level).await.map(drop),
             Op::Mget => return self.get_many(&[key.to_owned()], level).await.map(drop),
             Op::Scan => return Err(no_scans()),
+            Op::Query | Op::Patch => return Err(Failure::no_json()),
             Op::Delete => return self.delete(key, None, level).await.map(drop),
             Op::Put | Op::Insert | Op::Mput => {
                 _ = self.put(key, value(), Replaces::Everything, level).await?

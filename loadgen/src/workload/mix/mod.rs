@@ -53,11 +53,15 @@ pub(crate) enum Op {
     Mput,
     /// Move 1 from one account to another, in a transaction.
     Transfer,
+    /// Read 50 consecutive values of a secondary index.
+    Query,
+    /// Add 1 to a field of a JSON value.
+    Patch,
 }
 
 impl Op {
     /// All operations, in report order.
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Get,
         Self::Put,
         Self::Insert,
@@ -68,6 +72,8 @@ impl Op {
         Self::Mget,
         Self::Mput,
         Self::Transfer,
+        Self::Query,
+        Self::Patch,
     ];
 
     /// The operation with this name.
@@ -78,7 +84,7 @@ impl Op {
     }
 
     pub(crate) fn is_write(self) -> bool {
-        !matches!(self, Self::Get | Self::Scan | Self::Mget)
+        !matches!(self, Self::Get | Self::Scan | Self::Mget | Self::Query)
     }
 
     /// The name used in options and reports.
@@ -94,6 +100,8 @@ impl Op {
             Self::Transfer => "transfer",
             Self::Mget => "mget",
             Self::Mput => "mput",
+            Self::Query => "query",
+            Self::Patch => "patch",
         }
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct Lengths {
     /// The maximum value size, in bytes.
     pub(crate) most: u32,
     /// Whether values are JSON documents instead of random bytes.
-    is_json: bool,
+    pub(crate) is_json: bool,
 }
 
 /// Identifies the write that produced a value.
