@@ -3,7 +3,7 @@
 //! 1. Three old nodes start. The workloads, the old `loadgen` and a follower run until the end, and no data directory is emptied.
 //! 2. The nodes are upgraded one at a time, and a fourth one joins. Both builds use a backup repository with a change log.
 //! 3. All four are rolled back, and then upgraded again. The topology changes whenever the builds are mixed.
-//! 4. Finalization is refused until the last node is upgraded. Afterwards, data moves by the new rules.
+//! 4. Finalization is refused until the last node is upgraded, and indexes and patches until then. Afterwards, data moves by the new rules.
 //! 5. The old command line, `loadgen` and backup program work with the finalized cluster, and an old node is refused.
 //!
 //! If both builds have the same cluster version, finalizing changes nothing, and an old node must still run.
@@ -15,6 +15,7 @@ mod backups;
 mod commands;
 mod counters;
 mod follower;
+mod indexes;
 mod transactions;
 mod finalization;
 mod loadgen;
@@ -73,6 +74,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         cluster.atoll(Build::Old, command).await?;
     }
     transactions::create(&cluster).await?;
+    indexes::create_values(&cluster).await?;
     cluster.atoll(Build::Old, "keyspace create load").await?;
     let loadgen = Loadgen::start(&cluster, "load")?;
     let writers: Vec<_> =
@@ -107,10 +109,13 @@ impl Upgrade<'_> {
         self.upgrade_again().await?;
         let id = transactions::new_id()?;
         transactions::repeat(cluster, &id).await?;
+        indexes::check_refused(cluster).await?;
         finalization::finalize(cluster).await?;
+        indexes::check_working(cluster).await?;
         transactions::repeat(cluster, &id).await?;
         self.verify("the upgrade is finalized").await?;
         self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
+        indexes::check_working(cluster).await?;
         self.run_old_clients().await?;
         if finalization::is_needed() {
             finalization::check_old_node_is_refused(cluster, &mut self.nodes, 2).await?;
@@ -127,6 +132,7 @@ impl Upgrade<'_> {
         let cluster = self.cluster;
         self.restart(0, Build::New).await?;
         commands::check(cluster, "n0").await?;
+        indexes::check_refused(cluster).await?;
         finalization::check_blocked(cluster, &["n1", "n2"]).await?;
         self.nodes.start(cluster, FOUNDERS, Build::New).await?;
         let add = format!("topology add eu/r{FOUNDERS}/n{FOUNDERS} {}", cluster.address(FOUNDERS));
