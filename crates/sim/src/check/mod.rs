@@ -13,6 +13,7 @@
 //! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing; I51 a new value lives for its TTL |
 //! | `pubsub` | I41 to I43, I56 published messages arrive once and in order, and cross once |
 //! | `sums` | I65 to I69 counters count each addition once, until it is reset or expires |
+//! | `documents` | I90, I91 queries return what matches, and all of it; I93 merge patches stay |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
 //! 1. [`check`] examines each key separately (`view`), using independent quorum arithmetic (`levels`), and includes the
@@ -40,6 +41,7 @@ mod phantom_values;
 mod reply_claims;
 pub mod keyspaces;
 pub mod backups;
+pub(crate) mod documents;
 pub(crate) mod transactions;
 pub(crate) mod snapshots;
 pub(crate) mod sums;

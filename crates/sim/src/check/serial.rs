@@ -84,6 +84,7 @@ impl State {
             | Action::PutUntil(_)
             | Action::PutTyped(..)
             | Action::PutAtLeast(..)
+            | Action::Patch(_)
             | Action::Redis(_) => None,
         };
         match (operation.told, holds) {

@@ -18,6 +18,10 @@ impl Plan {
                 flood.overload()
             )
         });
+        let data = self.workload.data;
+        let index_changes = (data.document_clients > 0 && data.index_changes > 0).then(|| {
+            format!("  creates indexes during the faults, in {} rounds", data.index_changes)
+        });
         let features = format!("  features: {}", self.features().join(" "));
         std::iter::once(features)
             .chain(
@@ -25,6 +29,7 @@ impl Plan {
                     .cluster_version
                     .map(|version| format!("  starts at cluster version {version}")),
             )
+            .chain(index_changes)
             .chain(old_nodes)
             .chain(overload)
             .chain(flood)

@@ -286,6 +286,11 @@ pub struct DataFeatures {
     pub quota_values: u32,
     /// The pause in milliseconds between the requests of a client that uses keyspaces with residency rules; 0 disables this workload.
     pub resident_pause_ms: u32,
+    /// The number of clients that write, patch and query JSON values in keyspaces with secondary indexes.
+    pub document_clients: u32,
+    /// How often those indexes are created during the faults; each time but the first, some are dropped before. With 0, they are created
+    /// before the faults.
+    pub index_changes: u32,
     /// Whether scans, feeds and backups also read the serial keyspace, the Redis database and the counters.
     pub reads_all_keyspaces: bool,
 }

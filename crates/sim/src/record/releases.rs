@@ -29,6 +29,14 @@ impl Recorder {
         }
     }
 
+    /// Checks that a node may accept `request`, which needs the latest cluster version.
+    pub(crate) fn check_may_accept(&self, request: &str) {
+        let founders = self.state().reversible.clone();
+        if founders.iter().any(|founder| !self.state().history.has_forgotten(*founder)) {
+            self.find(REVERSIBLE, format!("{request} is accepted before the finalization"));
+        }
+    }
+
     /// Checks a frame from a peer that arrives at `node`, which runs `release`.
     pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &Frame) {
         if release == Release::Previous && !is_known(frame) {

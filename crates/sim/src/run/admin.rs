@@ -53,6 +53,7 @@ impl Admin {
             + workload.data.publish_burst
             + workload.data.feeds
             + workload.data.quota_values
+            + workload.data.document_clients
             + workload.data.resident_pause_ms
             + workload.data.linked_keyspaces().saturating_sub(1)
             == 0

@@ -14,6 +14,7 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{GetRequest, Reply, Request};
 use bytes::Bytes;
 
+use super::documents;
 use super::epochs::RETRY_DELAY;
 use super::merged;
 use super::phases::LWW;
@@ -130,7 +131,8 @@ fn set_factors(world: &World, factor: u8) -> Vec<Change> {
     let names = [DEFAULT_KEYSPACE_NAME]
         .into_iter()
         .chain((world.plan().workload.lww_keys > 0).then_some(LWW))
-        .chain((world.plan().workload.data.counter_clients > 0).then_some(merged::KEYSPACE));
+        .chain((world.plan().workload.data.counter_clients > 0).then_some(merged::KEYSPACE))
+        .chain(documents::keyspace_names(world.plan()));
     let change = |name| {
         Some(Change::Keyspace {
             keyspace: Name::new(name).ok()?,

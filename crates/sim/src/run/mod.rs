@@ -25,6 +25,7 @@ mod quotas;
 mod wan;
 mod pubsub;
 mod feeds;
+mod documents;
 mod barrier;
 mod serial;
 mod merged;

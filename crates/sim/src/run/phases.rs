@@ -26,6 +26,7 @@ use super::alterations::{Altered, alter_keyspaces, check_altered};
 use super::backups::{Backups, check_backups, read_typed, restore_transactions, take_backups};
 use super::barrier::{Barrier, check_barrier, start_barrier};
 use super::churn::retire_nodes;
+use super::documents::{Documents, check_stores};
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::feeds::{Feeds, check_feeds, draw_rollback, start_feeds};
@@ -76,6 +77,7 @@ struct Done {
     counters: Option<Arc<Counters>>,
     tenant: Option<Arc<Tenant>>,
     residents: Option<Residents>,
+    documents: Option<Arc<Documents>>,
     incident: Doing,
     feeds: Arc<Feeds>,
     barrier: Barrier,
@@ -108,6 +110,9 @@ pub(super) fn execute(world: &mut World) {
         liveness(world, &keys, done, &resting, None);
     }
     finish_upgrade(world);
+    if let Some(documents) = done.documents.as_ref().filter(|_| world.plan().knobs.is_upgrading()) {
+        documents.check(world);
+    }
     check_health(world);
     write_finals(world, &keys);
     world.recorder.note_engines();
@@ -116,6 +121,9 @@ pub(super) fn execute(world: &mut World) {
     }
     damage_at_rest(world);
     draw_rollback(world);
+    if done.documents.is_some() {
+        check_stores(world);
+    }
     check_status_of_reads(world);
 }
 
@@ -269,6 +277,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let tenant = Tenant::create(world);
     let residents = Residents::create(world);
     let linked = Linked::create(world);
+    let documents = Documents::create(world);
     start_pubsub(world);
     let counters = Counters::start(world);
     let serial = start_serial(world, linked.clone());
@@ -298,6 +307,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if let Some(tenant) = &tenant {
         tenant.clone().start(world, span);
     }
+    documents.iter().for_each(|documents| documents.start(world, span));
     let losses = lose_machines(world, &control, span);
     let incident = begin_incident(world, span);
     let feeds = start_feeds(world, &serial, &typed, span);
@@ -324,6 +334,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         counters,
         tenant,
         residents,
+        documents,
         incident,
         feeds,
         barrier,
@@ -408,6 +419,7 @@ fn liveness(
     check_keyspaces(world, ledger);
     check_serial(world, serial);
     check_pubsub(world);
+    done.documents.iter().for_each(|documents| documents.check(world));
 }
 
 /// Waits for the background work that follows the end of the faults at `healed`, and that of the repairs at `repaired`.

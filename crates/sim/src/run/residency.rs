@@ -2,6 +2,8 @@
 //!
 //! Each key and value contains a marker. Two keyspaces are created with a rule; the serial one gets
 //! transactions. A third one is replicated everywhere, and adopts the rule under faults.
+//!
+//! In a plan with secondary indexes, the values are JSON, and each keyspace has an index of their markers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,13 +11,14 @@ use std::time::Duration;
 
 use atoll_protocol::change::{Change, Removal};
 use atoll_protocol::ids::{DcIndex, Name};
+use atoll_protocol::index::Query;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{self, Action};
-use atoll_protocol::topology::{ClusterVersion, KeyspaceSettings};
+use atoll_protocol::topology::{ClusterVersion, IndexDefinition, KeyspaceSettings};
 use atoll_protocol::transaction::{KeyWrite, Program};
 use atoll_protocol::types::RequestId;
-use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace, ResidencyState};
+use atoll_protocol::wire::methods::{AlterKeyspace, CreateIndex, CreateKeyspace, ResidencyState};
 use atoll_protocol::wire::{
     Call, Failure, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request,
 };
@@ -26,6 +29,7 @@ use super::recovery::{Operator, await_version, perform};
 use super::serial::request_of;
 use super::visitor::PATIENCE;
 use crate::history::LossKind;
+use crate::plan::Plan;
 use crate::world::{Search, World};
 
 pub(super) const STAYS_HOME: &str = "I82/P13 a resident keyspace reaches no disk abroad";
@@ -35,6 +39,9 @@ const USABLE: &str = "I84/P13 an adoption ends, and default levels work abroad";
 const RESIDENT: &str = "resident";
 const SERIAL: &str = "resident-serial";
 const ADOPTING: &str = "adopting";
+
+/// The name of the index of each keyspace, and of its field.
+const INDEX: &str = "marker";
 
 const RESIDENT_MARKER: &str = "born@home/";
 const ADOPTING_MARKER: &str = "moved@home/";
@@ -57,8 +64,23 @@ pub(super) struct Residents {
     /// The initial replication factor there.
     factor: u8,
     has_transactions: bool,
+    format: Format,
     /// The keys of the adopting keyspace that a majority has acknowledged.
     acknowledged: Arc<Mutex<BTreeSet<u64>>>,
+}
+
+/// The form of the values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Text,
+    /// JSON with an indexed field.
+    Indexed,
+}
+
+impl Format {
+    fn of(plan: &Plan) -> Self {
+        if plan.workload.data.document_clients > 0 { Self::Indexed } else { Self::Text }
+    }
 }
 
 impl Residents {
@@ -74,6 +96,7 @@ impl Residents {
             home: (index, dc.name.clone()),
             factor: dc.replication_factor,
             has_transactions: data.serial_clients > 0,
+            format: Format::of(world.plan()),
             acknowledged: Arc::default(),
         };
         await_version(world, ClusterVersion::V7);
@@ -86,6 +109,7 @@ impl Residents {
                 request.settings = residents.rule();
             }
             create(world, request)?;
+            create_index(world, keyspace);
         }
         Some(residents)
     }
@@ -139,6 +163,7 @@ impl Residents {
             again.replication_factor = vec![(self.home.1.clone(), self.factor)];
         }
         create(world, again);
+        create_index(world, RESIDENT);
         write_once(world);
         self.search(world, Search::Decoded);
     }
@@ -157,17 +182,23 @@ impl Residents {
         let (node, prng) = (client.seat(), &mut client.admin.prng);
         let (keyspace, number) =
             (if prng.per_mille(500) { RESIDENT } else { ADOPTING }, prng.below(KEYS));
+        let is_query = self.format == Format::Indexed && prng.per_mille(100);
         let (request, payload) = match prng.below(8) {
+            _ if is_query => {
+                let query = Query::new(name(keyspace), name(INDEX), Level::LocalQuorum);
+                (Request::Call(Call::new(&query)), Bytes::new())
+            }
             0 | 1 if self.has_transactions => transaction(
                 RequestId::from_parts(
                     client.admin.env.wall(),
                     client.admin.env.random_u64().into(),
                 ),
                 number,
+                self.format,
             ),
             0..=3 => (Request::Touch(get(keyspace, number, Level::Quorum), TTL * 2), Bytes::new()),
-            4 => put(keyspace, number, Level::LocalQuorum, QuorumKind::Sloppy),
-            _ => put(keyspace, number, Level::Quorum, QuorumKind::Strict),
+            4 => put(keyspace, number, Level::LocalQuorum, QuorumKind::Sloppy, self.format),
+            _ => put(keyspace, number, Level::Quorum, QuorumKind::Strict, self.format),
         };
         match (client.admin.ask(node, &request, payload).await, request) {
             (Some((Reply::Put(_), _)), Request::Put(PutRequest { level: Level::Quorum, .. }))
@@ -177,6 +208,9 @@ impl Residents {
             }
             (Some((Reply::Call(_), _)), _) => {
                 client.recorder.reach("transaction in a resident keyspace")
+            }
+            (Some((Reply::Page { items, .. }, _)), _) if !items.is_empty() => {
+                client.recorder.reach("keyspace with a residency rule queried")
             }
             _ => {}
         }
@@ -278,9 +312,22 @@ pub(super) fn create(world: &mut World, mut create: CreateKeyspace) -> Option<()
     world.run_until(world.exec.now().after(PATIENCE), World::has_one_topology).then_some(())
 }
 
+/// Indexes the markers in the values of `keyspace`, if the plan has indexes and no upgrade.
+fn create_index(world: &mut World, keyspace: &str) {
+    if Format::of(world.plan()) == Format::Text || world.plan().knobs.is_upgrading() {
+        return;
+    }
+    await_version(world, ClusterVersion::V8);
+    let field = format!("{INDEX}:string").parse().expect("it is a field");
+    let create = CreateIndex::new(name(keyspace), name(INDEX), IndexDefinition::new(vec![field]));
+    let request = Request::Call(Call::new(&create));
+    perform(world, async move |mut client| client.create_keyspace(&request).await);
+}
+
 /// Tries one put at `ALL`.
 fn write_once(world: &mut World) {
-    let (request, value) = put(RESIDENT, 0, Level::All, QuorumKind::Strict);
+    let format = Format::of(world.plan());
+    let (request, value) = put(RESIDENT, 0, Level::All, QuorumKind::Strict, format);
     perform(world, async move |mut client| {
         let node = client.seat();
         client.admin.ask(node, &request, value).await
@@ -297,15 +344,25 @@ fn key(keyspace: &str, number: u64) -> Bytes {
 }
 
 /// Some values are long enough for value files.
-fn value(keyspace: &str, number: u64) -> Bytes {
-    key(keyspace, number).repeat(if number.is_multiple_of(3) { 60 } else { 1 }).into()
+fn value(keyspace: &str, number: u64, format: Format) -> Bytes {
+    let text = key(keyspace, number).repeat(if number.is_multiple_of(3) { 60 } else { 1 });
+    match format {
+        Format::Text => text.into(),
+        Format::Indexed => format!(r#"{{"{INDEX}":"{}"}}"#, text.escape_ascii()).into(),
+    }
 }
 
 fn get(keyspace: &str, number: u64, level: Level) -> GetRequest {
     GetRequest { keyspace: name(keyspace), key: key(keyspace, number), level, at_least: None }
 }
 
-fn put(keyspace: &str, number: u64, level: Level, quorum: QuorumKind) -> (Request, Bytes) {
+fn put(
+    keyspace: &str,
+    number: u64,
+    level: Level,
+    quorum: QuorumKind,
+    format: Format,
+) -> (Request, Bytes) {
     let put = PutRequest {
         keyspace: name(keyspace),
         key: key(keyspace, number),
@@ -316,15 +373,15 @@ fn put(keyspace: &str, number: u64, level: Level, quorum: QuorumKind) -> (Reques
         quorum,
         at_least: None,
     };
-    (Request::Put(put), value(keyspace, number))
+    (Request::Put(put), value(keyspace, number, format))
 }
 
-fn transaction(id: RequestId, first: u64) -> (Request, Bytes) {
+fn transaction(id: RequestId, first: u64, format: Format) -> (Request, Bytes) {
     let set = |number| {
         KeyWrite::new(
             key(SERIAL, number),
             serial::Change::always(Action::Put(None)),
-            value(SERIAL, number),
+            value(SERIAL, number, format),
         )
     };
     request_of(id, Program::Writes(vec![set(first), set(first + 1)]), &[name(SERIAL), name(SERIAL)])

@@ -146,6 +146,8 @@ pub(super) fn check_rest(world: &mut World, resting: &[BTreeMap<&'static str, us
                 // Each additional link of a large node has its own readers.
                 "peer-reader" => links.saturating_sub(usual_links) * cores,
                 "subscriber" | "pubsub-grants" => 1,
+                // The indexer and the compactor of the index store start with the first index.
+                "indexes" if world.plan().workload.data.document_clients > 0 => 2 - usual.min(2),
                 _ if name.contains("link") || name.starts_with("quic.") => 200,
                 _ => 0,
             };
@@ -185,10 +187,11 @@ pub(super) fn check_repair(world: &mut World) {
     if moved > 0 && (world.purged() > purged_before || world.recorder.sweeps() > sweeps_before) {
         moved = moved_in_two_cycles(world);
     }
-    // Allow more cycles if there are serial or Redis keys, because `heal_without_reads` did not wait for those to converge.
+    // Allow more cycles if there are serial, Redis or indexed keys, because `heal_without_reads` did not wait for those to converge.
     let end = world.exec.now().after(HEALING);
     let data = world.plan().workload.data;
-    while moved > 0 && data.serial_clients + data.redis_clients > 0 && world.exec.now() < end {
+    let other_clients = data.serial_clients + data.redis_clients + data.document_clients;
+    while moved > 0 && other_clients > 0 && world.exec.now() < end {
         moved = moved_in_two_cycles(world);
     }
     if moved > 0 {

@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 43] = [
+    let changes: [(&str, Simplification); 45] = [
         ("no steady traffic", |plan| plan.knobs.steady_puts = None),
         ("no flood", |plan| plan.knobs.flood = None),
         ("no limited links", |plan| plan.knobs.wan = None),
@@ -39,6 +39,8 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no subscribers", |plan| plan.workload.data.publish_burst = 0),
         ("no quota", |plan| plan.workload.data.quota_values = 0),
         ("no residency", |plan| plan.workload.data.resident_pause_ms = 0),
+        ("no changes of indexes", |plan| plan.workload.data.index_changes = 0),
+        ("no indexes", |plan| plan.workload.data.document_clients = 0),
         ("no final additions", |plan| plan.workload.data.final_additions = 0),
         ("no counters", |plan| plan.workload.data.counter_clients = 0),
         ("no pipelines", |plan| plan.workload.data.pipeline_clients = 0),

@@ -429,6 +429,16 @@ impl World {
         all.filter_map(|(number, member)| Some((number, impure(member)?))).collect()
     }
 
+    /// The first difference between the indexes of a running member and its records.
+    pub(crate) fn find_index_difference(&self) -> Option<String> {
+        self.running().into_iter().find_map(|running| {
+            let member = self.nodes.get(running.number)?;
+            let (_, node) = member.life.as_ref()?;
+            let difference = member.disk.observe(|| node.check_indexes()).err()?;
+            Some(format!("node {}: {difference}", running.number))
+        })
+    }
+
     /// The running nodes that have a record which they coordinated but could not store.
     pub fn nodes_with_unwritten(&self) -> Vec<usize> {
         let has_any =

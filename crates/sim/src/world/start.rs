@@ -138,6 +138,7 @@ impl World {
             purge: PurgePacing { after: purge_after(knobs) },
             scrub: scrub_rate(&self.plan),
             hints: data.hints,
+            indexes: data.indexes,
             hint_limits: hint_limits(&self.plan),
             tracer: Tracer::new(env.clone(), TraceSettings::default(), data.syncs.clone()),
             syncs: data.syncs,

@@ -1,7 +1,7 @@
 //! Hand-written failure scenarios for whole clusters, each run with a few seeds.
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
-//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `overload`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
+//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `indexes`, `lifecycle`, `overload`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
 //! - `clusters`: whole runs with most features in use.
 //! - `crash_images`: the storage engine alone, after a crash at every point of a workload.
 //! - `large`: small forms of the `large` and `scripted` commands, and large topologies.
@@ -25,6 +25,7 @@ mod detection;
 mod doubts;
 mod feeds;
 mod incidents;
+mod indexes;
 mod keyspaces;
 mod large;
 mod lifecycle;

@@ -83,6 +83,8 @@ const WITNESSES: &[(&str, &str)] = &[
     ("locks-not-swept", "I80/P12 no lock stays"),
     ("write-skips-holder", "I88/P3 a local get sees all that was revealed"),
     ("renewals-never-end", "I89 leases cost nothing unless they are used"),
+    ("expired-row-returned", "I90/P3 a query returns matching answers in order"),
+    ("one-row-per-key", "I91/P3 a query finds what is there"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

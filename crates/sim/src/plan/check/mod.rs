@@ -257,6 +257,9 @@ impl Check {
         if workload.data.quota_values > 0 {
             self.range("workload.data.quota_values", workload.data.quota_values, 4..=20);
         }
+        let documents = workload.data.document_clients;
+        self.range("workload.data.document_clients", documents, 0..=CLIENTS_MAX);
+        self.range("workload.data.index_changes", workload.data.index_changes, 0..=16);
         self.range("workload.data.feeds", workload.data.feeds, 0..=16);
         self.range("workload.data.publish_burst", workload.data.publish_burst, 0..=100);
         self.range("workload.data.serial_clients", workload.data.serial_clients, 0..=CLIENTS_MAX);

@@ -3,8 +3,8 @@
 use atoll_prng::Prng;
 
 use super::features::{
-    BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, HINTS_ALONE, LOCAL_READS, LOSSY_READS, PUBSUB, PURGES,
-    QUOTAS, REDIS, REQUEST_IDS, RESIDENCY, SCANS, SERIAL, SLOPPY, TOUCHES,
+    BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, HINTS_ALONE, INDEXES, LOCAL_READS, LOSSY_READS, PUBSUB,
+    PURGES, QUOTAS, REDIS, REQUEST_IDS, RESIDENCY, SCANS, SERIAL, SLOPPY, TOUCHES,
 };
 use super::knobs::either_sign;
 use super::selection::Selection;
@@ -23,6 +23,9 @@ const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 /// How far the rates of clocks may be off in a plan with local reads: the 2% that leases allow.
 const LEASE_DRIFT_PPM_MAX: u64 = 20_000;
 
+/// How often indexes are created during the faults. Half of the plans have them before, and a third drop some.
+const INDEX_CHANGES: [u32; 6] = [0, 0, 0, 1, 2, 4];
+
 impl Plan {
     pub(super) fn draw_data(&mut self, chosen: &Selection) {
         self.draw_keyspaces(chosen);
@@ -38,6 +41,10 @@ impl Plan {
         }
         if let Some(mut prng) = self.details(chosen, LOCAL_READS) {
             self.draw_local_reads(&mut prng);
+        }
+        if let Some(mut prng) = self.details(chosen, INDEXES) {
+            self.workload.data.document_clients = small(&mut prng, 2, 4);
+            self.workload.data.index_changes = *prng.pick(&INDEX_CHANGES).unwrap_or(&0);
         }
         let workload = &mut self.workload;
         if chosen.has(HINTS_ALONE) {

@@ -138,4 +138,6 @@ features! {
     CLOCK_STEPS = "clock_steps", 350, [];
     /// The serial keyspace has local reads, more clients read it, and clocks may run 2% fast or slow. Drawn only beside [`SERIAL`].
     LOCAL_READS = "local_reads", 530, [SERIAL];
+    /// Clients write, patch and query JSON values in keyspaces with secondary indexes.
+    INDEXES = "indexes", 200, [];
 }

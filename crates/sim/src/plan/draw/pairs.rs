@@ -32,6 +32,8 @@ pub(super) fn required_of(seed: u64) -> &'static [&'static str] {
 
 fn assign_missing() -> Vec<Pair> {
     let (mut missing, mut assigned) = (permitted(), Vec::new());
+    // The pairs of the last feature come last. They are common, so chance usually supplies them first.
+    missing.sort_by_key(|[_, other]| FEATURES.last().is_some_and(|last| last.name == *other));
     for seed in 0..COMPLETING.end {
         let required = missing.first().copied().filter(|_| COMPLETING.contains(&seed));
         assigned.extend(required);

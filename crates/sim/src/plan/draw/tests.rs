@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::features::MAJORITY_LOSS;
 use super::{faults, pairs};
-use crate::plan::{FaultKind, MIXED, Plan, SERIAL, STALLS, Tier};
+use crate::plan::{FaultKind, INDEXES, MIXED, Plan, SERIAL, STALLS, Tier};
 
 /// The number of plans to sample. It is large enough that the proportions measured below are accurate to a few per cent.
 const SEEDS: u64 = 2_000;
@@ -111,6 +111,18 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
         assert_eq!(mixed, plain);
     }
     assert_eq!(versions, (1..=7).collect());
+}
+
+#[test]
+fn indexes_change_nothing_else_in_a_plan() {
+    for seed in 0..200 {
+        let without = |mut plan: Plan| {
+            (plan.workload.data.document_clients, plan.workload.data.index_changes) = (0, 0);
+            plan
+        };
+        let indexed = Plan::draw_with(seed, Tier::Messages, &[INDEXES]);
+        assert_eq!(without(indexed), without(Plan::draw(seed, Tier::Messages)));
+    }
 }
 
 #[test]

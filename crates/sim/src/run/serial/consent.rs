@@ -50,6 +50,6 @@ pub(super) fn consent(world: &mut World) {
     perform(world, async |mut operator| operator.insist(&Change::AcknowledgeLoss).await);
 }
 
-pub(super) fn has_consented(world: &World) -> bool {
+pub(in crate::run) fn has_consented(world: &World) -> bool {
     world.recorder.state().situations.contains_key(CONSENTED)
 }

@@ -41,7 +41,7 @@ use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
 use crate::plan::DataFeatures;
 use crate::world::World;
 use client::{SerialClient, keyspace};
-pub(super) use consent::{CONSENT, await_doubts};
+pub(super) use consent::{CONSENT, await_doubts, has_consented};
 pub(super) use counters::Counters;
 use deletes::Deletes;
 pub(super) use linked::{Linked, request_of};
@@ -220,7 +220,7 @@ fn check_keys(world: &mut World, workload: &Arc<Workload>) {
     run_to_end(world, "a serial key cannot be read and written", |client| async move {
         last.finish(client).await
     });
-    if consent::has_consented(world) {
+    if has_consented(world) {
         return;
     }
     for (key, history) in workload.histories() {
