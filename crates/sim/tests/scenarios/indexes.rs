@@ -3,7 +3,7 @@
 use atoll_sim::plan::FaultKind;
 
 use crate::builder::Scenario;
-use crate::trouble::{cut, failing_reads, kill, power_loss, wipe};
+use crate::trouble::{cut, disk_stall, failing_reads, kill, power_loss, wipe};
 
 /// Four clients write, patch and query JSON values. The indexes exist before the faults.
 fn with_documents(scenario: Scenario) -> Scenario {
@@ -66,14 +66,26 @@ fn a_query_fails_while_a_partition_has_no_replica() {
         .all_had(&["query failed"]);
 }
 
+/// With so many partitions, a build takes several steps.
 #[test]
 #[ignore = "slow"]
 fn an_index_answers_only_once_it_is_built() {
-    with_index_changes(Scenario::nodes(3)).run().all_had(&[
+    let scenario = Scenario::nodes(3).adjusted(|plan| plan.shape.partitions = 512);
+    let stall = |scenario: Scenario, node| scenario.during(0..8_000, disk_stall(node, 20));
+    (0..3).fold(with_index_changes(scenario), stall).run().all_had(&[
         "index created under faults",
         "index dropped under faults",
         "query refused during a build",
     ]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn purged_keys_leave_no_entries() {
+    with_documents(Scenario::nodes(3))
+        .adjusted(|plan| plan.knobs.purge_after_ms = Some(500))
+        .run()
+        .all_had(&["queries compared with a scan"]);
 }
 
 #[test]
