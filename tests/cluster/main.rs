@@ -22,6 +22,7 @@
 //! | `conformance` | all four SDKs behave alike, also with a killed node, a frozen node and a lost reply |
 //! | `manual` | the commands of the tutorials work as written |
 //! | `scans` | keys are found, exported and loaded again |
+//! | `indexes` | every interface finds and patches JSON values; bad definitions, operands and patches change nothing |
 //! | `feeds` | feeds, watches and mirrors deliver every change, or say why they cannot |
 //! | `backups` | a backup restores completely into any cluster, or says what is wrong |
 //! | `files` | a load accounts for every row, and an export file is complete |
@@ -104,6 +105,7 @@ mod metrics;
 mod dev;
 mod scaling;
 mod scans;
+mod indexes;
 mod audit;
 mod feeds;
 mod backups;

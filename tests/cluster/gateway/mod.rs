@@ -128,7 +128,8 @@ impl Gateway {
     /// The head of a request. `lines` has the method and path, and then any headers.
     fn head(&self, lines: &str) -> String {
         let mut lines: Vec<_> = lines.lines().map(str::to_owned).collect();
-        if lines[0].contains(" /v1/keyspaces/") && lines[0].matches('/').count() > 3 {
+        let is_data = lines[0].contains(" /v1/keyspaces/") && lines[0].matches('/').count() > 3;
+        if is_data && !lines[0].ends_with("/indexes") {
             lines.push("Atoll-Timeout: 30s".to_owned());
         }
         lines[0] += " HTTP/1.1";
