@@ -96,9 +96,9 @@ function request(
   failsAttempt: (error: Problem) => boolean,
   members: { atomic?: true } = {},
 ): BatchRequest {
-  const operations = steps.map(({ op, keyspace, key, value, edit, params }) => {
+  const operations = steps.map(({ op, keyspace, key, value, edit, patch, params }) => {
     const [key_base64, value_base64] = [key.toString("base64"), value?.toString("base64")];
-    return { op, keyspace, key_base64, value_base64, edit, ...params };
+    return { op, keyspace, key_base64, value_base64, edit, patch, ...params };
   });
   return {
     operation: "batch",

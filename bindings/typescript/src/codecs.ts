@@ -28,7 +28,7 @@ export function json<T>(validate: (parsed: unknown) => T = (parsed) => parsed as
 }
 
 /** `JSON.stringify` would store NaN as null, and a Set, Map or Promise as {}. It calls `toJSON` before this. */
-function refuseLoss(_name: string, value: unknown): unknown {
+export function refuseLoss(_name: string, value: unknown): unknown {
   if (typeof value === "number" && !Number.isFinite(value)) throw invalid(`JSON has no ${value}; use null or a string`);
   if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
   const type = Object.prototype.toString.call(value).slice("[object ".length, -1);

@@ -21,6 +21,11 @@ const MERGE_HEDGES = 2;
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
 
+/** A rate limit applies to the client, and a build to the index. Neither is a reason to leave the gateway. */
+function holdsAtAllGateways({ status, code }: AtollError): boolean {
+  return status === 429 || code === "index-building";
+}
+
 export class Flight<R> {
   readonly #hedgeMs: number;
   /** In the order of their start. */
@@ -154,8 +159,7 @@ export class Flight<R> {
       selector.answered(gateway, overtaken);
       return false;
     }
-    // A rate limit applies to the client, and is no reason to leave the gateway.
-    if (error.status === 429) this.#next = gateway;
+    if (holdsAtAllGateways(error)) this.#next = gateway;
     else selector.failed(gateway, error);
     return true;
   }
@@ -163,7 +167,7 @@ export class Flight<R> {
   /** Pauses after a refusal for load, and whenever every gateway has had its turn. */
   #pauseMs(error: AtollError): number {
     const rounds = ++this.#failures / this.selector.gateways.length;
-    if (error.status !== 429 && error.code !== "overloaded" && !Number.isInteger(rounds)) return 0;
+    if (!holdsAtAllGateways(error) && error.code !== "overloaded" && !Number.isInteger(rounds)) return 0;
     const backoffMs = Math.min(BACKOFF_MS_MIN * 2 ** rounds, BACKOFF_MS_MAX);
     return (error.retryAfterMs ?? 0) + (backoffMs * (1 + Math.random())) / 2;
   }

@@ -122,7 +122,7 @@ export class Gateway {
         this.#refusal = undefined;
         // A stopping gateway answers like this, and closes its other connections soon.
         if (reply.header("connection") === "close") this.#pool.closeIdle();
-        if (status >= 300) this.#check(reply, effect);
+        if (status >= 300) this.#check(reply, request);
         return { gateway: this, value: request.decode(reply) };
       } catch (cause) {
         if (cause instanceof AtollError) return { gateway: this, error: cause };
@@ -180,11 +180,11 @@ export class Gateway {
     return { outgoing, wasSent: () => wasSent };
   }
 
-  /** Throws the error in a response. A missing key and siblings are results. */
-  #check({ status, body, header }: Reply, effect: Request<unknown>["effect"]): void {
+  /** Throws the error in a response. A missing key and siblings are results, unless they fail an atomic batch. */
+  #check({ status, body, header }: Reply, { effect, route }: Request<unknown>): void {
     if (body.length > 0 && header("content-type") === "application/problem+json") {
       const problem = parse<Problem>(body);
-      if (problem.code === "key-not-found" || problem.code === "siblings") return;
+      if (route !== "batch" && (problem.code === "key-not-found" || problem.code === "siblings")) return;
       if (problem.may_have_applied !== undefined) throw new AtollError(problem);
     }
     throw new AtollError({

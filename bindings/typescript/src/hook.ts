@@ -4,7 +4,10 @@ import type { AtollError } from "./errors.js";
 
 /** One request to one gateway. */
 export interface Attempt {
-  /** `get`, `set`, `delete`, `touch`, `add`, `edit`, `check`, `lookup`, `batch`, `scan`, `changes`, `settings` or `probe`. */
+  /**
+   * `get`, `set`, `delete`, `touch`, `add`, `edit`, `patch`, `check`, `lookup`, `batch`, `scan`, `query`, `changes`,
+   * `settings` or `probe`.
+   */
   readonly operation: string;
   readonly keyspace: string;
   /** The gateway's URL. */

@@ -4,6 +4,7 @@ export { Client, type ClientOptions } from "./client.js";
 export { bytes, type Codec, type Data, json, text } from "./codecs.js";
 export type { Collection, Entry, SiblingRule } from "./entry.js";
 export { AtollError, BatchError } from "./errors.js";
+export type { Bounds, Operand, Patch } from "./fields.js";
 export type { Attempt, AttemptHook, AttemptResult } from "./hook.js";
 export type {
   BatchOptions,
@@ -11,6 +12,7 @@ export type {
   FeedPage,
   Keyspace,
   KeyspaceOptions,
+  QueryOptions,
   ScanOptions,
   ScanPage,
 } from "./keyspace.js";
@@ -23,6 +25,8 @@ export type {
   Edited,
   EditOptions,
   Operation,
+  Patched,
+  PatchOptions,
   Result,
   SetOptions,
   Written,

@@ -4,7 +4,8 @@ import { bytes, type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
 import { Deadline } from "./deadline.js";
 import { Entry, type Format, type SiblingRule } from "./entry.js";
 import { AtollError, BatchError, invalid } from "./errors.js";
-import type { FeedRoute } from "./gateway.js";
+import { type Bounds, encodeBounds, type Patch } from "./fields.js";
+import type { FeedRoute, Request } from "./gateway.js";
 import type {
   Added,
   AddOptions,
@@ -14,6 +15,8 @@ import type {
   Edited,
   EditOptions,
   Operation,
+  Patched,
+  PatchOptions,
   Result,
   SetOptions,
   Written,
@@ -28,6 +31,7 @@ import {
   bytesOf,
   type Params,
   parse,
+  percentEncode,
   refuseUnknown,
   scoreOf,
   scoresOf,
@@ -45,7 +49,7 @@ export interface KeyspaceOptions<T> extends Omit<CallOptions, "signal" | "tracep
   codec?: Codec<T>;
   /** How reads treat concurrent values. The default is `"error"`. */
   siblings?: SiblingRule<T>;
-  /** It covers all calls except scans and feeds. */
+  /** It covers all calls except scans, queries and feeds. */
   session?: Session;
 }
 
@@ -76,6 +80,12 @@ export interface ScanOptions extends PageOptions {
   keysOnly?: boolean;
 }
 
+export interface QueryOptions extends Bounds, Omit<PageOptions, "prefix" | "segment"> {
+  /** Descending order. */
+  reverse?: boolean;
+  keysOnly?: boolean;
+}
+
 export interface FeedOptions extends PageOptions {
   /** Follow one key, instead of a prefix. */
   key?: Data;
@@ -83,6 +93,7 @@ export interface FeedOptions extends PageOptions {
   fromStart?: boolean;
 }
 
+/** A page of a scan or query. */
 export interface ScanPage<T> {
   /** May be empty although the scan continues. */
   entries: Entry<T>[];
@@ -98,6 +109,7 @@ export interface FeedPage<T> {
   mark: { time: string; datacenters: string[] } | null;
 }
 
+type Limited<O> = O & { limit?: number };
 type Order = CallOptions & { lowestFirst?: boolean };
 type Results<T, O extends readonly Operation<T>[]> = { -readonly [I in keyof O]: Result<T, O[I]["op"]> };
 type Checked<T, O extends readonly Atomic<T>[]> = { -readonly [I in keyof O]: ResultOf<ValueOf<T, O[I]>, O[I]["op"]> };
@@ -177,6 +189,11 @@ export class Keyspace<T> {
     return this.#run({ op: "edit", key, edit }, options);
   }
 
+  /** Changes fields of a JSON value atomically. An array of operations, or a condition, needs a serial keyspace. */
+  patch(key: Data, patch: Patch, options: PatchOptions & CallOptions = {}): Promise<Patched<T>> {
+    return this.#run({ op: "patch", key, patch }, options);
+  }
+
   /**
    * Replaces the key's values with the result of `change`, which may run several times. Returns whether it has written.
    * Only a serial keyspace makes this atomic; with siblings, `change` must be a merge, such as a set union.
@@ -208,7 +225,7 @@ export class Keyspace<T> {
     options?: CallOptions,
   ): Promise<Results<T, O>>;
   /**
-   * With `atomic`, runs one transaction on up to 100 keys: either only gets, or only sets, deletes, additions and checks.
+   * With `atomic`, runs one transaction on up to 100 keys: either only gets, or only sets, deletes, additions, patches and checks.
    * If a condition, bound or limit fails, nothing is written, and its `AtollError` has the index in `operation`.
    * With `keyspace`, a handle of this client or a name, the operations can use up to four serial keyspaces.
    */
@@ -273,14 +290,8 @@ export class Keyspace<T> {
   }
 
   /** Iterates over at most `limit` keys. They are sorted only within a group. */
-  async *scan({ limit = Infinity, ...options }: ScanOptions & { limit?: number } = {}): AsyncGenerator<Entry<T>, void> {
-    if (!(limit >= 0)) throw invalid(`limit must be 0 or more, not ${limit}`);
-    for (let { cursor } = options, left = limit; left >= 1;) {
-      const page = await this.scanPage({ ...options, cursor, pageSize: Math.min(options.pageSize ?? 1000, left) });
-      yield* page.entries.slice(0, left);
-      if (!page.cursor) return;
-      [cursor, left] = [page.cursor, left - page.entries.length];
-    }
+  scan({ limit, ...options }: Limited<ScanOptions> = {}): AsyncGenerator<Entry<T>, void> {
+    return entriesOf(options, (page) => this.scanPage(page), limit);
   }
 
   /** Returns one page of a scan, with the cursor of the next. */
@@ -295,17 +306,28 @@ export class Keyspace<T> {
       reverse: reverse || undefined,
       segment: segment && `${segment.index}/${segment.of}`,
     };
-    return send(scope, {
-      operation: "scan",
-      method: "GET",
-      route: "scan",
-      params: { ...range, cursor, limit: pageSize, keys_only: keysOnly, types: true },
-      effect: "read",
-      isSlow: true,
-      decode: ({ body }) => {
-        const page = parse<{ items: WireResult[]; cursor: string | null }>(body);
-        return { entries: this.#entries(page.items), cursor: page.cursor ?? undefined };
-      },
+    const params = { ...range, cursor, limit: pageSize, keys_only: keysOnly };
+    return this.#page(scope, { operation: "scan", method: "GET", route: "scan", params });
+  }
+
+  /**
+   * Iterates over at most `limit` keys, in the order of a secondary index.
+   * A query is not a snapshot: a key that is being written can appear twice, or not at all.
+   */
+  query(index: string, { limit, ...options }: Limited<QueryOptions> = {}): AsyncGenerator<Entry<T>, void> {
+    return entriesOf(options, (page) => this.queryPage(index, page), limit);
+  }
+
+  /** Returns one page of a query, with the cursor of the next. */
+  async queryPage(index: string, options: QueryOptions = {}): Promise<ScanPage<T>> {
+    const [scope, { cursor, pageSize, reverse, keysOnly, ...bounds }] = this.#begin(options);
+    return this.#page(scope, {
+      operation: "query",
+      method: "POST",
+      route: `query/${percentEncode(index)}`,
+      params: { reverse: reverse || undefined, limit: pageSize, keys_only: keysOnly },
+      // A cursor contains indexed fields, which must stay out of a proxy's log.
+      body: JSON.stringify({ ...encodeBounds(bounds), cursor }),
     });
   }
 
@@ -392,7 +414,35 @@ export class Keyspace<T> {
     return lookup(scope, { ...params, key: toBuffer(key), lowest_first: lowestFirst || undefined });
   }
 
+  #page(scope: Scope, request: Omit<Request<ScanPage<T>>, "keyspace" | "effect" | "decode">): Promise<ScanPage<T>> {
+    return send(scope, {
+      ...request,
+      params: { ...request.params, types: true },
+      effect: "read",
+      isSlow: true,
+      decode: ({ body }) => {
+        const page = parse<{ items: WireResult[]; cursor: string | null }>(body);
+        return { entries: this.#entries(page.items), cursor: page.cursor ?? undefined };
+      },
+    });
+  }
+
   #entries(items: WireResult[]): Entry<T>[] {
     return items.map((item) => new Entry(bytesOf(item, "key"), item, this.#format));
+  }
+}
+
+/** Iterates over at most `limit` entries of the pages of a scan or query. */
+async function* entriesOf<T, O extends { cursor?: string; pageSize?: number }>(
+  options: O,
+  read: (options: O) => Promise<ScanPage<T>>,
+  limit = Infinity,
+): AsyncGenerator<Entry<T>, void> {
+  if (!(limit >= 0)) throw invalid(`limit must be 0 or more, not ${limit}`);
+  for (let { cursor } = options, left = limit; left >= 1;) {
+    const page = await read({ ...options, cursor, pageSize: Math.min(options.pageSize ?? 1000, left) });
+    yield* page.entries.slice(0, left);
+    if (!page.cursor) return;
+    [cursor, left] = [page.cursor, left - page.entries.length];
   }
 }

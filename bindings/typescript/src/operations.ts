@@ -4,6 +4,7 @@ import { randomUUIDv7 } from "node:crypto";
 import { type Codec, type Data, toBase64, toBuffer } from "./codecs.js";
 import { Entry, type Format } from "./entry.js";
 import { AtollError, invalid } from "./errors.js";
+import { encodePatch, type Patch } from "./fields.js";
 import type { Request } from "./gateway.js";
 import { decimal, duration, refuseUnknown, type WireResult } from "./wire.js";
 
@@ -42,6 +43,11 @@ export interface AddOptions extends EditOptions {
   max?: Amount;
 }
 
+export interface PatchOptions extends Omit<Condition, "context"> {
+  /** Start from `{}` if the key has no value. Otherwise that fails with `key-not-found`. */
+  create?: boolean;
+}
+
 /** An atomic change to one collection. Removals apply first, and additions last. */
 export type Edit =
   | { type: "map"; remove?: Members; set?: ByField<Data>; add?: ByField<Amount> }
@@ -56,6 +62,7 @@ export type Operation<T> = { key: Data } & (
   | ({ op: "delete" } & Condition)
   | ({ op: "add"; by: Amount } & AddOptions)
   | ({ op: "edit"; edit: Edit } & EditOptions)
+  | ({ op: "patch"; patch: Patch } & PatchOptions)
 );
 
 /** An operation of a batch that tests one condition in a serial keyspace, and writes nothing. Its result is undefined. */
@@ -85,6 +92,11 @@ export interface Edited {
   repeated: boolean;
 }
 
+export interface Patched<T> extends Omit<Written, "siblings"> {
+  /** Returns the new value. It throws if the batch was atomic, or had too many bytes of values. */
+  value(): T;
+}
+
 /** The result of an operation, by its `op`. */
 export type Result<T, Op extends Operation<T>["op"] = Operation<T>["op"]> = {
   get: Entry<T>;
@@ -93,6 +105,7 @@ export type Result<T, Op extends Operation<T>["op"] = Operation<T>["op"]> = {
   delete: Written;
   add: Added;
   edit: Edited;
+  patch: Patched<T>;
 }[Op];
 
 /** An encoded operation. `params` have the names that a batch uses. */
@@ -103,6 +116,7 @@ export interface Step {
   keyspace?: string;
   value?: Buffer;
   edit?: object;
+  patch?: unknown;
   /** Gateways refuse an empty edit, so it becomes a touch if it renews the TTL, and is otherwise skipped. */
   isEmptyEdit?: boolean;
   params: Record<string, string | number | boolean | undefined>;
@@ -110,7 +124,7 @@ export interface Step {
 
 type AnyOperation<T> = Pick<Operation<T> | Check, "op" | "key"> &
   SetOptions &
-  AddOptions & { value?: T; by?: Amount; edit?: Edit };
+  AddOptions & { value?: T; by?: Amount; edit?: Edit; patch?: Patch; create?: boolean };
 type AnyEdit = {
   type: string;
   remove?: Members;
@@ -125,7 +139,7 @@ export function requestId(): string {
 }
 
 export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
-  const { op, key, value, edit, by, min, max, once, ...options } = operation;
+  const { op, key, value, edit, patch, create, by, min, max, once, ...options } = operation;
   const { ttlMs, renewTtlMs, context, flags, ifVersion, ifAbsent, ifPresent, ...unknown } = options;
   refuseUnknown(unknown);
   for (const name of ["ifVersion", "context"] as const) {
@@ -146,9 +160,11 @@ export function stepOf<T>(operation: AnyOperation<T>, codec: Codec<T>): Step {
     if_version: optional(ifVersion ?? undefined, decimal),
     if_absent: Boolean(ifAbsent) || ifVersion === null || undefined,
     if_present: Boolean(ifPresent) || undefined,
+    create: create || undefined,
   };
   const encoded = op === "set" ? encodeValue(value as T, codec) : undefined;
-  const step = { op, key: toBuffer(key), value: encoded, edit: optional(edit, encodeEdit), params };
+  const changes = { edit: optional(edit, encodeEdit), patch: op === "patch" ? encodePatch(patch) : patch };
+  const step = { op, key: toBuffer(key), value: encoded, ...changes, params };
   if (op !== "edit" || !step.edit || hasChanges(step.edit)) return step;
   return { op: params.renew_ttl ? "touch" : op, key: step.key, params: { ttl: params.renew_ttl }, isEmptyEdit: true };
 }
@@ -176,6 +192,7 @@ export function resultOf<T>(
   if (isEmptyEdit) return resultOf({ op: "edit", key, params: {} }, { edit: { sums: {}, repeated: false } }, format);
   const { context = "", version, siblings = 0, sum, repeated = false, edit } = result;
   if (op === "get" || op === "touch") return new Entry(key, result, format);
+  if (op === "patch") return patchedOf(key, result, format);
   if (sum !== undefined) return { sum: BigInt(sum), repeated };
   if (!edit) return { context, version: version ? BigInt(version) : null, siblings };
   const sums = new Map(Object.entries(edit.sums));
@@ -185,6 +202,15 @@ export function resultOf<T>(
     return found.replace("inf", "Infinity");
   };
   return { sum: sumOf, repeated: edit.repeated };
+}
+
+function patchedOf<T>(key: Buffer, result: WireResult, format: Format<T>): Patched<T> {
+  const entry = new Entry(key, { ...result, values: [{ value: result.value }] }, format);
+  const value = (): T => {
+    if (result.value === undefined) throw invalid("an atomic or very large batch returns no patched value; use get()");
+    return entry.value() as T;
+  };
+  return { context: entry.context, version: entry.version, value };
 }
 
 function optional<A, B>(value: A | undefined, convert: (value: A) => B): B | undefined {

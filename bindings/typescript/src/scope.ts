@@ -77,7 +77,7 @@ export async function runAtomic(scope: Scope, steps: Step[], id = requestId()): 
   if (typeof id !== "string" || !UUID.test(id)) throw invalid(`\`once\` must be the result of requestId(), not ${id}`);
   const operation = steps.findIndex(({ isEmptyEdit }) => isEmptyEdit);
   if (operation >= 0) {
-    const detail = `operation ${operation} is not a get, set, delete, addition or check`;
+    const detail = `operation ${operation} is not a get, set, delete, addition, patch or check`;
     throw new AtollError({ code: "invalid-request", detail, operation });
   }
   // An older gateway refuses the member, even if it names the batch's own keyspace.
@@ -100,7 +100,7 @@ export function lookup(scope: Scope, params: Params): Promise<WireLookup> {
 function needsBatch({ op, params }: Step, token = ""): boolean {
   // A proxy repeats a PUT or DELETE whose reply is lost, but not a POST.
   if (op === "set" || op === "delete") return true;
-  if (op === "check") return true;
+  if (op === "check" || op === "patch") return true;
   // The gateway refuses a condition on other operations, so it must see it.
   if (params.if_version ?? params.if_absent ?? params.if_present) return true;
   // A batch enforces or refuses an ID. The route of `add` may ignore it, and a retry would count twice.

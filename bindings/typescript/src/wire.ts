@@ -30,6 +30,8 @@ export interface WireResult extends Encoded<"key"> {
   sum?: string;
   repeated?: boolean;
   edit?: { sums: Record<string, string>; repeated: boolean };
+  /** After a patch. */
+  value?: string;
   truncated?: boolean;
   error?: Problem;
   /** Set by the client: `error` is an unknown outcome, and replaces this one. */

@@ -15,12 +15,15 @@ const KINDS = {
   "condition-failed": "condition",
   "out-of-bounds": "condition",
   "outcome-unknown": "unknown",
+  "not-a-number": "wrong-type",
+  "index-not-found": "index-not-found",
+  "key-not-found": "key-not-found",
 };
 
 /** @type {(result: unknown) => string} */
 function show(result) {
   if (result instanceof AtollError)
-    return [400, 404, 413].includes(result.status ?? 0) ? "invalid" : (KINDS[result.code] ?? result.code);
+    return KINDS[result.code] ?? ([400, 404, 413].includes(result.status ?? 0) ? "invalid" : result.code);
   if (Array.isArray(result)) return result.map(show).join("=");
   return Buffer.isBuffer(result) ? result.toString("latin1") : String(result);
 }
@@ -57,8 +60,9 @@ const conditionOf = (text) =>
 
 /** @type {(text: string) => import("atoll").Operation<Uint8Array> | import("atoll").Check} */
 function operationOf(text) {
-  const [op, name = "", guard = "", value = ""] = text.split(",");
-  const key = Buffer.from(name, "latin1");
+  const [op, name = "", guard = "", ...rest] = text.split(",");
+  const [key, value] = [Buffer.from(name, "latin1"), rest.join()];
+  if (op === "patch") return { op, key, patch: value, ...conditionOf(guard) };
   if (op === "get") return { op, key };
   if (op === "set") return { op, key, value: Buffer.from(value, "latin1"), ...conditionOf(guard) };
   if (op === "add") return { op, key, by: BigInt(value), min: guard ? BigInt(guard) : undefined };
@@ -80,7 +84,7 @@ async function atomic(open, r) {
   const results = await open(r.keyspace).batch(operations, { atomic: r.mode !== "plain", once: r.once || undefined });
   return results.map((result, index) => {
     if (!result || operations[index]?.op === "delete") return "done";
-    return "value" in result ? (result.value() ?? "missing") : "sum" in result ? result.sum : result.version;
+    return "exists" in result ? (result.value() ?? "missing") : "sum" in result ? result.sum : result.version;
   });
 }
 
@@ -117,6 +121,37 @@ function steps(open, r) {
   });
 }
 
+/** @type {(text: string) => number | bigint | string} */
+const exactNumber = (text) => (String(Number(text)) === text ? Number(text) : text.includes(".") ? text : BigInt(text));
+
+/** @type {(r: Request) => import("atoll").QueryOptions} */
+function queryOf(r) {
+  /** @type {Record<string, any>} */
+  const bounds = { eq: [] };
+  for (const [name = "", type, text = ""] of placed(r).map(({ text }) => text.split(","))) {
+    const bytes = Buffer.from(text, "latin1");
+    const other = type === "boolean" ? text === "true" : type === "bytes" ? bytes : bytes.toString();
+    const operand = type === "number" ? exactNumber(text) : other;
+    bounds[name] = name === "eq" ? [...bounds.eq, operand] : operand;
+  }
+  return { ...bounds, group: r.key || undefined, reverse: !!r.mode, pageSize: 2, cursor: r.cursor || undefined };
+}
+
+/** @type {(keys: Keys, r: Request) => Promise<unknown[]>} */
+async function patch(keys, r) {
+  /** @type {(name: string, value: unknown, context?: any) => unknown} */
+  const exact = (_name, value, { source }) => {
+    const number = typeof value === "number" ? exactNumber(source) : undefined;
+    return typeof number === "string" ? /** @type {any} */ (JSON).rawJSON(number) : (number ?? value);
+  };
+  const patch = r.mode === "text" ? r.value : JSON.parse(r.value, exact);
+  const [patched] =
+    r.mode === "batch"
+      ? await keys.batch([{ op: "patch", key: r.key, patch }])
+      : [await keys.patch(r.key, patch, { create: r.mode === "create", ...conditionOf(r.condition) })];
+  return [patched.version ?? 0, patched.value()];
+}
+
 /** @type {(client: Client, r: Request, options: object) => Record<string, () => Promise<unknown>>} */
 function calls(client, r, options) {
   const keys = client.keyspace(r.keyspace, options);
@@ -148,6 +183,7 @@ function calls(client, r, options) {
     rank: async () => [await keys.rank(key, field)],
     top: () => keys.top(key, 2),
     batch: () => batch(keys, r.key, BigInt(r.value)),
+    patch: () => patch(keys, r),
     check: () => keys.check(key, condition),
     atomic: () => atomic((name) => client.keyspace(name, options), r),
     transact: () => transact(client.keyspace(r.keyspace, { ...options, codec: json() }), r),
@@ -167,6 +203,16 @@ function calls(client, r, options) {
     },
     async page() {
       const page = await keys.scanPage({ prefix: key, pageSize: 2, cursor });
+      return [page.cursor ?? "", ...page.entries.map((entry) => entry.key)];
+    },
+    async query() {
+      const found = [];
+      for await (const entry of keys.query(r.field, { ...queryOf(r), limit: Number(r.max) || undefined }))
+        found.push([entry.key, entry.value()]);
+      return found;
+    },
+    async "query-page"() {
+      const page = await keys.queryPage(r.field, { ...queryOf(r), keysOnly: true });
       return [page.cursor ?? "", ...page.entries.map((entry) => entry.key)];
     },
     async changes() {
