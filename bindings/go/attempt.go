@@ -80,7 +80,7 @@ func (r request[R]) attempt(ctx context.Context, s scope, g *gateway, number int
 	code := ErrUnreachable
 	if err == nil {
 		g.refusal.Store(nil)
-		if failure = received.check(g.url, r.effect); failure != nil {
+		if failure = received.check(g.url, r.route, r.effect); failure != nil {
 			return result, failure
 		}
 		if result, err = r.decode(received); err == nil || errors.As(err, &failure) {
@@ -135,13 +135,13 @@ func (r request[R]) exchange(ctx context.Context, s scope, g *gateway, tracepare
 	return reply{response.StatusCode, response.Header, body}, err
 }
 
-// check returns the error in a response. A missing key and siblings are results.
-func (r reply) check(gateway string, effect effect) *Error {
+// check returns the error in a response. A missing key and siblings are results, unless they fail an atomic batch.
+func (r reply) check(gateway, route string, effect effect) *Error {
 	if r.status < http.StatusMultipleChoices {
 		return nil
 	}
 	if found, err := decodeJSON[problem](r); err == nil && bytes.Contains(r.body, []byte(`"may_have_applied"`)) {
-		if found.Code == ErrNotFound || found.Code == ErrSiblings {
+		if route != "batch" && (found.Code == ErrNotFound || found.Code == ErrSiblings) {
 			return nil
 		}
 		return found.failure()

@@ -18,6 +18,7 @@ type Result[T any] struct {
 	Written Written
 	Added   Added
 	Edited  Edited
+	Patched Patched[T]
 }
 
 // Batch starts an empty batch.
@@ -57,6 +58,11 @@ func (b *Batch[T]) Edit(key string, edit Edit, options ...Option) *Batch[T] {
 	return b.push(editOperation(key, edit, options))
 }
 
+// Patch appends a [Keyspace.Patch].
+func (b *Batch[T]) Patch(key string, patch any, options ...Option) *Batch[T] {
+	return b.push(patchOperation(key, patch, options))
+}
+
 // Check appends a [Keyspace.Check]. The only further option is [In].
 func (b *Batch[T]) Check(key string, condition Option, options ...Option) *Batch[T] {
 	return b.push(newOperation("check", key, options, condition))
@@ -73,9 +79,9 @@ func (b *Batch[T]) Run(ctx context.Context) ([]Result[T], error) {
 	return b.results(responses)
 }
 
-// RunAtomic runs the batch as one transaction on up to 100 keys: either only reads, or only sets, deletes, additions
-// and checks. With [In], they can use up to four serial keyspaces. If a condition, bound or limit fails, nothing is
-// written, there are no results, and [FailedOperation] returns the index.
+// RunAtomic runs the batch as one transaction on up to 100 keys: either only reads, or only sets, deletes, additions,
+// patches and checks. With [In], they can use up to four serial keyspaces. If a condition, bound or limit fails, nothing
+// is written, there are no results, and [FailedOperation] returns the index.
 //
 // An unknown outcome is retried until the timeout. The only option is [Once]: for ten minutes, every batch with the
 // same ID and operations gets the first result.
@@ -115,6 +121,8 @@ func (b *Batch[T]) results(responses []response) ([]Result[T], error) {
 		case "check":
 		case "add":
 			results[i].Added = Added{r.Sum, r.Repeated}
+		case "patch":
+			results[i].Patched = b.keyspace.format.patched(r)
 		case "edit":
 			results[i].Edited = r.Edit.edited()
 		default:

@@ -67,7 +67,7 @@ func (s scope) runAtomic(ctx context.Context, operations []operation, id string)
 		return nil, ErrInvalid.with("Once needs the result of NewRequestID, not %q", id)
 	}
 	if i := slices.IndexFunc(operations, func(o operation) bool { return o.isEmptyEdit }); i >= 0 {
-		failure := ErrInvalid.with("operation %d is not a get, set, delete, addition or check", i)
+		failure := ErrInvalid.with("operation %d is not a get, set, delete, addition, patch or check", i)
 		failure.operation = &i
 		return nil, failure
 	}

@@ -223,8 +223,7 @@ func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
 	case failure.RetryAfter == 0:
 		c.answered(g, overtaken)
 		return false
-	case failure.Status == http.StatusTooManyRequests:
-		// A rate limit applies to the client, and is no reason to leave the gateway.
+	case failure.holdsAtAllGateways():
 		f.next = g
 	default:
 		c.failed(g, failure)
@@ -232,10 +231,15 @@ func (f *flight[R]) mayRetry(ended outcome[R], overtaken []*gateway) bool {
 	return true
 }
 
+// A rate limit applies to the client, and a build to the index. Neither is a reason to leave the gateway.
+func (e *Error) holdsAtAllGateways() bool {
+	return e.Status == http.StatusTooManyRequests || e.Code == ErrIndexBuilding
+}
+
 // pause is positive after a refusal for load, and whenever every gateway has had its turn.
 func (c *Client) pause(last *Error, failures int) time.Duration {
 	count := len(c.gateways)
-	if last.Status != http.StatusTooManyRequests && last.Code != ErrOverloaded && failures%count != 0 {
+	if !last.holdsAtAllGateways() && last.Code != ErrOverloaded && failures%count != 0 {
 		return 0
 	}
 	backoff := min(backoffMin<<min(failures/count, 16), backoffMax)

@@ -9,8 +9,8 @@ import (
 
 // Attempt is one request to one gateway.
 type Attempt struct {
-	// Operation is "get", "set", "delete", "touch", "add", "edit", "check", "lookup", "batch", "scan",
-	// "changes", "settings" or "probe".
+	// Operation is "get", "set", "delete", "touch", "add", "edit", "patch", "check", "lookup", "batch", "scan",
+	// "query", "changes", "settings" or "probe".
 	Operation string
 	Keyspace  string
 	// Gateway is the gateway's URL.

@@ -46,7 +46,7 @@ func (k Keyspace[T]) WithTimeout(timeout time.Duration) Keyspace[T] {
 	return k
 }
 
-// WithSession runs all calls except scans and feeds in a session.
+// WithSession runs all calls except scans, queries and feeds in a session.
 func (k Keyspace[T]) WithSession(session *Session) Keyspace[T] {
 	k.scope.session = session
 	return k

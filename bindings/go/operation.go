@@ -18,7 +18,7 @@ const headerTokenBytesMax = 8000
 
 type operation struct {
 	op, key string
-	body    []byte // a value, or the JSON of an edit
+	body    []byte // a value, or the JSON of an edit or patch
 	params  map[string]any
 	err     error  // from encoding the body
 	in      handle // nil for the keyspace of the request
@@ -34,6 +34,7 @@ type response struct {
 	Key, Context        string
 	KeyBase64           []byte `json:"key_base64"`
 	Values              []storedValue
+	Value               string // after a patch
 	Version             uint64
 	Siblings            int
 	Sum                 int64 `json:"sum,string"`
@@ -104,7 +105,7 @@ func (s scope) runOne(ctx context.Context, o operation) (result response, err er
 
 func (o operation) needsBatch(token string) bool {
 	// A proxy repeats a PUT or DELETE whose reply is lost, but not a POST.
-	if o.op == "set" || o.op == "delete" {
+	if o.op == "set" || o.op == "delete" || o.op == "patch" {
 		return true
 	}
 	// A batch that is not atomic refuses another keyspace.
@@ -122,8 +123,8 @@ func (o operation) members() map[string]any {
 	switch o.op {
 	case "set":
 		members["value_base64"] = toBase64(string(o.body))
-	case "edit":
-		members["edit"] = json.RawMessage(o.body)
+	case "edit", "patch":
+		members[o.op] = json.RawMessage(o.body)
 	}
 	return members
 }

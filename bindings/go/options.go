@@ -29,6 +29,9 @@ func RemoveTTL() Option { return Option{"remove_ttl", true} }
 // The context "none" replaces nothing.
 func Replacing(context string) Option { return Option{"context", context} }
 
+// Create makes a Patch start from {} if the key has no value.
+func Create() Option { return Option{"create", true} }
+
 // Flags stores memcached flags with a Set.
 func Flags(flags uint32) Option { return Option{"flags", flags} }
 
@@ -38,7 +41,7 @@ func IfAbsent() Option { return Option{"if_absent", true} }
 // IfPresent makes a Set or Delete in a serial keyspace fail if the key has no value.
 func IfPresent() Option { return Option{"if_present", true} }
 
-// IfVersion makes a Set or Delete in a serial keyspace fail unless the key has this version.
+// IfVersion makes a Set, Delete or Patch in a serial keyspace fail unless the key has this version.
 // The version of a missing key is 0.
 func IfVersion(version uint64) Option {
 	if version == 0 {

@@ -55,11 +55,11 @@ type Segment struct {
 	Of    int `json:"of"`
 }
 
-// Page is a page of a scan or feed.
+// Page is a page of a scan, query or feed.
 type Page[T any] struct {
 	// Entries may be empty although more pages follow.
 	Entries []Entry[T]
-	// Cursor is empty on the last page of a scan.
+	// Cursor is empty on the last page of a scan or query.
 	Cursor string
 	// Mark is set if the page completes a pass of a feed.
 	Mark *Mark
@@ -88,34 +88,18 @@ type pageResponse struct {
 
 // Scan iterates over keys. It ends after the first error.
 func (k Keyspace[T]) Scan(ctx context.Context, scan Scan) iter.Seq2[Entry[T], error] {
-	return func(yield func(Entry[T], error) bool) {
-		for rest := scan; ; {
-			page, err := k.ScanPage(ctx, rest)
-			if err != nil {
-				yield(Entry[T]{}, err)
-				return
-			}
-			for _, entry := range page.Entries {
-				if !yield(entry, nil) || rest.Limit == 1 {
-					return
-				}
-				rest.Limit = max(0, rest.Limit-1)
-			}
-			if rest.Cursor = page.Cursor; rest.Cursor == "" {
-				return
-			}
-		}
-	}
+	return entries(scan.Limit, scan.Cursor, func(limit int, cursor string) (Page[T], error) {
+		rest := scan
+		rest.Limit, rest.Cursor = limit, cursor
+		return k.ScanPage(ctx, rest)
+	})
 }
 
 // ScanPage returns one page of a scan, with the cursor of the next.
 func (k Keyspace[T]) ScanPage(ctx context.Context, scan Scan) (Page[T], error) {
-	query := url.Values{"prefix": {scan.Prefix}, "from": {scan.From}, "to": {scan.To}, "types": {"true"}}
-	size := cmp.Or(scan.PageSize, defaultPageSize)
-	setUnlessZero(query, "limit", min(size, cmp.Or(scan.Limit, size)))
+	query := pageParams(scan)
+	query["prefix"], query["from"], query["to"] = []string{scan.Prefix}, []string{scan.From}, []string{scan.To}
 	setUnlessZero(query, "cursor", scan.Cursor)
-	setUnlessZero(query, "reverse", scan.Reverse)
-	setUnlessZero(query, "keys_only", scan.KeysOnly)
 	if scan.Segment != nil {
 		query.Set("segment", fmt.Sprintf("%d/%d", scan.Segment.Index, scan.Segment.Of))
 	}
@@ -153,6 +137,38 @@ func (k Keyspace[T]) Changes(ctx context.Context, feed Feed) iter.Seq2[Page[T], 
 			cursor = page.Cursor
 		}
 	}
+}
+
+// entries iterates over the pages of a scan or query. A limit of 0 means none.
+func entries[T any](limit int, first string, read func(limit int, cursor string) (Page[T], error)) iter.Seq2[Entry[T], error] {
+	return func(yield func(Entry[T], error) bool) {
+		for left, cursor := limit, first; ; {
+			page, err := read(left, cursor)
+			if err != nil {
+				yield(Entry[T]{}, err)
+				return
+			}
+			for _, entry := range page.Entries {
+				if !yield(entry, nil) || left == 1 {
+					return
+				}
+				left = max(0, left-1)
+			}
+			if cursor = page.Cursor; cursor == "" {
+				return
+			}
+		}
+	}
+}
+
+// pageParams returns the parameters that scans and queries share.
+func pageParams(scan Scan) url.Values {
+	query := url.Values{"types": {"true"}}
+	size := cmp.Or(scan.PageSize, defaultPageSize)
+	setUnlessZero(query, "limit", min(size, cmp.Or(scan.Limit, size)))
+	setUnlessZero(query, "reverse", scan.Reverse)
+	setUnlessZero(query, "keys_only", scan.KeysOnly)
+	return query
 }
 
 func (k Keyspace[T]) page(ctx context.Context, r request[pageResponse]) (Page[T], error) {

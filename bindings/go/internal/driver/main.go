@@ -21,7 +21,10 @@ type request map[string]string
 
 var (
 	ctx   = context.Background()
-	kinds = map[atoll.Code]string{atoll.ErrInvalid: "invalid", atoll.ErrConditionFailed: "condition", atoll.ErrOutOfBounds: "condition", atoll.ErrOutcomeUnknown: "unknown"}
+	kinds = map[atoll.Code]string{
+		atoll.ErrInvalid: "invalid", atoll.ErrConditionFailed: "condition", atoll.ErrOutOfBounds: "condition", atoll.ErrOutcomeUnknown: "unknown",
+		atoll.ErrIndexNotFound: "index-not-found", atoll.ErrNotFound: "key-not-found", "not-a-number": "wrong-type",
+	}
 )
 
 func main() {
@@ -46,6 +49,10 @@ func main() {
 			results, err = r.steps(open(client, session, r, atoll.Text()), client)
 		case "atomic":
 			results, err = r.atomic(open(client, session, r, atoll.Text()), client)
+		case "query", "query-page":
+			results, err = r.query(open(client, session, r, atoll.Text()))
+		case "patch":
+			results, err = r.patch(open(client, session, r, atoll.Text()))
 		default:
 			results, err = r.write(open(client, session, r, atoll.Text()))
 		}
@@ -128,6 +135,8 @@ func (r request) atomic(keys atoll.Keyspace[string], client *atoll.Client) (resu
 			batch.Delete(o.bytes("key"), append(in, o.options()...)...)
 		case "check":
 			batch.Check(o.bytes("key"), o.options()[0], in...)
+		case "patch":
+			batch.Patch(o.bytes("key"), strings.SplitN(text, ",", 4)[3], append(in, o.options()...)...)
 		case "add":
 			batch.Add(o.bytes("key"), o.number("value"), append(in, request{"min": parts[2]}.options()...)...)
 		}
@@ -139,7 +148,7 @@ func (r request) atomic(keys atoll.Keyspace[string], client *atoll.Client) (resu
 	all, err := batch.RunAtomic(ctx, r.options()...)
 	for i, result := range all {
 		value, _ := result.Entry.Value()
-		byOp := map[string]any{"get": cmp.Or(value, "missing"), "set": result.Written.Version, "add": result.Added.Sum}
+		byOp := map[string]any{"get": cmp.Or(value, "missing"), "set": result.Written.Version, "patch": result.Patched.Version, "add": result.Added.Sum}
 		results = append(results, cmp.Or[any](byOp[ops[i]], "done"))
 	}
 	return results, err
@@ -233,11 +242,7 @@ func (r request) read(keys atoll.Keyspace[string], key, field string) (results [
 		}
 		return results, err
 	case "page":
-		page, err := keys.ScanPage(ctx, atoll.Scan{Prefix: key, PageSize: 2, Cursor: r["cursor"]})
-		for _, entry := range page.Entries {
-			results = append(results, entry.Key)
-		}
-		return append([]any{page.Cursor}, results...), err
+		return listed(keys.ScanPage(ctx, atoll.Scan{Prefix: key, PageSize: 2, Cursor: r["cursor"]}))
 	case "changes":
 		for page, err := range keys.Changes(ctx, atoll.Feed{Prefix: key, Cursor: r["cursor"], FromStart: true}) {
 			for _, entry := range page.Entries {
@@ -249,6 +254,62 @@ func (r request) read(keys atoll.Keyspace[string], key, field string) (results [
 		}
 	}
 	return nil, fmt.Errorf("unknown op %s", r["op"])
+}
+
+func (r request) query(keys atoll.Keyspace[string]) (results []any, err error) {
+	q := atoll.Query{Group: r.bytes("key"), Reverse: r["mode"] != "", Limit: int(r.number("max")), PageSize: 2, Cursor: r["cursor"]}
+	bounds := map[string]*any{"gt": &q.Gt, "gte": &q.Gte, "lt": &q.Lt, "lte": &q.Lte, "prefix": &q.Prefix}
+	for bound := range strings.FieldsFuncSeq(r.bytes("operations"), func(c rune) bool { return c == ';' }) {
+		parts := strings.Split(bound, ",")
+		text := parts[2]
+		operand := map[string]any{"string": text, "number": json.Number(text), "boolean": text == "true", "bytes": []byte(text)}[parts[1]]
+		if parts[0] == "eq" {
+			q.Eq = append(q.Eq, operand)
+		} else {
+			*bounds[parts[0]] = operand
+		}
+	}
+	if r["op"] == "query-page" {
+		q.KeysOnly = true
+		return listed(keys.QueryPage(ctx, r["field"], q))
+	}
+	for entry, failure := range keys.Query(ctx, r["field"], q) {
+		value, invalid := entry.Value()
+		results, err = append(results, entry.Key+"="+value), cmp.Or(err, failure, invalid)
+	}
+	return results, err
+}
+
+func (r request) patch(keys atoll.Keyspace[string]) (results []any, err error) {
+	var patch any = r["value"]
+	if r["mode"] != "text" {
+		if patch, err = atoll.JSON[any]().Decode([]byte(r["value"])); err != nil {
+			return nil, err
+		}
+	}
+	options := r.options()
+	if r["mode"] == "create" {
+		options = append(options, atoll.Create())
+	}
+	all := make([]atoll.Result[string], 1)
+	if r["mode"] == "batch" {
+		all, err = keys.Batch().Patch(r["key"], patch).Run(ctx)
+	} else {
+		all[0].Patched, err = keys.Patch(ctx, r["key"], patch, options...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	value, err := all[0].Patched.Value()
+	return []any{all[0].Patched.Version, value}, err
+}
+
+func listed(page atoll.Page[string], err error) ([]any, error) {
+	results := []any{page.Cursor}
+	for _, entry := range page.Entries {
+		results = append(results, entry.Key)
+	}
+	return results, err
 }
 
 func contents(entry atoll.Entry[string]) (results []any, err error) {
@@ -350,7 +411,7 @@ func kind(err error) string {
 		return "written"
 	case !errors.As(err, &failure):
 		return err.Error()
-	case slices.Contains([]int{400, 404, 413}, failure.Status):
+	case kinds[failure.Code] == "" && slices.Contains([]int{400, 404, 413}, failure.Status):
 		return "invalid"
 	}
 	return cmp.Or(kinds[failure.Code], string(failure.Code))
