@@ -7,6 +7,7 @@ type Params = Record<string, string | number | boolean | Uint8Array | null | und
 
 interface Options<R extends Route> {
   keyspace?: string;
+  index?: string;
   query?: { [Name in keyof Query<R>]: Query<R>[Name] | Uint8Array | null };
   body?: Body<R>;
   /** Sent instead of the session's token. */
@@ -47,7 +48,10 @@ export function messageOf(error: unknown): string {
 }
 
 export async function call<R extends Route>(route: R, options: Options<R> = {}): Promise<Reply<R>> {
-  const [method, path] = route.replace("{keyspace}", encodeURIComponent(options.keyspace ?? "")).split(" ");
+  const [method, path] = route
+    .replace("{keyspace}", encodeURIComponent(options.keyspace ?? ""))
+    .replace("{index}", encodeURIComponent(options.index ?? ""))
+    .split(" ");
   const secret = options.secret ?? token.get();
   const headers = new Headers({ Authorization: `Bearer ${secret}` });
   const body = options.body instanceof Blob ? options.body : JSON.stringify(options.body);
@@ -60,7 +64,7 @@ export async function call<R extends Route>(route: R, options: Options<R> = {}):
     body,
     signal: AbortSignal.timeout(options.timeoutMs ?? TIMEOUT_MS),
   }).catch(() => {
-    const mayChange = method !== "GET" && !options.secret;
+    const mayChange = method !== "GET" && !options.secret && !options.index;
     throw new Error(`The node does not answer.${mayChange ? " It may still have received the request." : ""}`);
   });
   if (response.ok) return response.status === 204 ? (null as Reply<R>) : response.json();

@@ -8,6 +8,7 @@ import { data } from "./data.js";
 import { drafts } from "./drafts.js";
 import { expiry } from "./expiry.js";
 import { start, stop } from "./fixture.js";
+import { indexes } from "./indexes.js";
 import { operations } from "./operations.js";
 import { pages } from "./pages.js";
 import { values } from "./values.js";
@@ -18,6 +19,7 @@ describe("console", { skip: !executablePath && "browser tests skipped: chromium 
   describe("pages", pages);
   describe("data", data);
   describe("values", values);
+  describe("indexes", indexes);
   describe("expiry", expiry);
   describe("drafts", drafts);
   describe("access", access);

@@ -54,7 +54,9 @@ export function KeyspaceSelect({ all, chosen }: Choice) {
       label="Keyspace"
       options={all.map(({ name }) => name)}
       value={chosen.name}
-      onChange={(keyspace) => change({ keyspace, prefix: undefined, key: undefined, key_base64: undefined })}
+      onChange={(keyspace) =>
+        change({ keyspace, index: undefined, prefix: undefined, key: undefined, key_base64: undefined })
+      }
     />
   );
 }

@@ -1,6 +1,6 @@
-import type { Keyspace, ResidencyOverview } from "../../api";
+import type { IndexReport, Keyspace, ResidencyOverview } from "../../api";
 import { call } from "../../client";
-import { bytes, plural, seconds } from "../../format";
+import { bytes, percent, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
 import { Card } from "../../ui/Card";
@@ -16,7 +16,7 @@ const KINDS: Record<string, string> = {
   serial: "serial (consensus)",
 };
 
-/** Further nodes that an adoption waits for are only counted. */
+/** Further nodes that an adoption or a build waits for are only counted. */
 const NODES_NAMED_MAX = 6;
 
 interface Props {
@@ -78,6 +78,39 @@ export function Keyspaces({ all, chosen, admin, rules }: Props) {
   );
 }
 
+export function Indexes({ keyspace, indexes }: { keyspace: string; indexes: IndexReport[] }) {
+  return (
+    <Card title={`Indexes of ${keyspace}`}>
+      <Table
+        rows={indexes}
+        id={(row) => row.name}
+        columns={[
+          { title: "Name", cell: ({ name }) => <a href={href("data", { keyspace, index: name })}>{name}</a> },
+          { title: "Fields", cell: (row) => `${row.fields.join(", ")}${row.sparse ? " (sparse)" : ""}`, long: true },
+          { title: "Key prefix", cell: (row) => (row.key_prefix ? <code>{row.key_prefix}</code> : "none") },
+          { title: "Sorts", cell: (row) => (row.per_group ? "each key group" : "the whole keyspace") },
+          { title: "State", cell: describeBuild },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function describeBuild({ ready, progress, building_nodes, silent_nodes }: IndexReport) {
+  return (
+    <span>
+      <Badge tone={ready ? "good" : "warn"}>{ready ? "ready" : `building, ${percent(progress)}`}</Badge>
+      {building_nodes.length > 0 && <small>{` on ${nameSome(building_nodes)}`}</small>}
+      {silent_nodes.length > 0 && <small>{` (no answer from ${nameSome(silent_nodes)})`}</small>}
+    </span>
+  );
+}
+
+function nameSome(nodes: string[]): string {
+  const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : "";
+  return nodes.slice(0, NODES_NAMED_MAX).join(", ") + more;
+}
+
 function describeKind(keyspace: Keyspace) {
   const kind = KINDS[conflictMode(keyspace)] ?? keyspace.conflict;
   return keyspace.reads === "local" ? `${kind}, local reads` : kind;
@@ -86,13 +119,10 @@ function describeKind(keyspace: Keyspace) {
 function describeResidency(rule: ResidencyOverview | undefined) {
   if (!rule) return "none";
   const { datacenters, state, unclean_nodes: nodes } = rule;
-  const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : "";
   return (
     <span>
       {datacenters.join(", ")} <Badge tone={state === "holds" ? "good" : "warn"}>{state}</Badge>
-      {nodes.length > 0 && (
-        <small>{` not yet removed from ${nodes.slice(0, NODES_NAMED_MAX).join(", ")}${more}`}</small>
-      )}
+      {nodes.length > 0 && <small>{` not yet removed from ${nameSome(nodes)}`}</small>}
     </span>
   );
 }
