@@ -73,6 +73,11 @@ async fn the_python_package_passes_its_tests() {
     let create = ["keyspace", "create", "serial", "--conflict", "serial", "--group-by", "/"];
     cluster.cli().ok(&create).await;
     cluster.cli().ok(&["keyspace", "create", "stock", "--kind", "serial"]).await;
+    let fields = ["--field", "owner:string", "--field", "total:number"];
+    cluster
+        .cli()
+        .ok(&[&["index", "create", "by_owner", "-k", "stock"], &fields[..]].concat())
+        .await;
     cluster.cli().ok(&["keyspace", "create", "merging", "--data-types"]).await;
     let mut pytest = shell(&format!(
         "exec python3 -m pytest -q -p no:cacheprovider '{ROOT}/bindings/python/tests'"

@@ -24,12 +24,13 @@ from .arguments import (
 from .errors import (
     AtollError,
     BatchError,
+    DecodeError,
     InvalidError,
     LeaseLostError,
     WrongTypeError,
 )
-from .operations import Change, Check, Delete, Get, GetTyped, Operation, TouchTyped
-from .results import Result, TouchedCollection, TypedVersions, Versions, Written
+from .operations import Change, Check, Delete, Get, GetTyped, Operation, Patch, TouchTyped
+from .results import Patched, Result, TouchedCollection, TypedVersions, Versions, Written
 
 type Call[T] = Generator[Request, Any, T]
 
@@ -110,7 +111,7 @@ class Target(NamedTuple):
         names = [self.keyspace if other is None else name_of(other) for other in named]
         if () in encoded:
             raise InvalidError(
-                f"operation {encoded.index(())} is not a get, set, delete, addition or check"
+                f"operation {encoded.index(())} is not a get, set, delete, addition, patch or check"
             )
         results: list[Result] = yield Request.atomic(self, encoded, names, to_text(once))
         for index, found in enumerate(results):
@@ -125,6 +126,14 @@ class Target(NamedTuple):
         reply = (yield Request.one(self, change._encoded)) if change._encoded else None
         result: T = change._result(reply)
         return result
+
+    def patch[T](self, patch: Patch, form: Format[T]) -> Call[T]:
+        patched: Patched = yield from self.apply(patch)
+        try:
+            return form.decode(patch.key, patched.value)
+        except DecodeError as error:
+            error.may_have_applied = True
+            raise
 
     def field(self, key: Data, field: Data) -> Call[bytes | None]:
         return self.look_up(key, "field", field)

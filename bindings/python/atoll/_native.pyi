@@ -14,6 +14,8 @@ type _Operation = tuple[object, ...]
 type _Lookup = tuple[str, bytes, bytes, int]
 # Prefix, start, end, segment, reverse.
 type _Range = tuple[bytes, bytes, bytes, tuple[int, int], bool]
+# Index, group, eq, [gt, gte, lt, lte, prefix], reverse.
+type _Query = tuple[str, bytes | None, list[str], list[str | None], bool]
 # CA, certificate, key, node CA, revocation lists.
 type _Credentials = tuple[bytes, bytes, bytes, bytes | None, bytes | None]
 
@@ -71,7 +73,7 @@ class Request:
     def mirror(target: _Target, prefix: bytes, bytes_max: int, max_staleness: float) -> Request: ...
     @staticmethod
     def page(
-        target: _Target, range: _Range, size: int, form: str, cursor: str | None
+        target: _Target, keys: _Range | _Query, size: int, form: str, cursor: str | None
     ) -> Request: ...
 
 @final

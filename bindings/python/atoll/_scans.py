@@ -1,10 +1,11 @@
-"""The arguments and the progress of a scan."""
+"""The arguments of a scan, and the progress of a scan or query."""
 
 import sys
 from typing import Any, Literal
 
 from ._base import Call, Target
 from ._native import Request
+from ._queries import Query
 from .arguments import Data, check_range, to_bytes
 from .results import Page
 
@@ -28,12 +29,12 @@ class Range:
 
 
 class Pager:
-    """Fetches the pages of a scan in order."""
+    """Fetches the pages of a scan or query in order."""
 
     def __init__(
         self,
         target: Target,
-        keys: Range,
+        keys: Range | Query,
         form: Form,
         page_size: int,
         *,

@@ -4,13 +4,14 @@ from asyncio import sleep
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from os import PathLike
-from typing import Any, Self, cast
+from typing import Any, Self, Unpack, cast
 
 from . import _loop
 from ._base import BaseClient, Call
 from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
+from ._queries import Bounds, PatchDocument, Query
 from ._scans import Pager, Range
 from ._transact import BaseTransaction, Round, begin, is_conflict
 from ._update import Resolver, Update
@@ -29,6 +30,7 @@ from .operations import (
     Expected,
     Get,
     Operation,
+    Patch,
     Put,
     Set,
     Touch,
@@ -231,8 +233,27 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         )
         return (await self.apply(change, level=level)).sums
 
+    async def patch(
+        self,
+        key: Data,
+        patch: PatchDocument,
+        *,
+        create: bool = False,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
+    ) -> bytes:
+        """Change fields of a JSON value atomically, and return the new value.
+
+        patch is a dict (Merge Patch), a list of operations (JSON Patch, with "increment"), or the
+        JSON text of either. An int or Decimal is never rounded. A list or a condition needs a
+        serial keyspace. A missing key raises KeyNotFoundError, unless create starts from {}.
+        """
+        change = Patch(key, patch, create=create, if_absent=if_absent, if_version=if_version)
+        return (await self.apply(change, level=level)).value
+
     async def apply[T](self, change: Change[T], *, level: str | None = None) -> T:
-        """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
+        """Run one Add, Patch, EditMap, EditSet or EditSortedSet, and return its whole result."""
         return await self._run(self._at(level).apply(change))
 
     async def field(self, key: Data, field: Data, *, level: str | None = None) -> bytes | None:
@@ -340,8 +361,8 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         """Run operations concurrently, not atomically; raise BatchError if any fails.
 
         With atomic, they are one transaction on up to 100 keys of serial keyspaces: either only
-        gets, or only sets, deletes, additions and checks. If a condition, bound or limit fails,
-        nothing is written, and its error has the index in .operation. An unknown outcome is
+        gets, or only sets, deletes, additions, patches and checks. If a condition, bound or limit
+        fails, nothing is written, and its error has the index in .operation. An unknown outcome is
         retried, by default for 5 s. For ten minutes, every atomic batch with the same
         once=request_id() and operations gets the first result.
         """
@@ -457,6 +478,55 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         pager = Pager(self._at(level), keys, "typed", page_size, cursor=cursor)
         return await self._run(pager.next_page())
 
+    def query(
+        self,
+        index: str,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> AsyncIterator[Item]:
+        """Iterate over at most limit keys with their values, in the order of a secondary index.
+
+        eq lists the values of the leading fields. gt, gte, lt, lte and prefix apply to the next
+        field. An index with --per-group needs group. An int or Decimal is never rounded.
+        A query is not a snapshot: a key that is being written can appear twice, or not at all.
+        """
+        keys = Query(index, bounds, reverse=reverse)
+        return self._items(Pager(self._at(level), keys, "strings", page_size, limit=limit))
+
+    def query_keys(
+        self,
+        index: str,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> AsyncIterator[bytes]:
+        """Like query(), without transferring values."""
+        keys = Query(index, bounds, reverse=reverse)
+        pager = Pager(self._at(level), keys, "keys", page_size, limit=limit)
+        return (item.key async for item in self._items(pager))
+
+    async def query_page(
+        self,
+        index: str,
+        *,
+        cursor: str | None = None,
+        reverse: bool = False,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Page[TypedItem]:
+        """Return one page of a query. To resume, repeat the arguments with its cursor."""
+        keys = Query(index, bounds, reverse=reverse)
+        pager = Pager(self._at(level), keys, "typed", page_size, cursor=cursor)
+        return await self._run(pager.next_page())
+
     async def mirror(
         self, prefix: Data, bytes_max: int, *, max_staleness: Duration = 3, level: str | None = None
     ) -> Mirror:
@@ -547,6 +617,20 @@ class AsyncCodecKeyspace[T]:
         """Delete the current values."""
         await self.raw.delete(key, level=level, if_present=if_present, if_version=if_version)
 
+    async def patch(
+        self,
+        key: Data,
+        patch: PatchDocument,
+        *,
+        create: bool = False,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
+    ) -> T:
+        """Change fields of a JSON value atomically, and return the new value."""
+        change = Patch(key, patch, create=create, if_absent=if_absent, if_version=if_version)
+        return await self.raw._run(self.raw._at(level).patch(change, self._form))
+
     async def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> T | None:
         """Extend the TTL to at least this duration, and return the value or None."""
         return self._form.value(key, await self.raw.touch(key, ttl, level=level))
@@ -605,6 +689,36 @@ class AsyncCodecKeyspace[T]:
     ) -> Page[tuple[bytes, T]]:
         """Return one page of scan(). To resume, repeat the arguments with its cursor."""
         keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
+        return self._form.page(await self.raw._run(pager.next_page()))
+
+    def query(
+        self,
+        index: str,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> AsyncIterator[tuple[bytes, T]]:
+        """Iterate over keys with their values, in the order of a secondary index."""
+        keys = Query(index, bounds, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "strings", page_size, limit=limit)
+        return (self._form.pair(*item) async for item in self.raw._items(pager))
+
+    async def query_page(
+        self,
+        index: str,
+        *,
+        cursor: str | None = None,
+        reverse: bool = False,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Page[tuple[bytes, T]]:
+        """Return one page of query(). To resume, repeat the arguments with its cursor."""
+        keys = Query(index, bounds, reverse=reverse)
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(await self.raw._run(pager.next_page()))
 

@@ -5,12 +5,13 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from os import PathLike
 from time import sleep
-from typing import Any, Self, cast
+from typing import Any, Self, Unpack, cast
 
 from ._base import BaseClient, Call
 from ._codecs import RAW, Codec, Format, SiblingRule
 from ._edits import ByField, Number
 from ._native import Lease, Request
+from ._queries import Bounds, PatchDocument, Query
 from ._scans import Pager, Range
 from ._transact import BaseTransaction, Round, begin, is_conflict
 from ._update import Resolver, Update
@@ -29,6 +30,7 @@ from .operations import (
     Expected,
     Get,
     Operation,
+    Patch,
     Put,
     Set,
     Touch,
@@ -229,8 +231,27 @@ class Keyspace(FeedSource[Feed]):
         )
         return (self.apply(change, level=level)).sums
 
+    def patch(
+        self,
+        key: Data,
+        patch: PatchDocument,
+        *,
+        create: bool = False,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
+    ) -> bytes:
+        """Change fields of a JSON value atomically, and return the new value.
+
+        patch is a dict (Merge Patch), a list of operations (JSON Patch, with "increment"), or the
+        JSON text of either. An int or Decimal is never rounded. A list or a condition needs a
+        serial keyspace. A missing key raises KeyNotFoundError, unless create starts from {}.
+        """
+        change = Patch(key, patch, create=create, if_absent=if_absent, if_version=if_version)
+        return (self.apply(change, level=level)).value
+
     def apply[T](self, change: Change[T], *, level: str | None = None) -> T:
-        """Run one Add, EditMap, EditSet or EditSortedSet. The result says if it was a repeat."""
+        """Run one Add, Patch, EditMap, EditSet or EditSortedSet, and return its whole result."""
         return self._run(self._at(level).apply(change))
 
     def field(self, key: Data, field: Data, *, level: str | None = None) -> bytes | None:
@@ -336,8 +357,8 @@ class Keyspace(FeedSource[Feed]):
         """Run operations concurrently, not atomically; raise BatchError if any fails.
 
         With atomic, they are one transaction on up to 100 keys of serial keyspaces: either only
-        gets, or only sets, deletes, additions and checks. If a condition, bound or limit fails,
-        nothing is written, and its error has the index in .operation. An unknown outcome is
+        gets, or only sets, deletes, additions, patches and checks. If a condition, bound or limit
+        fails, nothing is written, and its error has the index in .operation. An unknown outcome is
         retried, by default for 5 s. For ten minutes, every atomic batch with the same
         once=request_id() and operations gets the first result.
         """
@@ -453,6 +474,55 @@ class Keyspace(FeedSource[Feed]):
         pager = Pager(self._at(level), keys, "typed", page_size, cursor=cursor)
         return self._run(pager.next_page())
 
+    def query(
+        self,
+        index: str,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Iterator[Item]:
+        """Iterate over at most limit keys with their values, in the order of a secondary index.
+
+        eq lists the values of the leading fields. gt, gte, lt, lte and prefix apply to the next
+        field. An index with --per-group needs group. An int or Decimal is never rounded.
+        A query is not a snapshot: a key that is being written can appear twice, or not at all.
+        """
+        keys = Query(index, bounds, reverse=reverse)
+        return self._items(Pager(self._at(level), keys, "strings", page_size, limit=limit))
+
+    def query_keys(
+        self,
+        index: str,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Iterator[bytes]:
+        """Like query(), without transferring values."""
+        keys = Query(index, bounds, reverse=reverse)
+        pager = Pager(self._at(level), keys, "keys", page_size, limit=limit)
+        return (item.key for item in self._items(pager))
+
+    def query_page(
+        self,
+        index: str,
+        *,
+        cursor: str | None = None,
+        reverse: bool = False,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Page[TypedItem]:
+        """Return one page of a query. To resume, repeat the arguments with its cursor."""
+        keys = Query(index, bounds, reverse=reverse)
+        pager = Pager(self._at(level), keys, "typed", page_size, cursor=cursor)
+        return self._run(pager.next_page())
+
     def mirror(
         self, prefix: Data, bytes_max: int, *, max_staleness: Duration = 3, level: str | None = None
     ) -> Mirror:
@@ -542,6 +612,20 @@ class CodecKeyspace[T]:
         """Delete the current values."""
         self.raw.delete(key, level=level, if_present=if_present, if_version=if_version)
 
+    def patch(
+        self,
+        key: Data,
+        patch: PatchDocument,
+        *,
+        create: bool = False,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
+    ) -> T:
+        """Change fields of a JSON value atomically, and return the new value."""
+        change = Patch(key, patch, create=create, if_absent=if_absent, if_version=if_version)
+        return self.raw._run(self.raw._at(level).patch(change, self._form))
+
     def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> T | None:
         """Extend the TTL to at least this duration, and return the value or None."""
         return self._form.value(key, self.raw.touch(key, ttl, level=level))
@@ -600,6 +684,36 @@ class CodecKeyspace[T]:
     ) -> Page[tuple[bytes, T]]:
         """Return one page of scan(). To resume, repeat the arguments with its cursor."""
         keys = Range(prefix, start, end, segment, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
+        return self._form.page(self.raw._run(pager.next_page()))
+
+    def query(
+        self,
+        index: str,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Iterator[tuple[bytes, T]]:
+        """Iterate over keys with their values, in the order of a secondary index."""
+        keys = Query(index, bounds, reverse=reverse)
+        pager = Pager(self.raw._at(level), keys, "strings", page_size, limit=limit)
+        return (self._form.pair(*item) for item in self.raw._items(pager))
+
+    def query_page(
+        self,
+        index: str,
+        *,
+        cursor: str | None = None,
+        reverse: bool = False,
+        page_size: int = 1000,
+        level: str | None = None,
+        **bounds: Unpack[Bounds],
+    ) -> Page[tuple[bytes, T]]:
+        """Return one page of query(). To resume, repeat the arguments with its cursor."""
+        keys = Query(index, bounds, reverse=reverse)
         pager = Pager(self.raw._at(level), keys, "typed", page_size, cursor=cursor)
         return self._form.page(self.raw._run(pager.next_page()))
 

@@ -34,7 +34,7 @@ class InvalidError(AtollError, ValueError):
 
 
 class WrongTypeError(InvalidError):
-    """The key holds another type than the request needs, or add() found no integer."""
+    """The key holds another type than the request needs, or add() or patch() cannot parse it."""
 
 
 class DecodeError(InvalidError):
@@ -118,6 +118,22 @@ class StaleContextError(InvalidError):
     """A merged or serial key has changed since the context was read. Read it again."""
 
 
+class IndexNotFoundError(InvalidError):
+    """The keyspace has no index of that name."""
+
+
+class IndexBuildingError(UnavailableError):
+    """Too few replicas have built the index. Retry later."""
+
+
+class KeyNotFoundError(ConditionFailedError):
+    """A patch found no value. create=True starts from an empty object."""
+
+
+class PatchFailedError(ConditionFailedError):
+    """An operation of a patch names a path that the value does not have."""
+
+
 class StaleError(AtollError):
     """A mirror may be older than the read allows."""
 
@@ -126,7 +142,7 @@ class StaleError(AtollError):
 
 
 class ConflictError(AtollError):
-    """The key has too many siblings, or other writers keep overtaking an update."""
+    """The key has too many siblings, or any for a patch, or other writers overtake an update."""
 
 
 class SiblingsError(ConflictError):

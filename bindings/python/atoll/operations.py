@@ -8,8 +8,9 @@ from types import EllipsisType
 from typing import Any
 
 from ._edits import ByField, Changes, Number, of_map, of_set, of_sorted_set
+from ._queries import PatchDocument, patch_text
 from .arguments import Data, Duration, RequestId, check_range, to_bytes, to_seconds, to_text
-from .results import Added, Edited
+from .results import Added, Edited, Patched
 lazy from ._base import BaseKeyspace
 
 FLAGS_MAX = 2**32 - 1
@@ -195,7 +196,7 @@ class TouchTyped(Operation):
 
 
 class Change[R](Operation):
-    """An addition or an edit, whose result is an R."""
+    """An addition, an edit or a patch, whose result is an R."""
 
     def __init__(
         self,
@@ -239,6 +240,24 @@ class Add(Change[Added]):
             check_range(name, number, -(2**63), 2**63 - 1)
         version = None if _if_version is ... else _if_version or 0
         super().__init__("add", key, (amount, at_least, at_most, version), ttl, renew_ttl, once)
+        self._keyspace = keyspace
+
+
+class Patch(Change[Patched]):
+    """Change fields of a JSON value. The result is a Patched, or in an atomic batch a Written."""
+
+    def __init__(
+        self,
+        key: Data,
+        patch: PatchDocument,
+        *,
+        create: bool = False,
+        if_absent: bool = False,
+        if_version: Expected = ...,
+        keyspace: InKeyspace = None,
+    ) -> None:
+        verb, text = "patch_or_create" if create else "patch", patch_text(patch)
+        Operation.__init__(self, verb, key, text, if_absent=if_absent, if_version=if_version)
         self._keyspace = keyspace
 
 

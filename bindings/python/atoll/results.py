@@ -90,6 +90,20 @@ class Edited:
     """As in Added."""
 
 
+@dataclass(frozen=True, slots=True)
+class Patched:
+    """The result of a Patch."""
+
+    value: bytes
+    """The new value, as JSON text."""
+    context: str
+
+    @property
+    def version(self) -> int | None:
+        """The version of the new value; None if the keyspace is not serial."""
+        return version_of(self.context)
+
+
 @dataclass(frozen=True)
 class Updated[T]:
     """The result of try_update()."""
@@ -102,7 +116,7 @@ class Updated[T]:
 
 @dataclass(frozen=True)
 class Page[T]:
-    """One page of a scan. It can be empty before the scan is complete."""
+    """One page of a scan or query. It can be empty before the end."""
 
     items: list[T]
     cursor: str | None
@@ -110,7 +124,7 @@ class Page[T]:
 
 
 class Item(NamedTuple):
-    """A key that a scan has found."""
+    """A key that a scan or query has found."""
 
     key: bytes
     versions: Versions
@@ -264,7 +278,7 @@ class FeedPage:
     """Set if this page completes a pass."""
 
 
-type Result = Versions | TypedVersions | Written | Added | Edited | None
+type Result = Versions | TypedVersions | Written | Added | Edited | Patched | None
 
 
 def _siblings_error(versions: Versions) -> SiblingsError:

@@ -10,6 +10,7 @@ mod connection;
 mod request;
 mod operation;
 mod lookup;
+mod pages;
 mod options;
 mod feed;
 mod mirror;

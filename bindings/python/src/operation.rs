@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_client::{
-    BatchRequest, BatchResult, Context, Error, FieldEdit, Keyspace, Precondition, RequestId,
+    BatchRequest, BatchResult, Context, Error, FieldEdit, Keyspace, Patch, Precondition, RequestId,
     ValueType, Version,
 };
 use bytes::Bytes;
@@ -39,6 +39,7 @@ enum Verb {
     Check,
     Touch(Duration),
     TouchTyped(Duration),
+    Patch(Patch),
 }
 
 /// What additions and edits share.
@@ -152,6 +153,7 @@ impl Plain {
         };
         let ttl = duration("ttl", ttl)?;
         let required_ttl = || ttl.ok_or_else(|| invalid("a touch needs a ttl"));
+        let patch = || Patch::json(&value).map_err(invalid);
         let verb = match verb.as_str() {
             "get" => Verb::Get,
             "get_typed" => Verb::GetTyped,
@@ -164,6 +166,8 @@ impl Plain {
             "check" => Verb::Check,
             "touch" => Verb::Touch(required_ttl()?),
             "touch_typed" => Verb::TouchTyped(required_ttl()?),
+            "patch" => Verb::Patch(patch()?),
+            "patch_or_create" => Verb::Patch(patch()?.create()),
             other => return Err(invalid(format!("unknown operation `{other}`"))),
         };
         Ok(Self {
@@ -199,6 +203,7 @@ impl Plain {
             Verb::Check => read!(keyspace.check(key, self.condition)),
             Verb::Touch(ttl) => read!(keyspace.touch(key, *ttl)),
             Verb::TouchTyped(ttl) => read!(keyspace.touch(key, *ttl).with_types()),
+            Verb::Patch(patch) => read!(keyspace.patch(key, patch.clone()).only_if(self.condition)),
             Verb::Set => write!(with!(
                 keyspace.set(key, value.clone()).value_type(self.value_type),
                 ttl(*ttl)

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use atoll_client::{
     BatchResult, Collection, Error, ErrorCode, ErrorKind, FeedPage, Item, KeyState, Mark,
-    MirrorError, Page, Value, ValueType, Versions,
+    MirrorError, Page, PatchRejection, Value, ValueType, Versions,
 };
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
@@ -67,6 +67,10 @@ impl Outcome {
             }
             Self::Key(BatchResult::Edited(edited), _) => {
                 (edited.sums().to_vec(), edited.is_repeat()).into_bound_py_any(py)
+            }
+            Self::Key(BatchResult::Patched(patched), _) => {
+                let context = patched.written().context().to_base64url();
+                class!(py, "Patched").call1((&patched.value()[..], context))
             }
             Self::Done | Self::Key(..) => Ok(py.None().into_bound(py)),
             Self::Batch(outcomes) => outcomes
@@ -162,8 +166,16 @@ fn class_of<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'py, PyAny>> 
         Some(ErrorCode::RequestExpired) => "RequestExpiredError",
         Some(ErrorCode::TooManyTallies) => "TooManyTalliesError",
         Some(ErrorCode::StaleContext) => "StaleContextError",
-        _ if matches!(error, Error::NotAnInteger) => "WrongTypeError",
-        _ => return error_class(py, error.kind()),
+        Some(ErrorCode::IndexNotFound) => "IndexNotFoundError",
+        Some(ErrorCode::IndexBuilding) => "IndexBuildingError",
+        _ => match error {
+            Error::NotAnInteger | Error::PatchFailed(PatchRejection::NotANumber(_)) => {
+                "WrongTypeError"
+            }
+            Error::PatchFailed(PatchRejection::KeyMissing) => "KeyNotFoundError",
+            Error::PatchFailed(PatchRejection::PathMissing(_)) => "PatchFailedError",
+            _ => return error_class(py, error.kind()),
+        },
     };
     py.import("atoll.errors")?.getattr(name)
 }

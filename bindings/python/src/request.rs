@@ -4,7 +4,7 @@ use std::iter::repeat;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{Batch, BatchResult, Cursor, Error, Keyspace, RequestId};
+use atoll_client::{Batch, BatchResult, Error, Keyspace, RequestId};
 use pyo3::prelude::*;
 
 use crate::feed::{Feed, NextPage};
@@ -13,7 +13,8 @@ use crate::lookup::{Lookup, RawLookup};
 use crate::mirror::{Mirror, staleness};
 use crate::operation::Operation;
 use crate::options::{Options, duration, parse, with};
-use crate::outcome::{Form, Outcome, invalid};
+use crate::outcome::{Outcome, invalid};
+use crate::pages::{PageRequest, Selection};
 
 /// What to send. It holds no Python object.
 #[pyclass(frozen, module = "atoll._native")]
@@ -31,7 +32,7 @@ pub(crate) enum Work {
     Batch(Vec<Operation>),
     /// The operations, the keyspace of each, and the request ID.
     Atomic(Vec<Operation>, Vec<String>, Option<RequestId>),
-    Page(Range),
+    Page(PageRequest),
     FeedPage(NextPage),
     Mirror {
         prefix: Vec<u8>,
@@ -50,18 +51,8 @@ pub(crate) enum Work {
     Release(Option<Arc<atoll_client::Lease>>),
 }
 
-pub(crate) struct Range {
-    keys: RawRange,
-    page_size: u32,
-    form: Form,
-    cursor: Option<Cursor>,
-}
-
 /// Keyspace, level, timeout, traceparent, sloppy.
 type RawTarget = (String, Option<String>, Option<f64>, Option<String>, bool);
-
-/// Prefix, start, end, segment, reverse.
-type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, (u32, u32), bool);
 
 #[pymethods]
 impl Request {
@@ -155,21 +146,12 @@ impl Request {
     #[staticmethod]
     fn page(
         target: RawTarget,
-        range: RawRange,
+        keys: Selection,
         size: u32,
         form: &str,
         cursor: Option<String>,
     ) -> PyResult<Self> {
-        let form = match form {
-            "keys" => Form::Keys,
-            "strings" => Form::Strings,
-            "typed" => Form::Typed,
-            other => return Err(invalid(format!("unknown form `{other}`"))),
-        };
-        Self::data(
-            target,
-            Work::Page(Range { keys: range, page_size: size, form, cursor: parse(cursor)? }),
-        )
+        Self::data(target, Work::Page(PageRequest::parse(keys, size, form, cursor)?))
     }
 }
 
@@ -236,24 +218,7 @@ impl Work {
                 let load = with!(load, level(options.level), deadline(options.timeout));
                 Ok(Mirror::outcome(load.await))
             }
-            Self::Page(Range { keys, page_size, form, cursor }) => {
-                let (prefix, start, end, (index, count), is_reverse) = keys;
-                let scan = keyspace.scan().prefix(prefix).from(start).to(end).page_size(*page_size);
-                let scan = scan.segment(*index, *count);
-                let scan = if *is_reverse { scan.reverse() } else { scan };
-                let scan = match form {
-                    Form::Keys => scan.keys_only(),
-                    Form::Strings => scan,
-                    Form::Typed => scan.with_types(),
-                };
-                let scan = with!(
-                    scan,
-                    level(options.level),
-                    deadline(options.timeout),
-                    after(cursor.clone())
-                );
-                scan.page().await.map(|page| Outcome::Page(page, *form))
-            }
+            Self::Page(page) => page.execute(keyspace, options).await,
         }
     }
 }
