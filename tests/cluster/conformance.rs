@@ -9,8 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_client::{
     BatchRequest, BatchResult, BoxError, Client, Collection, Context, Decision, Error, ErrorCode,
-    ErrorKind, Keyspace, Level, Precondition, Profile, ProfileFile, RequestId, Role, Session,
-    Transaction, Value, Version,
+    ErrorKind, Keyspace, Level, Operand, Page, Patch, PatchRejection, Precondition, Profile,
+    ProfileFile, RequestId, Role, Session, Transaction, Value, Version,
 };
 use bytes::Bytes;
 use serde::Deserialize;
@@ -124,6 +124,8 @@ impl Request {
             "transact" => Box::pin(self.transact(&keys)).await?,
             "steps" => Box::pin(self.steps(&keys)).await?,
             "scan" | "page" => Box::pin(self.scan(&keys)).await?,
+            "query" | "query-page" => Box::pin(self.query(&keys)).await?,
+            "patch" => Box::pin(self.patch(&keys)).await?,
             "changes" => Box::pin(self.changes(&keys)).await?,
             _ => self.read(&keys).await?,
         };
@@ -332,18 +334,73 @@ impl Request {
         if !self.cursor.is_empty() {
             scan = scan.after(self.cursor.parse().unwrap());
         }
-        let mut results: Vec<String> = Vec::new();
         if self.op == "page" {
-            let page = scan.page().await?;
-            results.push(page.cursor().map(ToString::to_string).unwrap_or_default());
-            results.extend(page.items().iter().map(|item| show(item.key())));
-        } else {
-            let mut items = scan.items();
-            while let Some(item) = items.next().await? {
-                results.push(show(item.key()));
-            }
+            return Ok(listed(&scan.page().await?));
+        }
+        let (mut items, mut results) = (scan.items(), Vec::new());
+        while let Some(item) = items.next().await? {
+            results.push(show(item.key()));
         }
         Ok(results)
+    }
+
+    async fn query(&self, keys: &Keyspace) -> Results {
+        let mut query = keys.query(&self.field).page_size(2);
+        for bound in self.operations.split_terminator(';') {
+            let [name, field_type, text] = parts_of(bound);
+            let operand: Operand = match field_type {
+                "bytes" => bytes_of(text).as_slice().into(),
+                "boolean" => (text == "true").into(),
+                _ => String::from_utf8(bytes_of(text)).unwrap().into(),
+            };
+            query = match name {
+                "eq" => query.eq(operand),
+                "gt" => query.gt(operand),
+                "gte" => query.gte(operand),
+                "lt" => query.lt(operand),
+                "lte" => query.lte(operand),
+                _ => query.prefix(operand),
+            };
+        }
+        if !self.key.is_empty() {
+            query = query.group(&self.key);
+        }
+        if self.mode == "reverse" {
+            query = query.reverse();
+        }
+        if !self.cursor.is_empty() {
+            query = query.after(self.cursor.parse().unwrap());
+        }
+        if self.op == "query-page" {
+            return Ok(listed(&query.keys_only().page().await?));
+        }
+        let mut items = query.limit(self.max.parse().unwrap_or(u64::MAX)).items();
+        let mut results = Vec::new();
+        while let Some(item) = items.next().await? {
+            results.push(format!(
+                "{}={}",
+                show(item.key()),
+                show(item.versions().bytes().unwrap())
+            ));
+        }
+        Ok(results)
+    }
+
+    async fn patch(&self, keys: &Keyspace) -> Results {
+        let mut patch = keys.patch(&self.key, Patch::json(&self.value)?);
+        if self.mode == "create" {
+            patch = patch.create();
+        }
+        let patched = if self.mode == "batch" {
+            match keys.batch().with(patch).await.into_iter().next().unwrap()? {
+                BatchResult::Patched(patched) => patched,
+                other => panic!("a patch has returned {other:?}"),
+            }
+        } else {
+            patch.only_if(condition_of(&self.condition)).await?
+        };
+        let version = patched.written().version().map_or(0, |version| version.0);
+        Ok(vec![version.to_string(), show(patched.value())])
     }
 
     async fn changes(&self, keys: &Keyspace) -> Results {
@@ -375,18 +432,30 @@ fn placed<'a>(keys: &Keyspace, text: &'a str) -> (Keyspace, &'a str) {
 
 fn operation(keys: &Keyspace, text: &str) -> BatchRequest {
     let (keys, text) = placed(keys, text);
-    let mut parts = text.split(',');
-    let [op, key, guard, value] = std::array::from_fn(|_| parts.next().unwrap_or_default());
+    let [op, key, guard, value] = parts_of(text);
     let key = bytes_of(key);
     match op {
         "get" => keys.get(key).into(),
         "set" => keys.set(key, bytes_of(value)).only_if(condition_of(guard)).into(),
         "delete" => keys.delete(key).only_if(condition_of(guard)).into(),
         "check" => keys.check(key, condition_of(guard)).into(),
+        "patch" => keys.patch(key, Patch::json(value).unwrap()).only_if(condition_of(guard)).into(),
         _ => {
             keys.add(key, value.parse().unwrap()).at_least(guard.parse().unwrap_or(i64::MIN)).into()
         }
     }
+}
+
+/// The parts between commas. The last one has the rest of the text.
+fn parts_of<const N: usize>(text: &str) -> [&str; N] {
+    let mut parts = text.splitn(N, ',');
+    std::array::from_fn(|_| parts.next().unwrap_or_default())
+}
+
+/// The cursor and the keys.
+fn listed(page: &Page) -> Vec<String> {
+    let cursor = page.cursor().map(ToString::to_string).unwrap_or_default();
+    [cursor].into_iter().chain(page.items().iter().map(|item| show(item.key()))).collect()
 }
 
 fn condition_of(text: &str) -> Precondition {
@@ -406,7 +475,16 @@ fn failed_operation(error: &Error) -> Option<usize> {
 }
 
 fn kind(error: &Error) -> &'static str {
+    match error {
+        Error::NotCommitted { cause, .. } => return kind(cause),
+        Error::PatchFailed(PatchRejection::KeyMissing) => return "key-not-found",
+        Error::PatchFailed(PatchRejection::PathMissing(_)) => return "patch-failed",
+        Error::PatchFailed(PatchRejection::NotANumber(_)) => return "wrong-type",
+        Error::PatchFailed(PatchRejection::Siblings(_)) => return "siblings",
+        _ => {}
+    }
     match error.kind() {
+        _ if error.code() == Some(ErrorCode::IndexNotFound) => "index-not-found",
         _ if error.is_typed_value() || error.code() == Some(ErrorCode::WrongType) => "wrong-type",
         _ if matches!(error, Error::Codec { .. }) => "codec",
         _ if matches!(error, Error::Siblings { .. }) => "siblings",

@@ -3,6 +3,7 @@
 import json
 import sys
 from collections.abc import Callable
+from decimal import Decimal
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -22,10 +23,13 @@ KINDS = {
     atoll.SiblingsError: "siblings",
     atoll.ConflictError: "conflict",
     atoll.WrongTypeError: "wrong-type",
+    atoll.KeyNotFoundError: "key-not-found",
+    atoll.PatchFailedError: "patch-failed",
     atoll.ConditionFailedError: "condition",
     atoll.UnknownOutcomeError: "unknown",
     atoll.QuotaExceededError: "quota-exceeded",
     atoll.StaleContextError: "stale-context",
+    atoll.IndexNotFoundError: "index-not-found",
     atoll.InvalidError: "invalid",
     Exception: "other",
 }
@@ -89,13 +93,15 @@ def batch(keys: atoll.Keyspace, key: str, amount: int) -> list[object]:
 def operation(text: str, open_keyspace: Opener) -> atoll.Operation:
     other, _, text = text.rpartition("!")
     place = {"keyspace": open_keyspace(other) if other else None}
-    op, name, guard, value = [*text.split(","), "", ""][:4]
+    op, name, guard, value = [*text.split(",", 3), "", ""][:4]
     key = name.encode("latin-1")
     match op:
         case "get":
             return atoll.Get(key, **place)
         case "set":
             return atoll.Set(key, value.encode("latin-1"), **condition(guard), **place)
+        case "patch":
+            return atoll.Patch(key, value, **condition(guard), **place)
         case "add":
             return atoll.Add(key, int(value), at_least=number(guard), **place)
     return {"delete": atoll.Delete, "check": atoll.Check}[op](key, **condition(guard), **place)
@@ -156,6 +162,33 @@ def steps(keys: atoll.Keyspace, r: SimpleNamespace, open_keyspace: Opener) -> li
     return keys.transact(run)
 
 
+def operand(kind: str, text: str) -> object:
+    data = text.encode("latin-1")
+    if kind in ("number", "boolean"):
+        return json.loads(data, parse_float=Decimal)
+    return data if kind == "bytes" else data.decode()
+
+
+def query(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+    options: dict[str, Any] = {"eq": [], "group": r.key or None, "reverse": r.mode == "reverse"}
+    for name, kind, text in (bound.split(",") for bound in r.operations.split(";") if bound):
+        options[name] = (
+            [*options["eq"], operand(kind, text)] if name == "eq" else operand(kind, text)
+        )
+    if r.op == "query":
+        items = keys.query(r.field, page_size=2, limit=number(r.max), **options)
+        return [(key, versions.single()) for key, versions in items]
+    page = keys.query_page(r.field, page_size=2, cursor=r.cursor or None, **options)
+    return [page.cursor or "", *(item.key for item in page.items)]
+
+
+def patch(keys: atoll.Keyspace, r: SimpleNamespace) -> list[object]:
+    document = r.value if r.mode == "text" else json.loads(r.value, parse_float=Decimal)
+    change = atoll.Patch(r.key, document, create=r.mode == "create", **condition(r.condition))
+    patched = keys.batch([change])[0] if r.mode == "batch" else keys.apply(change)
+    return [patched.version or 0, patched.value]
+
+
 def execute(open_keyspace: Opener, r: SimpleNamespace) -> list[object]:
     keys = open_keyspace(r.keyspace)
     key, value, field = (text.encode("latin-1") for text in (r.key, r.value, r.field))
@@ -213,6 +246,10 @@ def execute(open_keyspace: Opener, r: SimpleNamespace) -> list[object]:
             return transact(keys, r)
         case "steps":
             return steps(keys, r, open_keyspace)
+        case "query" | "query-page":
+            return query(keys, r)
+        case "patch":
+            return patch(keys, r)
         case "scan":
             return list(keys.keys(key, page_size=2, reverse=r.mode == "reverse"))
         case "page":

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from decimal import Decimal
 from functools import partial
 
 import nginx
@@ -20,6 +21,8 @@ SCENARIOS: dict[str, Scenario] = {}
 ALL_BYTES = bytes(range(256)).decode("latin-1")
 # The first integer that a float cannot hold.
 LARGE = 2**53 + 1
+# A float rounds it to 0.1.
+FINE = "0.10000000000000001"
 HOUR = 3600
 
 
@@ -478,6 +481,161 @@ def a_group_is_scanned_in_reverse(sdk: Sdk, prefix: str) -> None:
     sdk.fails("invalid", "scan", "siblings", "", mode="reverse")
 
 
+def index_values(cluster: Cluster, keyspace: str, options: str, values: dict[str, str]) -> None:
+    """Create a serial keyspace with these JSON values, and then its index `i`."""
+    cluster.create_keyspace("serial", keyspace)
+    for key, value in values.items():
+        cluster.atoll("set", key, value, "-k", keyspace)
+    cluster.cli(f"index create i -k {keyspace} {options}")
+
+
+def query(sdk: Sdk, keyspace: str, bounds: str, group: str = "", **options: object) -> str:
+    """Return the keys that the index `i` finds, separated by spaces."""
+    items = sdk("query", keyspace, group, field="i", operations=bounds, **options)
+    return " ".join(item.partition("=")[0] for item in items)
+
+
+@together
+def a_query_selects_sorts_and_resumes(cluster: Cluster, sdks: list[Sdk]) -> None:
+    dates = {"e": "2026-12", "d": "2027-01", "a": "2027-02", "b": "2027-02", "c": "2027-\xe9"}
+    values = {key: json.dumps({"customer": 7, "date": date}) for key, date in dates.items()}
+    values |= {"other": '{"customer": 8}', "text": "not JSON"}
+    index_values(cluster, "orders", "--field customer:number --field date:string", values)
+
+    def check(sdk: Sdk) -> None:
+        for bounds, keys in [
+            ("", "e d a b c other"),
+            ("eq,number,7;gte,string,2027-01;lt,string,2027-02", "d"),
+            ("eq,number,7;gt,string,2027-01;lte,string,2027-02", "a b"),
+            ("eq,string,7.0;prefix,string,2027-0", "d a b"),
+            ("eq,number,7;eq,string,2027-\xc3\xa9", "c"),
+            ("lt,number,0", ""),
+        ]:
+            sdk.expect(query(sdk, "orders", bounds), keys)
+        sdk.expect(query(sdk, "orders", "eq,number,7", mode="reverse", max=3), "c b a")
+        sdk.expect(sdk("query", "orders", field="i", max=1), [f"e={values['e']}"])
+        page = partial(sdk, "query-page", "orders", field="i", operations="eq,number,7")
+        cursor, *found = page()
+        while cursor and len(found) <= len(dates):
+            cursor, *more = page(cursor=cursor)
+            found += more
+        sdk.expect(found, list(dates))
+        sdk.fails("index-not-found", "query", "orders", "", field="missing")
+        for bounds in ("eq,string,seven", "prefix,string,7", "eq,number,7;eq,string,a;lt,number,1"):
+            sdk.fails("invalid", "query", "orders", "", field="i", operations=bounds)
+        sdk.fails("invalid", "query", "orders", "group", field="i")
+
+    at_once(sdks, check)
+
+
+@together
+def a_query_of_a_group_has_exact_operands(cluster: Cluster, sdks: list[Sdk]) -> None:
+    numbers = {"g/a": "0.1", "g/b": FINE, "g/c": 10**30, "g/d": 10**30 + 1, "h/a": "0.1"}
+    values = {key: f'{{"on": false, "id": "/wA=", "n": {n}}}' for key, n in numbers.items()}
+    fields = "--field on:boolean --field id:bytes --field n:number"
+    index_values(cluster, "grouped", f"--per-group {fields}", values)
+
+    def check(sdk: Sdk) -> None:
+        leading = "eq,boolean,false;eq,bytes,\xff\0"
+        for bounds, keys in [
+            (leading, "g/a g/b g/c g/d"),
+            (f"{leading};eq,number,{FINE}", "g/b"),
+            (f"{leading};gt,number,0.1;lt,number,{10**30 + 1}", "g/b g/c"),
+            ("eq,boolean,false;prefix,bytes,\xff", "g/a g/b g/c g/d"),
+            ("eq,boolean,true", ""),
+        ]:
+            sdk.expect(query(sdk, "grouped", bounds, "g"), keys)
+        sdk.fails("invalid", "query", "grouped", "", field="i")
+
+    at_once(sdks, check)
+
+
+def patch(sdk: Sdk, keyspace: str, key: str, text: str, **options: object) -> object:
+    """Return the new value, which must be the stored one, with its version."""
+    version, value = sdk("patch", keyspace, key, value=text, **options)
+    stored = Read(sdk, keyspace, key)
+    sdk.expect((version, [value]), (stored.version, stored.values))
+    return json.loads(value, parse_float=Decimal)
+
+
+def increment_by(amount: object, bounds: str = "") -> str:
+    return f'[{{"op": "increment", "path": "/n", "value": {amount}{bounds}}}]'
+
+
+@each
+def a_patch_keeps_every_digit_and_the_expiry(sdk: Sdk, key: str) -> None:
+    change = f'{{"large": {10**30 + 1}, "fine": {FINE}, "gone": null, "list": [true, "<"]}}'
+    merged = {"n": LARGE, "large": 10**30 + 1, "fine": Decimal(FINE), "list": [True, "<"]}
+    for kind in ("siblings", "serial"):
+        for mode in ("", "text", "batch"):
+            sdk("set", kind, key, value=f'{{"n": {LARGE}, "gone": 1}}', ttl=HOUR)
+            expiry = Read(sdk, kind, key).expiry
+            sdk.expect(patch(sdk, kind, key, change, mode=mode), merged)
+            sdk.expect(Read(sdk, kind, key).expiry, expiry)
+    sdk.expect(patch(sdk, "serial", key, increment_by(LARGE)), merged | {"n": 2 * LARGE})
+    created = patch(sdk, "serial", key + "new", increment_by(FINE), mode="create")
+    sdk.expect(created, {"n": Decimal(FINE)})
+
+
+@each
+def a_failed_patch_has_its_kind_and_changes_nothing(sdk: Sdk, key: str) -> None:
+    stored = '{"n": 1, "name": "tea"}'
+    for kind in KINDS:
+        sdk("set", kind, key, value=stored)
+    first = '{"op": "add", "path": "/new", "value": 1}'
+    for error, second in [
+        ("condition", '{"op": "test", "path": "/n", "value": 2}'),
+        ("condition", '{"op": "increment", "path": "/n", "value": -2, "min": 0}'),
+        ("wrong-type", '{"op": "increment", "path": "/name", "value": 1}'),
+        ("patch-failed", '{"op": "remove", "path": "/missing"}'),
+        ("invalid", '{"op": "unknown", "path": "/n"}'),
+    ]:
+        sdk.fails(error, "patch", "serial", key, value=f"[{first}, {second}]")
+    sdk.fails("invalid", "patch", "serial", key, value="{", mode="text")
+    version = int(Read(sdk, "serial", key).version)
+    sdk.fails("condition", "patch", "serial", key, value='{"n": 2}', condition=version + 1)
+    sdk.fails("invalid", "patch", "siblings", key, value=increment_by(1))
+    sdk.fails("invalid", "patch", "merged", key, value='{"n": 2}')
+    for kind in KINDS:
+        sdk.expect(sdk("get", kind, key), [stored])
+    sdk.expect(patch(sdk, "serial", key, '{"name": null}', condition=version), {"n": 1})
+    for kind in ("siblings", "serial"):
+        sdk.fails("key-not-found", "patch", kind, key + "missing", value="{}")
+        sdk("set", kind, key + "text", value="not JSON")
+        sdk.fails("wrong-type", "patch", kind, key + "text", value="{}")
+    context = Read(sdk, "siblings", key).context
+    for value in ("{}", stored):
+        sdk("put", "siblings", key, value=value, context=context)
+    # Python's SiblingsError has the values, which a patch does not return.
+    sdk.fails(
+        "conflict" if sdk.name == "python" else "siblings",
+        "patch",
+        "siblings",
+        key,
+        value='{"n": 2}',
+    )
+
+
+@each
+def an_atomic_batch_applies_a_patch_once_or_not_at_all(sdk: Sdk, key: str) -> None:
+    sdk("set", "stock", key, value='{"n": 3}')
+    [once] = sdk("new-id", "serial")
+    take = f"stock!patch,{key},,{increment_by(-2, ', "min": 0')}"
+    for _ in range(2):
+        results = sdk.atomic("serial", f"set,{key},absent,tea", take, once=once)
+        sdk.expect(results, [Read(sdk, name, key).version for name in ("serial", "stock")])
+    for error, operation in [
+        ("condition", take),
+        ("key-not-found", f"patch,{key}missing,,{{}}"),
+        ("wrong-type", f"patch,{key},,{{}}"),
+        ("patch-failed", f'stock!patch,{key},,[{{"op": "remove", "path": "/missing"}}]'),
+    ]:
+        failure = sdk.refused("serial", f"set,{key}next,,tea", operation)
+        sdk.expect((failure.kind, failure.operation), (error, 1))
+    sdk.expect(json.loads(*sdk("get", "stock", key)), {"n": 1})
+    sdk.expect(sdk("get", "serial", key + "next"), [])
+
+
 @each
 def a_feed_resumes_and_reports_deletions(sdk: Sdk, key: str) -> None:
     sdk("set", "siblings", key + "\xff", value="x")
@@ -550,6 +708,20 @@ def a_lost_reply_with_a_request_id_counts_once(cluster: Cluster, sdks: list[Sdk]
         assert outcome in permitted, f"{sdk.name}: {outcome}"
         eventually(partial(sdk, "add", "merged", key, value=1, once=once))
         expect_sum(sdk, "merged", key, 11)
+
+
+@together
+def a_patch_whose_reply_is_lost_is_not_repeated(cluster: Cluster, sdks: list[Sdk]) -> None:
+    def expect_one(sdk: Sdk, key: str) -> None:
+        sdk.expect(json.loads(*sdk("get", "serial", key, level="ALL")), {"n": 1})
+
+    for sdk in sdks:
+        key = f"{sdk.name}:patch{MARK}"
+        sdk.connect(cluster, cluster.relayed_urls)
+        sdk("set", "serial", key, value="{}")
+        with losing_a_reply(cluster, sdk):
+            sdk.fails("unknown", "patch", "serial", key, value=increment_by(1), timeout=3)
+        eventually(partial(expect_one, sdk, key))
 
 
 @contextmanager
