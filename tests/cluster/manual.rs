@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 18] = [
+const PAGES: [&str; 19] = [
     "README.md",
     "docs/start/quick-start.md",
     "docs/develop/keyspaces.md",
@@ -17,6 +17,7 @@ const PAGES: [&str; 18] = [
     "docs/develop/batches.md",
     "docs/clients/http.md",
     "docs/develop/data-modelling.md",
+    "docs/develop/indexes.md",
     "docs/clients/python.md",
     "docs/develop/serial.md",
     "docs/develop/local-reads.md",
