@@ -71,9 +71,10 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
-def one_datacenter(nodes: int) -> str:
-    """A topology for `DevCluster` in which every node has every key."""
-    return f'cluster = "bench"\n[[dc]]\nname = "eu"\nreplication_factor = {nodes}\n' + "".join(
+def one_datacenter(nodes: int, replicas: int | None = None) -> str:
+    """A topology for `DevCluster`. By default, every node has every key."""
+    factor = replicas or nodes
+    return f'cluster = "bench"\n[[dc]]\nname = "eu"\nreplication_factor = {factor}\n' + "".join(
         f'[[node]]\nid = "eu-{n}"\ndc = "eu"\nrack = "r{n}"\n' for n in range(1, nodes + 1)
     )
 

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import bulk_latency
 import engines
+import indexing
 from clusters import note, one_datacenter
 from databases import set_pipelines
 from harness import (
@@ -82,6 +83,7 @@ class Bench:
     seconds: float
     records: int
     jvm_warmup: float
+    index_sizes: indexing.Sizes
     results: dict[str, Rounds] = field(default_factory=dict)
 
     def clusters(self, stack: ExitStack, nodes: int) -> dict[str, Atoll]:
@@ -395,6 +397,12 @@ def engine(bench: Bench) -> Iterator[Table]:
         yield engines.compare(name, bench.rounds, bench.records, bench.seconds / 2)
 
 
+def indexes(bench: Bench) -> Iterator[Table]:
+    """The targets of indexes and patches, partly against PostgreSQL."""
+    build, postgres = bench.builds[ATOLL], bench.rivals.get("postgresql")
+    return indexing.Measures(build, postgres, bench.rounds, bench.seconds, bench.index_sizes).run()
+
+
 SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
     section.__name__: section
     for section in (
@@ -408,6 +416,7 @@ SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
         bulk,
         cassandra,
         engine,
+        indexes,
     )
 }
 

@@ -69,6 +69,8 @@ class Atoll(DevCluster):
         self.runs = 0
         # The nodes' CPU time when the last measured run ended.
         self.cpu_after_run = 0.0
+        # The wall-clock time at which the last run of loadgen ended.
+        self.ended = 0.0
         register(stack, self.pids)
         if len(self.nodes()) > 1:  # A single node already has the defaults.
             self._use_default_memory()
@@ -177,7 +179,7 @@ class Atoll(DevCluster):
         series = _checked(report)
         start = datetime.fromisoformat(report["began"]).timestamp()
         end = start + report["seconds"]
-        self.cpu_after_run = _at(readings, end)
+        self.ended, self.cpu_after_run = end, _at(readings, end)
         cpu, aside = (
             (_at(of, end) - _at(of, start)) / series["ok"] for of in (readings, background)
         )
