@@ -45,7 +45,7 @@ const BATCHES: [(&str, &str); 9] = [
     ("overload-seeds", "run --with overload --from 1 --seeds 2"),
 ];
 
-/// The lanes of `scope`. `tenth` selects the mutants and the seeds.
+/// The lanes of `scope`. `tenth` selects the mutants, the seeds and the random queries.
 pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
     let normal = |steps| Lane { priority: Priority::Normal, steps };
     let idle = |steps| Lane { priority: Priority::Idle, steps };
@@ -119,7 +119,13 @@ fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
     }
     let libraries = r#"tests/redis-clients/run "$TARGET_DIR/debug/atoll""#;
     steps.push(Step::new("redis-clients", libraries).needs(OPTIMIZED));
+    let queries = r#"tests/indexes/against_postgres.py "$TARGET_DIR/debug/atoll""#;
+    let sample = format!("{queries} --queries 500 --values 300 --seed {tenth}");
+    steps.push(Step::new("queries", sample).needs(OPTIMIZED));
     if scope == Scope::All {
+        steps.push(Step::new("more-queries", queries).needs(OPTIMIZED));
+        let faults = r#"tests/indexes/under_faults.py "$TARGET_DIR/debug/atoll""#;
+        steps.push(Step::new("index-faults", faults).needs(OPTIMIZED));
         let porcupine = r#"tests/linearizability/run "$TARGET_DIR/debug/atoll""#;
         steps.push(Step::new("porcupine", porcupine).needs(OPTIMIZED));
         for (name, options) in [

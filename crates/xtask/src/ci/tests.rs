@@ -75,7 +75,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     assert_eq!(
         added(Scope::Full, Scope::WithoutTests),
         "black-box build client-tests components crash-images exclusive models mutants optimized-build \
-         python-package quic-seeds quick-tier redis-clients scenarios seeds terraform tools"
+         python-package queries quic-seeds quick-tier redis-clients scenarios seeds terraform tools"
     );
 }
 
@@ -85,9 +85,9 @@ fn slow_checks_run_only_if_asked_for() {
     assert_eq!(
         added(Scope::All, Scope::Full),
         "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
-         git-dependency live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
-         porcupine porcupine-local porcupine-local-mutant porcupine-local-nine porcupine-upgrade \
-         redis-seeds redis-suite release serial-seeds sick-seeds ten-steps upgrade-test"
+         git-dependency index-faults live-monitoring mixed-seeds more-queries more-quic-seeds more-seeds \
+         overload-seeds packaging porcupine porcupine-local porcupine-local-mutant porcupine-local-nine \
+         porcupine-upgrade redis-seeds redis-suite release serial-seeds sick-seeds ten-steps upgrade-test"
     );
 }
 
@@ -108,6 +108,7 @@ fn every_step_says_what_it_runs() {
         "monitoring/tests/run quick",
         "tests/linearizability/run quick",
         "tests/redis-clients/run",
+        "tests/indexes/against_postgres.py",
         "terraform/tests/run quick",
         "run --from 2100 --seeds 300",
         "run --tier quic --seeds 40",
