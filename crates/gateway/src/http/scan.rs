@@ -87,7 +87,8 @@ pub(super) async fn page(mut scan: Scan, options: &Options) -> Result<Reply, Pro
 
 /// The released wire format carries cursor errors as text.
 fn problem_of(error: Error) -> Problem {
-    let of_cursors = [CursorError::Damaged, CursorError::OtherScan].map(|error| error.to_string());
+    let (damaged, foreign) = (CursorError::Damaged, CursorError::OtherScan);
+    let of_cursors = [damaged.to_string(), foreign.to_string(), foreign.for_query()];
     match error.failure() {
         Some(Failure::Invalid(Invalid::Message { detail }))
             if of_cursors.iter().any(|text| detail.starts_with(text.as_str())) =>
