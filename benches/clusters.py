@@ -216,8 +216,9 @@ class DevCluster(Cluster):
             command += ["--topology", "topology.toml"]
         self.process = self._spawn("dev", [*command, *options], {})
         try:
-            # It ends its start with an example for curl.
-            self.until("atoll dev", lambda: "curl" in self.log("dev").read_text())
+            # It ends its start with an example for curl, unless a request for that timed out.
+            ends = ("curl", "not available yet")
+            self.until("atoll dev", lambda: any(end in self.log("dev").read_text() for end in ends))
         except BaseException:
             self.close()
             raise
