@@ -261,7 +261,10 @@ def compare(
             seen["differ"] += 1
             at = next(n for n in range(len(found) + 1) if found[n : n + 1] != expected[n : n + 1])
             print(f"query {number} differs at row {at}: {query}")
-            print(f"  Atoll:      {found[at : at + 2]}\n  PostgreSQL: {expected[at : at + 2]}")
+            print(
+                f"  Atoll:      {found[at : at + 2]}\n  PostgreSQL: {expected[at : at + 2]}",
+                flush=True,
+            )
             if seen["differ"] == MISMATCHES_MAX:
                 break
         seen.update(rows=len(found), pages=pages, empty=not found, reverse=query.is_reverse)
