@@ -351,7 +351,6 @@ fn a_resumed_node_follows_the_topology() {
 #[ignore = "slow"]
 fn a_table_is_repaired_over_a_slow_link() {
     SavedPlan::load(include_str!("salvage_over_slow_link.json"))
-        .reseeded(1)
         .reproduces(["salvage over a loaded link"]);
 }
 
