@@ -32,7 +32,7 @@ fn a_new_owner_brings_no_purged_value_back() {
             let workload = &mut plan.workload;
             (workload.topology_changes, workload.operations, workload.keys) = (1, 800, 60);
         })
-        .seeds(1..=4)
+        .seeds(1..=6)
         .run()
         .all_had(&["key moved to other owners", "deletion purged"]);
 }
