@@ -534,3 +534,11 @@ fn the_lag_covers_a_write_from_a_burst() {
     SavedPlan::load(include_str!("lag_after_a_burst.json"))
         .reproduces(["lag compared with a missing write"]);
 }
+
+/// After the clocks were set back, each count of the census resolved the decisions that waited for backups, and queued them again (I13).
+#[test]
+#[ignore = "slow"]
+fn a_decision_from_the_future_is_not_queued_at_each_count() {
+    SavedPlan::load(include_str!("decisions_from_the_future.json"))
+        .reproduces(["lock with a term in the future", "whole backup restored"]);
+}

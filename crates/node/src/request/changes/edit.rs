@@ -88,7 +88,9 @@ impl KeyChanges {
 
 impl KeySweeper for KeyChanges {
     fn resolve(&self, keyspace: KeyspaceId, holder: Holder, key: Option<Bytes>) {
-        Self::resolve(self, keyspace, holder, key, self.env.mono());
+        if key.is_some() || !self.is_waiting_for_readers(keyspace, holder.lock) {
+            Self::resolve(self, keyspace, holder, key, self.env.mono());
+        }
     }
 
     /// Deletes `key` unless it has a value. This is never forwarded, because the local replica has just fetched the writes of all

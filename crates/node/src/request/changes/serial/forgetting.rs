@@ -2,7 +2,7 @@
 //!
 //! Invariant: nothing depends on this queue. The purge census finds the decisions that it drops, or fails to change.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::request::changes::KeyChanges;
 use crate::telemetry::Arrival;
 
-/// The most decisions that wait: those of over 4,000 groups a second, in about 4 MiB.
+/// The most decisions that wait: those of over 4,000 groups a second, in about 8 MiB.
 const WAITING_MAX: usize = 1 << 16;
 
 /// The most steps in flight: 3,000 a second, if each takes a third of a second.
@@ -34,6 +34,8 @@ pub(super) struct Forgetting(Mutex<Queue>);
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<(MonoTime, KeyspaceId, Lock)>,
+    /// The decisions in `waiting`, and the one for which the task sleeps.
+    members: BTreeSet<(KeyspaceId, Lock)>,
     has_task: bool,
 }
 
@@ -43,6 +45,7 @@ impl Forgetting {
         let mut queue = self.0.lock();
         if queue.waiting.len() < WAITING_MAX {
             queue.waiting.push_back((now.after(READER_LIFETIME), keyspace, lock));
+            queue.members.insert((keyspace, lock));
         }
         !std::mem::replace(&mut queue.has_task, true)
     }
@@ -55,6 +58,15 @@ impl Forgetting {
             *queue = Queue::default();
         }
         next
+    }
+
+    /// Notes that the time of a decision is over.
+    fn release(&self, keyspace: KeyspaceId, lock: Lock) {
+        self.0.lock().members.remove(&(keyspace, lock));
+    }
+
+    fn contains(&self, keyspace: KeyspaceId, lock: Lock) -> bool {
+        self.0.lock().members.contains(&(keyspace, lock))
     }
 }
 
@@ -74,6 +86,18 @@ impl KeyChanges {
         }
     }
 
+    /// Whether the decision of `lock` has a term in the future, and already waits here.
+    ///
+    /// Such a term does not tell the census the decision's age. It would resolve the decision at each count, and queue it again.
+    pub(in crate::request::changes) fn is_waiting_for_readers(
+        &self,
+        keyspace: KeyspaceId,
+        lock: Lock,
+    ) -> bool {
+        lock.attempt.time.0 > self.env.wall().as_micros()
+            && self.transactions.forgetting.contains(keyspace, lock)
+    }
+
     async fn forget_when_due(&self) {
         let running = Arc::new(Semaphore::new(RUNNING_MAX));
         while let Some((due, keyspace, lock)) = self.transactions.forgetting.pop() {
@@ -81,6 +105,7 @@ impl KeyChanges {
                 self.env.sleep_until(due).await;
             }
             self.forget(keyspace, lock, running.clone().acquire_owned().await.ok());
+            self.transactions.forgetting.release(keyspace, lock);
         }
     }
 
@@ -116,5 +141,18 @@ mod tests {
         let expected = (0..WAITING_MAX).map(|id| (now.after(READER_LIFETIME), keyspace, lock(id)));
         assert!(std::iter::from_fn(|| queue.pop()).eq(expected));
         assert!(queue.push(now, keyspace, lock(0)), "the task has ended");
+    }
+
+    #[test]
+    fn a_decision_counts_as_waiting_until_it_is_released() {
+        let (queue, keyspace) = (Forgetting::default(), KeyspaceId(7));
+        let attempt = Term { time: Timestamp(5), incarnation: Incarnation(9) };
+        let lock = Lock::new(RequestId::from_parts(WallTime::default(), 1), attempt);
+        queue.push(MonoTime::default(), keyspace, lock);
+        assert!(!queue.contains(KeyspaceId(8), lock));
+        assert!(queue.pop().is_some());
+        assert!(queue.contains(keyspace, lock), "the task sleeps until its due time");
+        queue.release(keyspace, lock);
+        assert!(!queue.contains(keyspace, lock));
     }
 }
