@@ -542,3 +542,11 @@ fn a_decision_from_the_future_is_not_queued_at_each_count() {
     SavedPlan::load(include_str!("decisions_from_the_future.json"))
         .reproduces(["lock with a term in the future", "whole backup restored"]);
 }
+
+/// Files were written faster than the scrub checked them, so its cycle never ended, and it never returned to an older file (I71).
+#[test]
+#[ignore = "slow"]
+fn the_scrub_returns_to_old_files_under_steady_writes() {
+    SavedPlan::load(include_str!("scrub_under_steady_writes.json"))
+        .reproduces(["damaged file salvaged", "recovery continued beside traffic"]);
+}

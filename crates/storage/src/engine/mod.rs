@@ -373,6 +373,12 @@ impl Engine {
         self.sectors.recheck()
     }
 
+    /// The position after all files that are live now. Under steady writes a scrub may never run out of newer files, so its caller
+    /// must end the cycle at such a position. Reads nothing from disk.
+    pub fn scrub_end(&self) -> ScrubPosition {
+        scrub::end(&self.store)
+    }
+
     /// The position of a scrub that has read `bytes`, over any number of cycles, and the approximate bytes of one cycle. Reads
     /// nothing from disk.
     pub fn scrub_position_after(&self, bytes: u128) -> (ScrubPosition, u64) {

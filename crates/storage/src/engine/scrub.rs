@@ -76,6 +76,14 @@ pub(super) fn scrub(
     Ok(ScrubStep { file: Some(name), bytes, damages, next })
 }
 
+/// The position after the newest live file.
+pub(super) fn end(store: &Store) -> ScrubPosition {
+    let version = store.tree.version();
+    let tables = version.tables().map(|(_, live)| live.file_id());
+    let newest = tables.chain(version.values().keys().next_back().copied()).max();
+    ScrubPosition(newest.map_or(0, |id| id.saturating_add(1)))
+}
+
 /// The file that contains offset `bytes` of the endlessly repeated live files, and their total size.
 pub(super) fn position_after(store: &Store, bytes: u128) -> (ScrubPosition, u64) {
     let version = store.tree.version();

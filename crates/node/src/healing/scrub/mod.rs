@@ -6,7 +6,8 @@
 //!                      └────────────── later ◀──────────────────┴───────── more was lost than was gathered ◀─────┘
 //! ```
 //!
-//! 1. Files are checked one at a time, with pauses that enforce `bytes_per_second_max`. A cycle takes at least ten minutes.
+//! 1. Files are checked one at a time, with pauses that enforce `bytes_per_second_max`. A cycle takes at least ten minutes. It
+//!    follows the files that were written since its start for at most that long, so it ends under any load (`cycle.rs`).
 //! 2. Files that a read or tree hashing found damaged (`replica::Suspects`) are examined immediately.
 //! 3. A damaged file is repaired (`repair.rs`): its lost keys are fetched from all other replicas in every datacenter, and the
 //!    engine then rewrites the affected tables without it.
@@ -24,6 +25,7 @@
 
 mod repair;
 mod sectors;
+mod cycle;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,6 +47,7 @@ use crate::healing::handoff::HintStore;
 use crate::healing::repair::{Repair, Uncovering};
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
+use cycle::Cycle;
 
 /// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;
@@ -117,15 +120,6 @@ enum Evidence {
     Repaired,
 }
 
-/// The scrub's position in the current cycle.
-struct Cycle {
-    position: ScrubPosition,
-    /// Whether the cycle began at the first file.
-    is_whole: bool,
-    began: MonoTime,
-    next_step: MonoTime,
-}
-
 impl Scrub {
     /// Starts scrubbing the files of `engine`. With a `directory`, peers that are being refilled do not count as intact replicas.
     /// Failed reads of `hints` are rechecked too.
@@ -141,8 +135,7 @@ impl Scrub {
         let position = first_position(&engine, limit.bytes_per_second_max, deps.env.machine_wall());
         let inner = Inner { deps: deps.clone(), engine, repair, hints, directory, limit };
         let scrub = Self { inner: Arc::new(inner), state: Arc::default() };
-        let is_whole = position == ScrubPosition::default();
-        let cycle = Cycle { position, is_whole, began: now, next_step: now };
+        let cycle = Cycle::new(position, now);
         deps.workers.start(
             &deps.tasks,
             "scrub",
@@ -222,17 +215,21 @@ impl Scrub {
     /// Checks the next file. Returns false if the engine has failed or is closed.
     async fn check_next(&self, cycle: &mut Cycle) -> bool {
         let (engine, position) = (self.inner.engine.clone(), cycle.position);
+        cycle.end.get_or_insert_with(|| engine.scrub_end());
         let step =
             self.inner.deps.env.background(move || engine.scrub(position, &mut |_| {})).await;
         // The write path detects a failed engine itself, and stops the node.
         let Ok(ScrubStep { file, bytes, damages, next }) = step else { return false };
+        let env = &self.inner.deps.env;
+        let now = env.mono();
+        cycle.next_step = now.after(self.inner.limit.pause(bytes, Duration::ZERO));
+        let has_checked_all = cycle.advance(next, now, env.thresholds().scrub_cycle_min);
         {
             let status = &mut self.state.lock().status;
             status.files += u64::from(file.is_some());
             status.bytes += bytes;
-            status.cycles += u64::from(next.is_none() && cycle.is_whole);
+            status.cycles += u64::from(has_checked_all);
         }
-        let now = self.inner.deps.env.mono();
         let failing = self.inner.engine.failing_files();
         for damage in &damages {
             if failing.contains(&damage.file) {
@@ -242,14 +239,6 @@ impl Scrub {
                 tracing::error!(%damage, "the scrub found damage");
                 self.note(&damage.file, Evidence::Checked, now);
             }
-        }
-        cycle.next_step = now.after(self.inner.limit.pause(bytes, Duration::ZERO));
-        cycle.position = next.unwrap_or_default();
-        if next.is_none() {
-            let cycle_min = self.inner.deps.env.thresholds().scrub_cycle_min;
-            cycle.next_step = cycle.next_step.max(cycle.began.after(cycle_min));
-            cycle.began = cycle.next_step;
-            cycle.is_whole = true;
         }
         true
     }
