@@ -550,3 +550,12 @@ fn the_scrub_returns_to_old_files_under_steady_writes() {
     SavedPlan::load(include_str!("scrub_under_steady_writes.json"))
         .reproduces(["damaged file salvaged", "recovery continued beside traffic"]);
 }
+
+/// A node had joined while another member was unreachable, and still called its directory new. A peer that lost its metadata made it
+/// refill too, so one lost disk put serial keys in doubt (I13, I33).
+#[test]
+#[ignore = "slow"]
+fn lost_metadata_makes_no_other_node_refill() {
+    SavedPlan::load(include_str!("new_node_beside_lost_metadata.json"))
+        .reproduces(["node joined", "key moved to other owners"]);
+}

@@ -1,7 +1,7 @@
 //! Introduction handshake: sends the state of this node's data directory to its peers, and records their verdicts (whether it is
 //! outdated).
 
-use atoll_protocol::directory::{Opinion, Presented, Progress, Verdict};
+use atoll_protocol::directory::{Opinion, Origin, Presented, Progress, Verdict};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
@@ -15,7 +15,7 @@ impl Directory {
     /// Sends this node's handshake message on a new connection, and records whether the peer accepts our data directory.
     pub async fn introduce(&self, to: &PeerLink) {
         while !to.link.is_closed() {
-            let request = PeerRequest::Introduce(self.introduction());
+            let request = PeerRequest::Introduce(self.introduction_to(to.peer));
             let asked = self.inner.deps.env.mono();
             let deadline = asked.after(REPLY_TIMEOUT);
             match self.inner.deps.peers.invoke(to.peer, &request, deadline).on(to).await {
@@ -46,6 +46,15 @@ impl Directory {
         Introduction { features: deps.env.features(), directory: presented, wall }
     }
 
+    /// The introduction that `peer` checks. A directory is new only to the peers that have not accepted it yet.
+    pub(super) fn introduction_to(&self, peer: NodeIndex) -> Introduction {
+        let mut introduction = self.introduction();
+        if introduction.directory.origin == Origin::Blank {
+            introduction.directory.origin = self.inner.others.origin_for(peer);
+        }
+        introduction
+    }
+
     fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
         let PeerReply::Introduced { introduction, verdict } = reply else { return };
         // Record the clock before the peer's verdict on our data directory, because the verdict may let this node start
@@ -70,7 +79,7 @@ impl Directory {
 
     pub(super) async fn introduce_again_to(&self, peer: NodeIndex) {
         let deps = &self.inner.deps;
-        let request = PeerRequest::Introduce(self.introduction());
+        let request = PeerRequest::Introduce(self.introduction_to(peer));
         let asked = deps.env.mono();
         let deadline = asked.after(REPLY_TIMEOUT);
         // An unreachable peer gets the handshake message when it reconnects.

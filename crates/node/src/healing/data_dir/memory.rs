@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_protocol::directory::{Memory, Opinion, Remembered, ServingState, Verdict};
+use atoll_protocol::directory::{Memory, Opinion, Origin, Remembered, ServingState, Verdict};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::DirectoryVersion;
 use atoll_protocol::wire::{Features, Introduction};
@@ -36,6 +36,9 @@ struct Other {
     known: KnownNode,
     /// The peer's verdict on this node's directory.
     opinion: Opinion,
+    /// `Used` once the peer has accepted this process's directory. It may lose its metadata later, and would then take a new
+    /// directory for a wiped one.
+    origin: Origin,
     /// Whether the peer answers reads.
     standing: ServingState,
     /// Whether the peer has registered this process's directory, replacing any earlier one.
@@ -83,6 +86,7 @@ impl Others {
                 known: known
                     .unwrap_or(KnownNode { directory: None, features: Features::default() }),
                 opinion: Opinion::Expected,
+                origin: Origin::Blank,
                 standing: ServingState::Serving,
                 has_met: false,
                 judged: None,
@@ -127,6 +131,14 @@ impl Others {
         other.opinion = opinion;
         other.standing = standing;
         other.has_met = matches!(opinion, Opinion::Said(_));
+        if matches!(opinion, Opinion::Said(Verdict::Confirmed | Verdict::Unknown)) {
+            other.origin = Origin::Used;
+        }
+    }
+
+    /// The origin to present to `node`, while some peer has not accepted this node's new directory.
+    pub(super) fn origin_for(&self, node: NodeIndex) -> Origin {
+        self.nodes[node].lock().origin
     }
 
     /// Forgets the peers' verdicts on this node's data directory, before they are asked again.

@@ -122,6 +122,22 @@ async fn a_refill_waits_for_a_coordinator_only_node_once_it_has_started() {
     assert!(others.have_met());
 }
 
+/// A peer that has lost its metadata would otherwise make this node refill, and two replicas would be incomplete.
+#[tokio::test]
+async fn a_directory_is_new_only_to_peers_that_have_not_accepted_it() {
+    let folder = TempDir::new().unwrap();
+    let (_deps, directory) = with_added_node(&folder);
+    directory.inner.own.lock().origin = Origin::Blank;
+    hear(&directory, Verdict::Unknown, ServingState::Serving);
+    let origin = |peer| directory.introduction_to(peer).directory.origin;
+    assert_eq!([NodeIndex(1), ADDED].map(origin), [Origin::Used, Origin::Blank]);
+
+    let outdated = Opinion::Said(Verdict::Outdated { generation: 1 });
+    directory.inner.others.take_opinion(ADDED, outdated, ServingState::Serving);
+    directory.inner.others.expect_opinions();
+    assert_eq!([NodeIndex(1), ADDED].map(origin), [Origin::Used, Origin::Blank]);
+}
+
 /// A founder with a new directory in a cluster that is declared to exist.
 fn reinstalled(deps: &Deps, standing: ServingState) -> Directory {
     deps.meta.store_first_start(FirstStart::FromFile).unwrap();
