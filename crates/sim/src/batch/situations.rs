@@ -78,6 +78,7 @@ pub const KNOWN: &[&str] = &[
     "loss of data accepted",
     "loss of serial writes acknowledged",
     "lost machines given up",
+    "machine replaced without a serial majority",
     "lost machine came back",
     "lost machine replaced",
     "removed node came back",

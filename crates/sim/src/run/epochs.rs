@@ -90,8 +90,10 @@ pub(super) fn change_topology(world: &World, control: &Control, count: u32) -> C
                     Ok(_) => told.lock().insert(node, fate),
                     Err(Applied::Unknown) => told.lock().insert(node, Fate::Unknown),
                     // An addition is not retried, so a refused node must never appear.
-                    Err(Applied::No) if fate == Fate::There => told.lock().insert(node, Fate::Gone),
-                    Err(Applied::No) => None,
+                    Err(Applied::No | Applied::NeedsConsent) if fate == Fate::There => {
+                        told.lock().insert(node, Fate::Gone)
+                    }
+                    Err(Applied::No | Applied::NeedsConsent) => None,
                 };
             }
         };
@@ -203,6 +205,8 @@ async fn ask_newcomers(
 /// Whether a change that was not acknowledged may have been made.
 pub(super) enum Applied {
     No,
+    /// No, because serial keys would lose a majority of their replicas.
+    NeedsConsent,
     Unknown,
 }
 
@@ -245,7 +249,13 @@ impl Admin {
 }
 
 fn applied(failure: &Failure) -> Applied {
-    if failure.may_have_applied() { Applied::Unknown } else { Applied::No }
+    if failure.may_have_applied() {
+        Applied::Unknown
+    } else if failure.to_string().contains("a majority of the replicas of serial keys") {
+        Applied::NeedsConsent
+    } else {
+        Applied::No
+    }
 }
 
 /// Checks that all nodes share one topology with every acknowledged change, and that it accepts further changes.

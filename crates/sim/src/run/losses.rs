@@ -2,6 +2,7 @@
 //!
 //! 1. [`lose_machines`] powers off founders (initial nodes). If too few voters remain, the administrator forces a new voter set.
 //! 2. One change adds a new node for each, and declares the old ones lost. They are removed as soon as they own nothing.
+//!    If the empty serial keyspace of an upgrade loses its majority, that change is refused, and the administrator accepts the loss.
 //! 3. A machine may come back with its old disk: while its partitions move, or after its removal. It must learn that it was removed.
 //! 4. [`check_losses`] checks that the replacement completes after healing. Then the founders' names are added again, with empty
 //!    disks, and the nodes that replaced them leave with all others that were added.
@@ -10,11 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_prng::Prng;
+use atoll_protocol::change::{Change, NewNode, Removal};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::{Edit, Topology};
 use parking_lot::Mutex;
 
-use super::epochs::{Changes, Fate, RETRY_DELAY};
+use super::epochs::{Applied, Changes, Fate, RETRY_DELAY};
 use super::recovery::{Doing, Operator};
 use super::status::check_status_of_reads;
 use super::visitor::{PATIENCE, time_for_moves};
@@ -69,6 +71,8 @@ struct Replacer {
     /// Its requests go to the surviving initial nodes, and to the replacements once they start.
     operator: Operator,
     lost: Vec<Lost>,
+    /// False if clients use serial keys. Such plans keep a majority of each key, so a refusal would be a bug.
+    may_accept_loss: bool,
 }
 
 /// Schedules the plan's machine losses within `span`, and starts an administrator that replaces them.
@@ -149,7 +153,8 @@ impl Replacer {
         let mut seats: Vec<usize> = (0..usize::from(world.plan().shape.nodes())).collect();
         seats.retain(|seat| lost.iter().all(|lost| lost.number != *seat));
         let (operator, owner) = Operator::new(world, seats)?;
-        Some((Self { operator, lost: lost.to_vec() }, owner))
+        let may_accept_loss = world.plan().workload.data.serial_clients == 0;
+        Some((Self { operator, lost: lost.to_vec(), may_accept_loss }, owner))
     }
 
     async fn pause(&mut self) {
@@ -159,8 +164,12 @@ impl Replacer {
 
     /// Submits `edits` to a surviving node and returns the resulting topology.
     async fn change(&mut self, edits: Vec<Edit>) -> Option<Topology> {
+        self.try_change(edits).await.ok()
+    }
+
+    async fn try_change(&mut self, edits: Vec<Edit>) -> Result<Topology, Applied> {
         let seat = self.operator.seat();
-        self.operator.admin.change(seat, edits, &self.operator.recorder).await.ok()
+        self.operator.admin.change(seat, edits, &self.operator.recorder).await
     }
 
     fn names(&self) -> Vec<Name> {
@@ -174,12 +183,27 @@ impl Replacer {
         let edits: Vec<Edit> =
             adds.chain(names.iter().cloned().map(|node| Edit::Lose { node })).collect();
         let mut was_forced = false;
-        while self.change(edits.clone()).await.is_none() {
+        while let Err(applied) = self.try_change(edits.clone()).await {
+            if matches!(applied, Applied::NeedsConsent) && self.may_accept_loss {
+                self.accept_loss().await;
+            }
             self.operator.admin.env.sleep(RETRY_DELAY).await;
             self.operator.note("the voters".to_owned());
             was_forced |= self.operator.force_if_needed(&names).await;
         }
         was_forced
+    }
+
+    /// Runs `atoll topology replace --lost --accept-data-loss` once for each machine, as the refusal advises.
+    async fn accept_loss(&mut self) {
+        for Lost { name: old, add_successor, .. } in self.lost.clone() {
+            let Edit::Add { node, dc, rack, address, .. } = add_successor else { continue };
+            let new = NewNode { node, dc, rack, address };
+            let replace = Change::Replace { old, new, removal: Removal::LostWithData };
+            if self.operator.command(&replace).await.is_ok() {
+                self.operator.recorder.reach("machine replaced without a serial majority");
+            }
+        }
     }
 
     /// Removes the lost nodes once they own nothing.

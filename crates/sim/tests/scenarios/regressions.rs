@@ -559,3 +559,12 @@ fn lost_metadata_makes_no_other_node_refill() {
     SavedPlan::load(include_str!("new_node_beside_lost_metadata.json"))
         .reproduces(["node joined", "key moved to other owners"]);
 }
+
+/// Two of three machines were lost after an upgrade had created a serial keyspace. The administrator repeated the refused change
+/// forever, instead of accepting the loss (I18).
+#[test]
+#[ignore = "slow"]
+fn an_administrator_accepts_the_loss_of_an_unused_serial_keyspace() {
+    SavedPlan::load(include_str!("lost_majority_during_an_upgrade.json"))
+        .reproduces(["machine replaced without a serial majority", "lost machine replaced"]);
+}
