@@ -176,6 +176,7 @@ pub const KNOWN: &[&str] = &[
     "founder reaches only new nodes",
     "key index incomplete at rest",
     "key purged during a salvage at rest",
+    "page timed out under steady transactions",
     "key repaired during the purge of a sibling",
     "keyspace for backups created on one node only",
     "message published for a connected node that is marked down",

@@ -568,3 +568,12 @@ fn an_administrator_accepts_the_loss_of_an_unused_serial_keyspace() {
     SavedPlan::load(include_str!("lost_majority_during_an_upgrade.json"))
         .reproduces(["machine replaced without a serial majority", "lost machine replaced"]);
 }
+
+/// The simulated follower gave each page less than half the time that the backup command does. Between distant regions half of the
+/// pages failed, and it reached no whole point (I81).
+#[test]
+#[ignore = "slow"]
+fn a_follower_reaches_whole_points_between_distant_regions() {
+    SavedPlan::load(include_str!("follower_between_distant_regions.json"))
+        .reproduces(["page timed out under steady transactions", "whole point restored"]);
+}

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use atoll_backup::{Event, Host, Listed, MemoryStore, SendError, Store, Transport};
 use atoll_node::runtime::env::Env;
+use atoll_protocol::dispatch::budget_for;
+use atoll_protocol::feed::ReadFeed;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::wire::{Reply, Request};
+use atoll_protocol::wire::{Failure, Method, Reply, Request};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
@@ -33,9 +35,24 @@ const STORE_SLOW_MICROS_MAX: u64 = 400_000;
 /// Under faults, one message to or from the store in this many fails, and one is lost.
 const STORE_FAULT_ODDS: u64 = 600;
 
+/// The shortest timeout that the backup commands give a page of a feed: half of the SDK's lowest deadline for it.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The timeout of a feed's pages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PageTimeout {
+    /// That of all other requests. It is shorter than a backup command's, so that more pages fail.
+    Short,
+    /// The same until a page misses it, and then `Shipped`.
+    ShortUntilMissed,
+    /// [`PAGE_TIMEOUT`].
+    Shipped,
+}
+
 pub(super) struct Machine {
     pub(super) env: Env,
     pub(super) is_healed: AtomicBool,
+    pub(super) page_timeout: Mutex<PageTimeout>,
     nodes: usize,
     template: Mutex<Admin>,
     /// Clients without a request in flight, and the node that each is connected to.
@@ -51,6 +68,7 @@ impl Machine {
         Arc::new(Self {
             env: admin.env.clone(),
             is_healed: AtomicBool::new(false),
+            page_timeout: Mutex::new(PageTimeout::Short),
             nodes,
             template: Mutex::new(admin),
             idle: Mutex::default(),
@@ -92,11 +110,27 @@ impl Machine {
             let mut template = self.template.lock();
             (template.sibling(), template.prng.index(self.nodes))
         });
+        let is_page = matches!(request, Request::Call(call) if call.method == ReadFeed::NAME);
+        let usual = admin.budget;
+        if is_page && *self.page_timeout.lock() == PageTimeout::Shipped {
+            admin.budget = budget_for(PAGE_TIMEOUT, Duration::ZERO);
+        }
         let answer = admin.ask(node, request, payload).await?;
+        admin.budget = usual;
+        if is_page && matches!(answer.0, Reply::Failed(Failure::Deadline { .. })) {
+            self.note_missed_page();
+        }
         if !matches!(answer.0, Reply::Failed(_)) {
             self.idle.lock().push((admin, node));
         }
         Some(answer)
+    }
+
+    fn note_missed_page(&self) {
+        let mut timeout = self.page_timeout.lock();
+        if *timeout == PageTimeout::ShortUntilMissed {
+            *timeout = PageTimeout::Shipped;
+        }
     }
 
     /// The number of nodes that must know a keyspace so that it survives the remaining faults.

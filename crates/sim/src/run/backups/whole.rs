@@ -21,6 +21,7 @@ use futures_util::future::{OptionFuture, join, select};
 
 use super::Operator;
 use super::follow::{Journal, KEEP_DELETIONS};
+use super::machine::PageTimeout;
 use crate::check::fields::Reach;
 use crate::check::snapshots::Snapshot;
 use crate::check::transactions::WHOLE;
@@ -104,6 +105,9 @@ impl Archivist<'_> {
         let (Operator { machine, recorder, .. }, names) = (self.operator, self.names());
         self.keep_deletions(KEEP_DELETIONS).await;
         self.transactions.set_load(Load::Steady);
+        // Points need passes of a few seconds. Between distant regions, pages with the short timeout are too small for that.
+        *machine.page_timeout.lock() = PageTimeout::ShortUntilMissed;
+        *self.operator.last_error.lock() = None;
         let end = machine.env.mono().after(WHOLE_WITHIN);
         let back_up = async {
             loop {
@@ -120,6 +124,9 @@ impl Archivist<'_> {
         )
         .await;
         self.transactions.set_load(Load::Over);
+        if *machine.page_timeout.lock() == PageTimeout::Shipped {
+            recorder.reach("page timed out under steady transactions");
+        }
         self.keep_deletions(Duration::ZERO).await;
         for (who, has_point) in [("backup", backup.is_some()), ("follower", followed.is_some())] {
             if !has_point {
