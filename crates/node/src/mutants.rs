@@ -1154,16 +1154,16 @@ atoll_seeded_bug::mutants! {
 
     /// A key on which replicas differ is returned at its listed entry, whatever its value (`request/scan`).
     /// Circumstance: a replica has missed a change of an indexed field.
-    RowNotVerified = "row-not-verified", "Atoll 2027-01", "P3", Cluster,
+    RowNotVerified = "row-not-verified", "Atoll 2027-01", "P3", Tests("scenarios", "indexes::a_stale"),
         "a query returns a value that does not match";
 
     /// A query leaves out the partitions that cannot be listed (`request/scan`).
     /// Circumstance: some replica sets have no quorum.
-    QueryAnswersInPart = "query-answers-in-part", "Atoll 2027-01", "P3", Cluster,
+    QueryAnswersInPart = "query-answers-in-part", "Atoll 2027-01", "P3", Tests("scenarios", "indexes::a_query_fails"),
         "a query misses values instead of failing";
 
     /// A node counts as clean before its index store is rewritten (`control/rebalance`).
     /// Circumstance: an indexed keyspace adopts a residency rule.
-    IndexKeptAbroad = "index-kept-abroad", "Atoll 2027-01", "P13", Cluster,
+    IndexKeptAbroad = "index-kept-abroad", "Atoll 2027-01", "P13", Tests("scenarios", "indexes::no_entry"),
         "keys and indexed fields stay abroad";
 }

@@ -1362,12 +1362,12 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
 
     /// A query matches the expired values of a record (`protocol/index`).
     /// Circumstance: a key has an expired sibling that matches, and a live one that does not.
-    ExpiredRowReturned = "expired-row-returned", "Atoll 2027-01", "P3", Cluster,
+    ExpiredRowReturned = "expired-row-returned", "Atoll 2027-01", "P3", Tests("scenarios", "indexes::queries_and"),
         "a query returns a key that does not match";
 
     /// A query returns a key only for the first of its siblings (`protocol/index`).
     /// Circumstance: siblings with different indexed fields.
-    OneRowPerKey = "one-row-per-key", "Atoll 2027-01", "P3", Cluster,
+    OneRowPerKey = "one-row-per-key", "Atoll 2027-01", "P3", Tests("scenarios", "indexes::queries_and"),
         "a query misses a sibling";
 
     /// A patch picks one of the siblings of a key, and its put replaces all of them (`protocol/patch`).
