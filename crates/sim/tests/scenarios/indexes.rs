@@ -119,9 +119,12 @@ fn indexes_and_patches_wait_for_the_finalization() {
         "merge patch applied",
         "queries compared with a scan",
     ]);
+    // With periodic syncs, a run has no final power loss, after which the old node would start as the current release.
     with_documents(Scenario::nodes(3))
         .old_node(2, None)
+        .adjusted(|plan| plan.knobs.periodic_ms = Some(100))
         .run()
+        .all_had(&["finalization refused"])
         .none_had("index created under faults")
         .none_had("serial key patched")
         .none_had("merge patch applied");
