@@ -99,33 +99,32 @@ impl Outcome {
                 let class = py.import("atoll.errors")?.getattr("WrongTypeError")?;
                 class.call1((format!("{cause}; use get_typed() or scan_typed()"),))
             }
-            Self::Failed(error) => {
-                let retry_after = error.retry_after().map(|wait| wait.as_secs_f64());
-                let arguments = (
-                    error.to_string(),
-                    error.may_have_applied(),
-                    error.is_retryable(),
-                    retry_after,
-                );
-                let (cause, operation) = match error {
-                    Error::NotCommitted { index, cause, .. } => (*cause, Some(index)),
-                    error => (error, None),
-                };
-                let exception = class_of(py, &cause)?.call1(arguments)?;
-                if let Some(index) = operation {
-                    exception.setattr("operation", index)?;
-                }
-                match cause {
-                    Error::ConditionFailed { current } => {
-                        exception.setattr("version", current.map(|version| version.0))?
-                    }
-                    Error::OutOfBounds { current } => exception.setattr("value", current)?,
-                    _ => {}
-                }
-                Ok(exception)
-            }
+            Self::Failed(error) => exception(py, error),
         }
     }
+}
+
+/// The exception for `error`, which is not raised yet.
+fn exception(py: Python<'_>, error: Error) -> PyResult<Bound<'_, PyAny>> {
+    let retry_after = error.retry_after().map(|wait| wait.as_secs_f64());
+    let arguments =
+        (error.to_string(), error.may_have_applied(), error.is_retryable(), retry_after);
+    let (cause, operation) = match error {
+        Error::NotCommitted { index, cause, .. } => (*cause, Some(index)),
+        error => (error, None),
+    };
+    let exception = class_of(py, &cause)?.call1(arguments)?;
+    if let Some(index) = operation {
+        exception.setattr("operation", index)?;
+    }
+    match cause {
+        Error::ConditionFailed { current } => {
+            exception.setattr("version", current.map(|version| version.0))?
+        }
+        Error::OutOfBounds { current } => exception.setattr("value", current)?,
+        _ => {}
+    }
+    Ok(exception)
 }
 
 /// An `InvalidError` for a wrong argument.

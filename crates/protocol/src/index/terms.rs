@@ -79,7 +79,7 @@ pub(super) fn push_string(term: &mut Vec<u8>, bytes: &[u8]) -> Extent {
         }
     }
     term.push(0);
-    push_end(term, bytes.len() > INDEX_FIELD_BYTES_MAX)
+    push_end(term, if bytes.len() > INDEX_FIELD_BYTES_MAX { Extent::Cut } else { Extent::Whole })
 }
 
 /// Turns the string term at the end of `term` into the prefix of all strings that begin with it.
@@ -105,10 +105,10 @@ pub(super) fn skip(field_type: FieldType, terms: &[u8]) -> Option<&[u8]> {
     rest.get(length..)
 }
 
-fn push_end(term: &mut Vec<u8>, is_cut: bool) -> Extent {
-    let is_cut = is_cut && !seeded_bug(Mutant::CutNotMarked);
-    term.push(if is_cut { CUT } else { WHOLE });
-    if is_cut { Extent::Cut } else { Extent::Whole }
+fn push_end(term: &mut Vec<u8>, extent: Extent) -> Extent {
+    let is_marked = extent == Extent::Cut && !seeded_bug(Mutant::CutNotMarked);
+    term.push(if is_marked { CUT } else { WHOLE });
+    extent
 }
 
 /// Appends the term of a decimal number with an optional sign, fraction and exponent.
@@ -144,7 +144,7 @@ fn push_number(term: &mut Vec<u8>, text: &str) -> Option<Extent> {
     }
     term.extend(significant.iter().take(INDEX_FIELD_BYTES_MAX));
     let is_cut = significant.len() > INDEX_FIELD_BYTES_MAX || exponent.abs() == EXPONENT_MAX;
-    let extent = push_end(term, is_cut);
+    let extent = push_end(term, if is_cut { Extent::Cut } else { Extent::Whole });
     if is_negative {
         term.iter_mut().skip(start).for_each(|byte| *byte = !*byte);
     }

@@ -39,10 +39,7 @@ const CACHE_FRACTION: u64 = 8;
 const TABLES_L0_TRIGGER: usize = 4;
 
 /// The page size for reading whole sections.
-const PAGE: ScanLimit = ScanLimit {
-    entries_max: 1_024,
-    bytes_max: 1 << 20,
-};
+const PAGE: ScanLimit = ScanLimit { entries_max: 1_024, bytes_max: 1 << 20 };
 
 /// Where a node keeps its indexes. The folder is created with the first index.
 #[derive(Clone)]
@@ -100,11 +97,7 @@ impl IndexFolder {
             durability: Durability::Periodic,
             ..options.clone()
         };
-        Self {
-            root,
-            options,
-            existed: names.iter().any(|name| name == FOLDER),
-        }
+        Self { root, options, existed: names.iter().any(|name| name == FOLDER) }
     }
 
     /// Opens the store for the process `start`, and empties it first if it cannot be used. Blocks on disk.
@@ -115,10 +108,8 @@ impl IndexFolder {
     ) -> Result<Store, IndexError> {
         self.root.create_dir(FOLDER)?;
         let has_survived = |read: Progress| {
-            let [read_up_to, start] = [read, start].map(|progress| Position {
-                generation: 0,
-                progress,
-            });
+            let [read_up_to, start] =
+                [read, start].map(|progress| Position { generation: 0, progress });
             // The history judges only the next start. This one may have begun on an older copy.
             let is_behind =
                 read.boot != start.progress.boot && start.progress.sequence < read.sequence;
@@ -152,32 +143,18 @@ impl IndexFolder {
         &self,
         has_survived: &dyn Fn(Progress) -> bool,
     ) -> Result<Option<Store>, Error> {
-        let engine = Engine::open(
-            Arc::new(self.disk()),
-            self.options.clone(),
-            Arc::new(JoinRecords),
-        )?;
-        let position = match engine
-            .get(STATE)?
-            .map(|bytes| decode_payload::<State>(&bytes))
-        {
+        let engine =
+            Engine::open(Arc::new(self.disk()), self.options.clone(), Arc::new(JoinRecords))?;
+        let position = match engine.get(STATE)?.map(|bytes| decode_payload::<State>(&bytes)) {
             None if engine.sequence() == 0 => 0,
             Some(Ok(state)) if state.format == FORMAT && has_survived(state.read) => state.position,
             _ => return Ok(None),
         };
         let (indexes, locks) = Default::default();
-        let store = Store {
-            engine,
-            indexes,
-            locks,
-            position: AtomicU64::new(position),
-        };
+        let store = Store { engine, indexes, locks, position: AtomicU64::new(position) };
         let locks = store.read_all(vec![layout::LOCKS]..vec![layout::LOCKS + 1])?;
         let parse = |(key, lock): (Bytes, Bytes)| {
-            Some((
-                StoredKey::parse(key.slice(1..))?,
-                decode_payload(&lock).ok()?,
-            ))
+            Some((StoredKey::parse(key.slice(1..))?, decode_payload(&lock).ok()?))
         };
         let Some(locks) = locks.into_iter().map(parse).collect() else {
             return Ok(None);
@@ -199,11 +176,7 @@ impl Store {
     }
 
     pub(super) fn find(&self, id: IndexId) -> Option<Arc<LocalIndex>> {
-        self.indexes
-            .lock()
-            .iter()
-            .find(|local| local.index.id == id)
-            .cloned()
+        self.indexes.lock().iter().find(|local| local.index.id == id).cloned()
     }
 
     /// Reads which partitions of `index` are built.
@@ -212,34 +185,22 @@ impl Store {
         index: Arc<Index>,
         partitions: Partitions,
     ) -> Result<LocalIndex, Error> {
-        let stored = self
-            .engine
-            .get(&layout::key(index.id, Section::Unbuilt, &[]))?;
+        let stored = self.engine.get(&layout::key(index.id, Section::Unbuilt, &[]))?;
         let unbuilt = stored.map_or_else(
             || PartitionSet::all(partitions),
             |bits| PartitionSet::from_bytes(bits.into()),
         );
-        Ok(LocalIndex {
-            index,
-            unbuilt: Mutex::new(unbuilt),
-        })
+        Ok(LocalIndex { index, unbuilt: Mutex::new(unbuilt) })
     }
 
     /// The indexes that have any key in the store.
     pub(super) fn stored_indexes(&self) -> Result<Vec<IndexId>, Error> {
         let (mut found, mut start) = (Vec::new(), vec![layout::INDEXES]);
         loop {
-            let page = self.engine.scan(
-                &start..&[layout::INDEXES + 1],
-                ScanLimit {
-                    entries_max: 1,
-                    ..PAGE
-                },
-            )?;
-            let id = page
-                .entries
-                .first()
-                .and_then(|(key, _)| layout::index_in(key));
+            let page = self
+                .engine
+                .scan(&start..&[layout::INDEXES + 1], ScanLimit { entries_max: 1, ..PAGE })?;
+            let id = page.entries.first().and_then(|(key, _)| layout::index_in(key));
             found.extend(id);
             match id.map(|id| layout::whole(id).end).or(page.next) {
                 Some(next) => start = next,

@@ -43,8 +43,10 @@ const REMOVED_KEYS: usize = 1_024;
 /// Builds and delays that last longer than this are reported as conditions.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 
-/// How often the compactor looks for work, and for deleted entries that are worth reclaiming.
+/// How often the compactor looks for work.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often it asks the engine whether deleted entries are worth reclaiming.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Compacting this many bytes costs about as much as passing one deleted entry. An index that is used as a queue is compacted

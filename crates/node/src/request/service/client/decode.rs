@@ -131,22 +131,7 @@ pub(super) fn decode(
     requirements.kind = operation.kind(view);
     requirements.count = operation.count();
     requirements.step = operation.step();
-    if let Operation::Admin(admin) = &operation
-        && let AdminRequest::Call(call) = &**admin
-    {
-        requirements = call.access().into();
-    }
-    if let Operation::Feed(feed) = &operation {
-        requirements = Access { rule: feed.rule(), class: Class::Data }.into();
-    }
-    if let Operation::Query(query) = &operation {
-        requirements = Access { rule: query.rule(), class: Class::Data }.into();
-        requirements.count = nodes_for(view, own_dc, query);
-    }
-    if let Operation::CancelFeed(cancel) = &operation {
-        // Cancelling a feed frees resources, so it gets the `Discovery` class, which is exempt from client limits.
-        requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
-    }
+    let requirements = operation.requirements_of_call(view, own_dc).unwrap_or(requirements);
     let is_renewal = request.extensions.is_renewal
         && matches!(operation, Operation::Serial(..) | Operation::Get { .. });
     let traffic: Traffic = match operation {
@@ -187,6 +172,28 @@ impl Operation {
             | Self::Transaction(_)
             | Self::Admin(_) => &[],
         }
+    }
+
+    /// What a named call needs, which its parameters decide; `None` for transactions and other requests.
+    fn requirements_of_call(&self, view: &View, dc: DcIndex) -> Option<Requirements> {
+        Some(match self {
+            Self::Admin(admin) => {
+                let AdminRequest::Call(call) = &**admin else { return None };
+                call.access().into()
+            }
+            Self::Feed(feed) => Access { rule: feed.rule(), class: Class::Data }.into(),
+            Self::Query(query) => {
+                let mut requirements: Requirements =
+                    Access { rule: query.rule(), class: Class::Data }.into();
+                requirements.count = nodes_for(view, dc, query);
+                requirements
+            }
+            // Cancelling a feed frees resources, so it gets the `Discovery` class, which is exempt from client limits.
+            Self::CancelFeed(cancel) => {
+                Access { rule: cancel.rule(), class: Class::Discovery }.into()
+            }
+            _ => return None,
+        })
     }
 
     /// Applies [`View::level_from`]. A backup's records are exempt, because it reports the level at which it has read them. The level
