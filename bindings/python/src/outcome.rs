@@ -99,13 +99,13 @@ impl Outcome {
                 let class = py.import("atoll.errors")?.getattr("WrongTypeError")?;
                 class.call1((format!("{cause}; use get_typed() or scan_typed()"),))
             }
-            Self::Failed(error) => exception(py, error),
+            Self::Failed(error) => exception_for(py, error),
         }
     }
 }
 
 /// The exception for `error`, which is not raised yet.
-fn exception(py: Python<'_>, error: Error) -> PyResult<Bound<'_, PyAny>> {
+fn exception_for(py: Python<'_>, error: Error) -> PyResult<Bound<'_, PyAny>> {
     let retry_after = error.retry_after().map(|wait| wait.as_secs_f64());
     let arguments =
         (error.to_string(), error.may_have_applied(), error.is_retryable(), retry_after);
