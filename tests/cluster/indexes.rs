@@ -64,7 +64,7 @@ fn keys_of(page: &Value) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sdk_queries_three_nodes() {
-    let cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let (_, client) = stocked(&cluster).await;
     let (admin, shop) = (connect(&cluster.profile(), Role::Admin).await, client.keyspace("shop"));
     let fields = ["customer:number", "date:string"].map(|field| field.parse().unwrap());
