@@ -24,17 +24,19 @@ fn an_isolated_owner_delays_a_purge() {
 #[test]
 #[ignore = "slow"]
 fn a_new_owner_brings_no_purged_value_back() {
-    Scenario::nodes(3)
+    let scenario = Scenario::nodes(3)
         .deletes_and_purges()
         .with(Incident::Regrouping)
         .lasting(30_000)
         .adjusted(|plan| {
             let workload = &mut plan.workload;
             (workload.topology_changes, workload.operations, workload.keys) = (1, 800, 60);
-        })
-        .seeds(1..=6)
-        .run()
-        .all_had(&["key moved to other owners", "deletion purged"]);
+        });
+    // A run ends at the first violation, and with the mutant, seed 1 violates only "a new owner brings nothing back".
+    for seeds in [6..=6, 1..=5] {
+        let runs = scenario.clone().seeds(seeds).run();
+        runs.all_had(&["key moved to other owners", "deletion purged"]);
+    }
 }
 
 /// With the mutant `new-leader-skips-count`, this test violates I59.
