@@ -75,7 +75,7 @@ class IndexedCluster(NodeCluster):
         return closing(Gateways(list(self.urls.values()), self.password, seconds))
 
     def repeat(self, *args: str) -> None:
-        """Runs a command that is safe to repeat, until it no longer fails for lack of nodes."""
+        """Runs an idempotent command, and retries it after transient failures."""
         done: list[subprocess.CompletedProcess[str]] = []
 
         def has_ended() -> bool:
