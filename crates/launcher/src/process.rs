@@ -5,7 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use rustix::io::retry_on_intr;
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kill_process, waitid,
+};
 
 use crate::poll::until;
 
@@ -81,13 +84,17 @@ impl Process {
         self.child.id()
     }
 
-    /// Sends `signal`.
+    /// Sends `signal`. For SIGSTOP it returns once all threads have stopped, because they keep running until one of them takes it.
     ///
     /// # Panics
     /// The process has ended, and its end was seen.
     pub fn signal(&self, signal: Signal) {
-        let sent = kill_process(Pid::from_child(&self.child), signal);
-        assert_eq!(sent, Ok(()), "{signal:?} to process {}", self.pid());
+        let pid = Pid::from_child(&self.child);
+        assert_eq!(kill_process(pid, signal), Ok(()), "{signal:?} to process {pid}");
+        if signal == Signal::STOP {
+            let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            retry_on_intr(|| waitid(WaitId::Pid(pid), events)).expect("the process is a child");
+        }
     }
 
     /// Kills the process with SIGKILL, unless it has ended by itself, and waits for its end.
