@@ -187,6 +187,7 @@ fn fields_are_written_as_they_are_parsed() {
         ("a", "no known type"),
         ("a:int", "no known type"),
         (":string", "no path"),
+        ("a:string,b:number", "each field separately"),
         ("a~:string", "~0"),
     ] {
         assert!(text.parse::<IndexField>().unwrap_err().to_string().contains(words), "{text}");

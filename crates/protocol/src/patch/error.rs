@@ -18,6 +18,11 @@ pub enum PatchError {
     /// It is a JSON scalar.
     #[error("a patch is a JSON object (merge patch) or an array of operations (JSON Patch)")]
     Scalar,
+    /// It is an object that looks like one operation of a JSON Patch.
+    #[error(
+        "the patch looks like a JSON Patch operation without its array; put it in [ ], or set the members `op` and `path` in separate merge patches"
+    )]
+    LoneOperation,
     /// Its text is too long.
     #[error("the patch has {got} bytes, and the limit is {TEXT_BYTES_MAX}; split it")]
     TooLarge {

@@ -12,6 +12,9 @@ use crate::json::{self, Text};
 /// The levels of a JSON Patch around its values: the array, and the operation.
 const ENVELOPE_DEPTH: usize = 2;
 
+/// The values of `op`.
+const OPERATIONS: [&str; 7] = ["add", "remove", "replace", "move", "copy", "test", "increment"];
+
 /// A valid patch.
 pub(super) enum Parsed<'a> {
     Merge(Node<'a>),
@@ -47,6 +50,7 @@ impl<'a> Parsed<'a> {
         let depth = root.depth();
         match root {
             Node::Source(_) | Node::Sum(_) => Err(PatchError::Scalar),
+            Node::Object(ref members) if is_operation(members) => Err(PatchError::LoneOperation),
             Node::Object(_) if depth <= DEPTH_MAX => Ok(Self::Merge(root)),
             Node::Array(items) if items.len() > OPERATIONS_MAX => {
                 Err(PatchError::TooManyOperations { got: items.len() })
@@ -64,7 +68,7 @@ impl<'a> Parsed<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// Ignores unknown members, as RFC 6902 requires.
+    /// Ignores unknown members, as RFC 6902 requires of its own operations.
     fn new(mut item: Node<'a>) -> Result<Self, String> {
         let Node::Object(members) = item.open() else {
             return Err("it is not an object".to_owned());
@@ -81,16 +85,20 @@ impl<'a> Operation<'a> {
             "copy" => Verb::CopyFrom(pointer(members, "from")?),
             "test" => Verb::Test(required(members, "value")?),
             "increment" => increment(members)?,
-            _ => {
-                let detail = "`op` is not add, remove, replace, move, copy, test or increment";
-                return Err(detail.to_owned());
-            }
+            _ => return Err(format!("`op` is none of {}", OPERATIONS.join(", "))),
         };
         if matches!(&verb, Verb::MoveFrom(from) if path != *from && path.starts_with(from)) {
             return Err("a value cannot be moved into itself".to_owned());
         }
         Ok(Self { path, verb })
     }
+}
+
+/// Whether an object is probably an operation whose brackets were forgotten. As a merge patch, it would add its members to the value.
+fn is_operation(members: &Members<'_>) -> bool {
+    let text = |name: &str| members.peek(name.as_bytes())?.source().and_then(Text::parse);
+    text("op").is_some_and(|Text(op)| OPERATIONS.iter().any(|known| known.as_bytes() == &*op))
+        && text("path").is_some_and(|Text(path)| path.is_empty() || path.starts_with(b"/"))
 }
 
 fn increment<'a>(members: &mut Members<'a>) -> Result<Verb<'a>, String> {
@@ -101,6 +109,9 @@ fn increment<'a>(members: &mut Members<'a>) -> Result<Verb<'a>, String> {
     let bounds = bound("min", -i128::MAX)?..=bound("max", i128::MAX)?;
     if bounds.is_empty() {
         return Err("`min` is greater than `max`".to_owned());
+    }
+    if !members.is_empty() {
+        return Err("`increment` takes only `op`, `path`, `value`, `min` and `max`".to_owned());
     }
     Ok(Verb::Increment(amount, bounds))
 }

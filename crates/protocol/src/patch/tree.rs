@@ -225,6 +225,15 @@ impl<'a> Members<'a> {
         self.by_name.remove(&*escaped(name.into())).map(|(_, value)| value)
     }
 
+    /// The member with this decoded name.
+    pub(super) fn peek(&self, name: &[u8]) -> Option<&Node<'a>> {
+        self.by_name.get(&*escaped(name.into())).map(|(_, value)| value)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
     fn get(&mut self, name: &[u8]) -> Option<&mut Node<'a>> {
         self.by_name.get_mut(&*escaped(name.into())).map(|(_, value)| value)
     }

@@ -144,6 +144,13 @@ fn no_value_is_nested_too_deeply() {
 }
 
 #[test]
+fn a_merge_patch_can_set_op_and_path_unless_they_form_an_operation() {
+    for patch in [r#"{"op":"add"}"#, r#"{"op":"add","path":"a"}"#, r#"{"op":"mv","path":"/a"}"#] {
+        assert_eq!(patched("{}", patch).unwrap(), patch);
+    }
+}
+
+#[test]
 fn an_invalid_patch_names_its_cause_but_no_operand() {
     let test = r#"{"op":"test","path":"","value":1}"#;
     assert_eq!(Form::of(repeated(test, OPERATIONS_MAX).as_bytes()), Ok(Form::Operations));
@@ -154,7 +161,9 @@ fn an_invalid_patch_names_its_cause_but_no_operand() {
         (repeated(test, OPERATIONS_MAX + 1), "1001 operations"),
         (" ".repeat(TEXT_BYTES_MAX + 1), "2097153 bytes"),
         (second(r#""secret""#), "operation 1 of the patch is invalid: it is not an object"),
-        (second(r#"{"op":"secret","path":""}"#), "`op` is not"),
+        (second(r#"{"op":"secret","path":""}"#), "`op` is none of"),
+        (r#"{"op":"remove","path":"/secret"}"#.to_owned(), "put it in [ ]"),
+        (second(r#"{"op":"increment","path":"","value":1,"secret":0}"#), "takes only"),
         (second(r#"{"op":"remove","path":"secret"}"#), "`path` is not a JSON Pointer"),
         (second(r#"{"op":"remove","path":""}"#), "delete the key"),
         (second(r#"{"op":"add","path":"/secret"}"#), "`value` is missing"),

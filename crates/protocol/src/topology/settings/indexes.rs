@@ -161,6 +161,9 @@ impl FromStr for IndexField {
         if path.is_empty() {
             return Err(refusal("has no path", "name a member, as in `address/city:string`"));
         }
+        if FieldType::ALL.iter().any(|known| path.contains(&format!(":{},", known.name()))) {
+            return Err(refusal("is a list", "give each field separately, with its own --field"));
+        }
         let pointer = PointerBuf::parse(format!("/{}", path.strip_prefix('/').unwrap_or(path)));
         let fix = "in a member's name, write `~0` for `~` and `~1` for `/`";
         Ok(Self { pointer: pointer.map_err(|_| refusal("is no JSON Pointer", fix))?, field_type })
