@@ -14,6 +14,7 @@ mod feed;
 mod records;
 mod query;
 mod scan;
+mod change;
 mod get;
 mod refusals;
 mod decode;
@@ -26,7 +27,7 @@ use std::sync::Arc;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::wire::methods::RecordsUse;
-use atoll_protocol::wire::{PutRequest, Reply, SerialRequest};
+use atoll_protocol::wire::{PutRequest, Reply};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -38,7 +39,7 @@ use crate::cluster::net::{ClientLink, Peers};
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
 use crate::request::accounts::Accounts;
-use crate::request::changes::{KeyChanges, Preparation};
+use crate::request::changes::KeyChanges;
 use crate::request::coordinator::{Coordinator, overloaded};
 use crate::request::feed::QuorumChecks;
 use crate::request::pubsub::PubSub;
@@ -51,7 +52,8 @@ use crate::telemetry::counters::{Counter, Counters};
 use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
-use decode::{ClientRequest, Operation, Traffic, decode, level_of_change};
+use change::KeyChange;
+use decode::{ClientRequest, Operation, Traffic, decode};
 use get::KeyRead;
 use load::KeyRequest;
 
@@ -226,9 +228,8 @@ impl ClientService {
             Operation::Puts(batch) => {
                 self.put_batch(batch, payload, params, reply_to).for_each(drop)
             }
-            Operation::Serial(serial, session) => {
-                self.change(serial, payload, params, session, reply_to)
-            }
+            Operation::Serial(serial, session) => self
+                .change(KeyChange { request: serial, value: payload, params, session }, reply_to),
             Operation::Scan(scan, form, order) => self.scan(scan, form, order, params, reply_to),
             Operation::Query(query) => self.query(query, params, reply_to),
             Operation::Records(records, form) => {
@@ -242,36 +243,6 @@ impl ClientService {
             }
             Operation::Admin(request) => self.admin.execute(*request, params.deadline, reply_to),
         }
-    }
-
-    /// Begins a conditional write, an addition or a patch.
-    fn change(
-        &self,
-        request: SerialRequest,
-        value: Bytes,
-        params: RequestParams,
-        session: Option<Preparation>,
-        mut reply_to: ReplyTo,
-    ) {
-        let level = level_of_change(&self.cluster.view(), &request);
-        let asked = RequestKind::Put(level);
-        self.puts.change(
-            request,
-            value,
-            params,
-            None,
-            session,
-            Box::new(move |result| {
-                reply_to.record_latency(asked, params.arrival.at, result.as_ref().err());
-                match result {
-                    Ok(decided) => {
-                        let value = decided.patched_value();
-                        reply_to.send(&Reply::Serial(decided.reply), value);
-                    }
-                    Err(failure) => reply_to.fail(failure),
-                }
-            }),
-        );
     }
 
     /// Begins the put of a client.
