@@ -15,6 +15,9 @@ pub const TRANSACTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// The default timeout of a scan's page, which may examine many keys.
 pub const SCAN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
+/// The items in a page of a scan or query, if the request names no limit.
+pub const PAGE_ITEMS_DEFAULT: u32 = 1_000;
+
 /// Longest user key, in bytes.
 pub const KEY_BYTES_MAX: usize = 1_024;
 

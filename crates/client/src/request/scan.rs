@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::index::{self, Bounds};
-use atoll_protocol::limits::SCAN_TIMEOUT_DEFAULT;
+use atoll_protocol::limits::{PAGE_ITEMS_DEFAULT, SCAN_TIMEOUT_DEFAULT};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Order, Segment};
 use atoll_protocol::token::Token;
@@ -26,9 +26,6 @@ use super::Keyspace;
 use crate::dispatch::{Aim, Job, Limits};
 use crate::error::{Error, Operation};
 use crate::versions::Versions;
-
-/// The size of a page if the request names none.
-const PAGE_ITEMS_DEFAULT: u32 = 1_000;
 
 /// A scan of a keyspace, a key prefix or a key range, created by [`Keyspace::scan`]. Run it with
 /// [`items`](Self::items), [`stream`](Self::stream) or [`page`](Self::page).

@@ -1,14 +1,23 @@
 //! Validates keys, sizes and contexts before a request is executed.
 
+use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::types::{self, Kind, Requirement};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Invalid, PutBody};
+use atoll_protocol::wire::{ErrorCode, Failure, Invalid, PutBody};
 use bytes::Bytes;
 
 use crate::request::coordinator::Target;
+
+/// The refusal of a request that names an unknown index.
+pub(super) fn no_such_index(keyspace: &Name, index: &Name) -> Failure {
+    let detail = format!(
+        "keyspace `{keyspace}` has no index `{index}`; see `atoll index list -k {keyspace}`"
+    );
+    Failure::coded(ErrorCode::IndexNotFound, detail)
+}
 
 /// Checks the length of a key.
 ///

@@ -31,6 +31,12 @@ pub(super) fn right_to(
     }
 }
 
+/// Whether the keyspace `name` exists, and is not hidden from `identity`.
+pub(super) fn is_visible(view: &View, name: &Name, identity: &Identity) -> bool {
+    let keyspace = view.in_use.by_name(name);
+    keyspace.is_some_and(|keyspace| right_to(&view.topology, keyspace.id, identity).is_some())
+}
+
 /// Whether some keyspaces may be hidden from `identity`.
 pub(super) fn hides_keyspaces(topology: &Topology, identity: &Identity) -> bool {
     topology.has_grants() && !identity.is_admin()

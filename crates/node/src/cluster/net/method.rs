@@ -1,7 +1,8 @@
 //! Named calls between nodes. `request/service/admin/methods.rs` has the table that dispatches them.
 
+use atoll_protocol::codec::{decode_payload, encode_payload};
 use atoll_protocol::wan::Traffic;
-use atoll_protocol::wire::{Call, NodeMethod, PeerReply, PeerRequest, from_json, to_json};
+use atoll_protocol::wire::{Call, Failure, NodeMethod, PeerReply, PeerRequest, from_json, to_json};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,18 +16,38 @@ pub(crate) trait PeerMethod: Serialize + DeserializeOwned + Sync {
     const NAME: &'static str;
     type Reply: Serialize + DeserializeOwned;
 
+    /// Whether the reply travels in binary as the payload, instead of as JSON.
+    const HAS_BINARY_REPLY: bool = false;
+
     /// The priority between datacenters; `None` for that of `Traffic::of_request`, which the reply always has.
     fn traffic(&self) -> Option<Traffic> {
         None
     }
 
     fn encode_reply(reply: Self::Reply) -> (PeerReply, Bytes) {
-        (PeerReply::Call(to_json(&reply)), Bytes::new())
+        if Self::HAS_BINARY_REPLY {
+            binary_reply(&reply)
+        } else {
+            (PeerReply::Call(to_json(&reply)), Bytes::new())
+        }
     }
 
-    fn decode_reply(reply: PeerReply, _payload: Bytes) -> Option<Self::Reply> {
-        let PeerReply::Call(json) = reply else { return None };
-        from_json(&json).ok()
+    fn decode_reply(reply: PeerReply, payload: Bytes) -> Option<Self::Reply> {
+        match reply {
+            PeerReply::Call(_) if Self::HAS_BINARY_REPLY => decode_payload(&payload).ok(),
+            PeerReply::Call(json) => from_json(&json).ok(),
+            _ => None,
+        }
+    }
+}
+
+/// The reply to a call, with `reply` as its payload.
+pub(crate) fn binary_reply(reply: &impl Serialize) -> (PeerReply, Bytes) {
+    match encode_payload(reply) {
+        Ok(payload) => (PeerReply::Call("{}".to_owned()), payload),
+        Err(error) => {
+            (PeerReply::Failed(Failure::Storage { detail: error.to_string() }), Bytes::new())
+        }
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) use forwarding::{ForwardAnswer, ForwardCall};
 pub use health::{Greeting, LastContact, PeerHealth};
 pub use links::{LinkServer, serve_links};
 pub use local::LocalLink;
-pub(crate) use method::{OnNode, PeerMethod};
+pub(crate) use method::{OnNode, PeerMethod, binary_reply};
 pub use peer_state::QUIET_AFTER;
 pub use peers::{PeerState, Peers};
 pub use quic::QuicTransport;

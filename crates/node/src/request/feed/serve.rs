@@ -5,8 +5,7 @@ use atoll_protocol::feed::Position;
 use atoll_protocol::feed::peer::{self, Answer, List, Query};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, PeerReply};
-use bytes::Bytes;
+use atoll_protocol::wire::Failure;
 
 use super::Feeds;
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
@@ -20,17 +19,7 @@ pub(crate) struct AskReplica {}
 impl PeerMethod for AskReplica {
     const NAME: &'static str = peer::METHOD;
     type Reply = Answer;
-
-    fn encode_reply(answer: Answer) -> (PeerReply, Bytes) {
-        match encode_payload(&answer) {
-            Ok(payload) => (PeerReply::Call("{}".to_owned()), payload),
-            Err(error) => (PeerReply::Failed(failure(error)), Bytes::new()),
-        }
-    }
-
-    fn decode_reply(_reply: PeerReply, payload: Bytes) -> Option<Answer> {
-        decode_payload(&payload).ok()
-    }
+    const HAS_BINARY_REPLY: bool = true;
 }
 
 impl Feeds<'_> {

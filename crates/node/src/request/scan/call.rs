@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::codec::{decode_payload, encode_payload};
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::index::LIST_METHOD;
 use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::Scans;
 use crate::cluster::net::{CallError, InvokeError, PeerMethod};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::store::index::{EntryLists, EntryRequest};
 use crate::store::replica::{Span, SpanLists};
 
@@ -28,14 +29,7 @@ pub(crate) struct ListEntries {}
 impl PeerMethod for ListEntries {
     const NAME: &'static str = LIST_METHOD;
     type Reply = Option<EntryLists>;
-
-    fn encode_reply(lists: Self::Reply) -> (PeerReply, Bytes) {
-        (PeerReply::Call("{}".to_owned()), encode_payload(&lists).unwrap_or_default())
-    }
-
-    fn decode_reply(_reply: PeerReply, payload: Bytes) -> Option<Self::Reply> {
-        decode_payload(&payload).ok()
-    }
+    const HAS_BINARY_REPLY: bool = true;
 }
 
 impl Scans<'_> {
@@ -99,17 +93,34 @@ impl Scans<'_> {
     ) -> Option<EntryLists> {
         let (keyspace, spans) = (request.keyspace, request.spans.clone());
         let lists = self.deps.indexes.list(request, deadline).await.ok()?;
-        // Afterwards, because a partition may have been handed over and dropped meanwhile.
-        let (cluster, count) = (
-            self.deps.cluster.clone(),
-            spans.iter().map(|it| it.partitions().len()).sum::<usize>(),
-        );
+        self.confirm_listing(keyspace, spans, planned).await.then_some(lists)
+    }
+
+    /// Whether this node may list `spans` for a request that was `planned` in this epoch.
+    pub(crate) async fn may_list(
+        &self,
+        keyspace: KeyspaceId,
+        spans: Vec<Span>,
+        planned: Epoch,
+    ) -> bool {
+        let cluster = self.deps.cluster.clone();
+        let count = spans.iter().map(|span| span.partitions().len()).sum::<usize>();
         let admits = move || {
-            spans.iter().flat_map(Span::partitions).all(|it| cluster.admits(keyspace, it, planned))
+            let mut partitions = spans.iter().flat_map(Span::partitions);
+            partitions.all(|partition| cluster.admits(keyspace, partition, planned))
         };
-        let counts = self.deps.env.walk(count, admits).await
-            && self.deps.leases.confirm_listing(keyspace, planned).await;
-        counts.then_some(lists)
+        self.deps.env.walk(count, admits).await || seeded_bug(Mutant::GivenAwayIsEmpty)
+    }
+
+    /// Whether a listing that this node has just made counts. A partition may have been handed over and dropped meanwhile.
+    pub(crate) async fn confirm_listing(
+        &self,
+        keyspace: KeyspaceId,
+        spans: Vec<Span>,
+        planned: Epoch,
+    ) -> bool {
+        self.may_list(keyspace, spans, planned).await
+            && self.deps.leases.confirm_listing(keyspace, planned).await
     }
 
     async fn list_keys(
@@ -134,11 +145,8 @@ impl Scans<'_> {
                 }
             };
             let listed = deps.env.until(deadline, listed).await?.ok()?;
-            let mut partitions = spans.iter().flat_map(Span::partitions);
-            let counts = partitions
-                .all(|partition| deps.cluster.admits(keyspace, partition, planned))
-                && deps.env.until(deadline, deps.leases.confirm_listing(keyspace, planned)).await?;
-            return counts.then_some(listed);
+            let counts = self.confirm_listing(keyspace, spans.to_vec(), planned);
+            return deps.env.until(deadline, counts).await?.then_some(listed);
         }
         let (single, payload) = match spans {
             [span] if span.first == span.last => (Some(span), Bytes::new()),

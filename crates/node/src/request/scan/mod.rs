@@ -19,6 +19,7 @@
 
 mod query;
 mod resolve;
+mod compare;
 mod listing;
 mod call;
 mod listers;

@@ -19,19 +19,19 @@ use std::time::Duration;
 use atoll_protocol::index::Index;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::scan::{Listed, Listing, Order, merge};
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Wanted};
 use bytes::Bytes;
 
-use super::listers::ReplicaList;
+use super::compare::{Compared, Comparison, compare, malformed};
 use super::resolve::READS_AT_ONCE;
 use super::window::{Entries, Window};
 use super::{BYTES_MAX, Filling, Found, PageBudget, ROUND_TRIPS, Scan, ScanPage, Scans, WORK_MAX};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Clearing, Lagging, Revealing, Target};
-use crate::store::replica::{LOCKED_DIGEST, StoredKey};
+use crate::store::replica::StoredKey;
 
 /// A round ends after this many gets for keys on which replicas differ.
 const READS_MAX: usize = 1_024;
@@ -66,6 +66,17 @@ struct Rows<'a> {
     /// Where the next round starts; `None` at the end of the query.
     cut: Option<Vec<u8>>,
     found: BTreeMap<Vec<u8>, Found>,
+}
+
+impl From<Compared> for Candidate {
+    fn from(compared: Compared) -> Self {
+        match compared {
+            Compared::Same(entry, record) => {
+                Self { entry: entry.key, agreed: record.map(|record| (record, entry.digest)) }
+            }
+            Compared::Unknown(entry) => Self { entry, agreed: None },
+        }
+    }
 }
 
 impl Rows<'_> {
@@ -203,8 +214,10 @@ impl Scans<'_> {
         let (target, lists) = self.list_everywhere(scan, window, filling).await?;
         let mut candidates = Vec::new();
         for (_, lists) in lists.parts {
-            filling.page.examined += lists.iter().map(|(list, _)| list.examined).max().unwrap_or(0);
-            compare(lists, *order, &mut candidates).into_iter().for_each(|next| rows.cut_at(next));
+            let Comparison { keys, next, examined } = compare(lists, *order)?;
+            filling.page.examined += examined;
+            candidates.extend(keys.into_iter().map(Candidate::from));
+            next.into_iter().for_each(|next| rows.cut_at(next));
         }
         candidates.sort_by(|left, right| order.compare(&left.entry, &right.entry));
         // After a round with too few rows, many candidates may be deleted or expired.
@@ -213,26 +226,22 @@ impl Scans<'_> {
         }
         candidates.retain(|candidate| rows.covers(&candidate.entry));
 
-        let malformed =
-            || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
         let key_of = |entry: &[u8]| {
             index.key_in(entry).map(|key| StoredKey::new(index.keyspace, key)).ok_or_else(malformed)
         };
         let locked: BTreeSet<StoredKey> =
             lists.locked.into_iter().filter_map(StoredKey::parse).collect();
         let (mut taken, mut unread) = (locked.clone(), Vec::new());
-        for Candidate { entry, .. } in
-            candidates.iter().filter(|candidate| candidate.agreed.is_none())
-        {
-            let key = key_of(entry)?;
-            unread.extend(taken.insert(key.clone()).then(|| (entry.clone(), key)));
-        }
-        let mut revealed = Vec::with_capacity(candidates.len());
+        let mut same = Vec::with_capacity(candidates.len());
         for Candidate { entry, agreed } in candidates {
-            let (stored, Some((record, digest))) = (key_of(&entry)?, agreed) else { continue };
-            if taken.contains(&stored) {
-                continue;
+            let key = key_of(&entry)?;
+            match agreed {
+                Some((record, digest)) => same.push((key, record, digest)),
+                None => unread.extend(taken.insert(key.clone()).then_some((entry, key))),
             }
+        }
+        let mut revealed = Vec::with_capacity(same.len());
+        for (stored, record, digest) in same.into_iter().filter(|(key, ..)| !taken.contains(key)) {
             let record = Record::decode(record).map_err(|_| malformed())?;
             let Some(value_bytes) = record.value_bytes(*now) else { continue };
             revealed.push((stored.bytes().clone(), digest));
@@ -278,30 +287,4 @@ impl Scans<'_> {
         self.deps.indexes.counts().second_reads.fetch_add(count as u64, Ordering::Relaxed);
         Ok(())
     }
-}
-
-/// Adds the entries that the replicas of a set have listed to `candidates`. Returns where the first of their lists ends.
-fn compare(
-    lists: Vec<ReplicaList>,
-    order: Order,
-    candidates: &mut Vec<Candidate>,
-) -> Option<Vec<u8>> {
-    let listings = lists.iter().map(|(reply, _)| Listing {
-        keys: reply.entries.iter().map(|entry| (&entry.key[..], entry.digest)).collect(),
-        next: reply.next.as_deref(),
-    });
-    let (listed, next) = merge(order, &listings.collect::<Vec<_>>());
-    let (first, records) = lists.into_iter().next().unwrap_or_default();
-    let mut records = records.into_iter();
-    let with_record = first.entries.into_iter().map(|entry| {
-        let record =
-            entry.bytes.and_then(|_| records.next()).filter(|_| entry.digest != LOCKED_DIGEST);
-        Candidate { entry: entry.key, agreed: record.map(|record| (record, entry.digest)) }
-    });
-    let mut entries = with_record.enumerate();
-    candidates.extend(listed.into_iter().filter_map(|listed| match listed {
-        Listed::Different(entry) => Some(Candidate { entry, agreed: None }),
-        Listed::Same(place) => Some(entries.find(|(index, _)| *index == place)?.1),
-    }));
-    next
 }

@@ -7,18 +7,17 @@ use std::sync::Arc;
 
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
-use atoll_protocol::scan::{Listed, Listing, Order, merge};
+use atoll_protocol::scan::Order;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::{Failure, Wanted};
-use bytes::Bytes;
+use atoll_protocol::wire::{Failure, RangeEntry, Wanted};
 use futures_util::stream::{FuturesOrdered, StreamExt};
 
-use super::listers::ReplicaList;
+use super::compare::{Compared, Comparison, compare, malformed};
 use super::listing::Lists;
 use super::window::Window;
 use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, Scans, place};
 use crate::request::coordinator::{Clearing, Get, Lagging, Revealing, Target};
-use crate::store::replica::{LOCKED_DIGEST, StoredKey};
+use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 
 /// The maximum number of concurrent gets for keys on which replicas differ.
@@ -50,8 +49,6 @@ impl Scans<'_> {
         let request = Revealing::of(&target, self.deps.env.mono(), scan.deadline);
         clearings.extend(self.coordinator.clear_page(request, scan.level, lagging)?);
         let order: Order = filling.order;
-        let malformed =
-            || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
         let (mut page, mut unread) =
             combine(lists, window, scan, order, self.deps.env.wall()).ok_or_else(malformed)?;
         let width = window.numbers.len().min(READING_PARTITIONS_MAX);
@@ -137,7 +134,7 @@ fn combine(
         if page.next.as_ref().is_some_and(|next| *next <= window.start_of(first)) {
             break;
         }
-        let (part, different) = agreed(lists, scan, order, now)?;
+        let (part, different) = agreed(compare(lists, order).ok()?, scan, now)?;
         page.items.extend(part.items);
         page.examined += part.examined;
         page.next = page.next.into_iter().chain(part.next).min();
@@ -146,51 +143,28 @@ fn combine(
     Some((page, unread))
 }
 
-/// Compares the replicas' listings. Returns a page of the keys on which they agree, and the other keys in its range, which need a
-/// get. Returns `None` if a listing is malformed.
+/// Returns a page of the keys on which the replicas agree, and the other keys in its range, which need a get. Returns `None` if a
+/// listing is malformed.
 fn agreed(
-    lists: Vec<ReplicaList>,
+    Comparison { keys, next, examined }: Comparison,
     scan: &Scan,
-    order: Order,
     now: WallTime,
 ) -> Option<(ScanPage, Vec<StoredKey>)> {
-    let examined = lists.iter().map(|(reply, _)| reply.examined).max()?;
-    let listings = lists.iter().map(|(reply, _)| Listing {
-        keys: reply.entries.iter().map(|entry| (&entry.key[..], entry.digest)).collect(),
-        next: reply.next.as_deref(),
-    });
-    let (listed, next) = merge(order, &listings.collect::<Vec<_>>());
-    let mut page = ScanPage { items: Vec::with_capacity(listed.len()), next, examined };
-    let (first, records) = lists.into_iter().next()?;
-    let mut records = records.into_iter();
-    let with_record = first.entries.into_iter().map(|entry| {
-        let record: Option<Bytes> = entry.bytes.and_then(|_| records.next());
-        (entry, record)
-    });
-    let (mut entries, mut unread) = (with_record.enumerate(), Vec::new());
-    for listed in listed {
-        let key = match listed {
-            Listed::Different(key) => key,
-            Listed::Same(place) => match entries.find(|(index, _)| *index == place)?.1 {
-                (entry, _) if entry.digest == LOCKED_DIGEST => entry.key,
-                // The record was too large to be included in the listing, so the key is read separately.
-                (entry, None) if scan.wanted == Wanted::Values => entry.key,
-                (entry, record) => {
-                    let record = record.map(Record::decode).transpose().ok()?;
-                    let bytes =
-                        record.as_ref().map_or(entry.bytes, |record| record.value_bytes(now));
-                    let stored = StoredKey::parse(entry.key)?;
-                    page.items.extend(scan.reported(bytes).map(|value_bytes| Found {
-                        stored,
-                        record,
-                        value_bytes,
-                        digest: entry.digest,
-                    }));
-                    continue;
-                }
-            },
-        };
-        unread.push(StoredKey::parse(key)?);
+    let mut page = ScanPage { items: Vec::with_capacity(keys.len()), next, examined };
+    let mut unread = Vec::new();
+    for key in keys {
+        match key {
+            Compared::Same(entry, record) if record.is_some() || scan.wanted != Wanted::Values => {
+                let record = record.map(Record::decode).transpose().ok()?;
+                let bytes = record.as_ref().map_or(entry.bytes, |record| record.value_bytes(now));
+                let (stored, digest) = (StoredKey::parse(entry.key)?, entry.digest);
+                let found = |value_bytes| Found { stored, record, value_bytes, digest };
+                page.items.extend(scan.reported(bytes).map(found));
+            }
+            Compared::Same(RangeEntry { key, .. }, _) | Compared::Unknown(key) => {
+                unread.push(StoredKey::parse(key)?);
+            }
+        }
     }
     Some((page, unread))
 }

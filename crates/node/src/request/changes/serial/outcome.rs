@@ -13,8 +13,6 @@ use atoll_protocol::record::{Holder, Lock};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::transaction::{Address, Driver, KeyStatus, ReadAt, patience};
-use atoll_protocol::wire::PeerReply;
-use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -86,14 +84,7 @@ const UNKNOWN: DriverReply = DriverReply::Status(KeyStatus::Unknown);
 impl PeerMethod for AskDriver {
     const NAME: &'static str = "transaction.outcome";
     type Reply = DriverReply;
-
-    fn encode_reply(reply: DriverReply) -> (PeerReply, Bytes) {
-        (PeerReply::Call("{}".to_owned()), encode_payload(&reply).unwrap_or_default())
-    }
-
-    fn decode_reply(_: PeerReply, payload: Bytes) -> Option<DriverReply> {
-        decode_payload(&payload).ok()
-    }
+    const HAS_BINARY_REPLY: bool = true;
 }
 
 impl SharedDriver {

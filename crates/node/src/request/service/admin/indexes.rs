@@ -9,12 +9,13 @@ use atoll_protocol::topology::{ClusterVersion, Edit, IndexDefinitions, KeyspaceS
 use atoll_protocol::wire::methods::{
     CreateIndex, DropIndex, GetIndexes, IndexProgress, NodeIndexes,
 };
-use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
+use atoll_protocol::wire::{Failure, Invalid};
 
 use super::calls::{Context, Handler, NodeHandler};
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
-use crate::request::grants::{check_right, right_to};
+use crate::request::check::no_such_index;
+use crate::request::grants::{check_right, is_visible};
 use crate::request::reports::Reports;
 
 /// A change of the indexes of a keyspace.
@@ -39,13 +40,7 @@ impl Handler for DropIndex {
     async fn handle(&self, context: &Context) -> Result<(), ChangeError> {
         let Self { keyspace, index, .. } = self;
         let remove = |indexes: &mut IndexDefinitions| {
-            let detail = format!(
-                "keyspace `{keyspace}` has no index `{index}`; see `atoll index list -k {keyspace}`"
-            );
-            indexes
-                .remove(index)
-                .map(drop)
-                .ok_or_else(|| Failure::coded(ErrorCode::IndexNotFound, detail))
+            indexes.remove(index).map(drop).ok_or_else(|| no_such_index(keyspace, index))
         };
         change(context, keyspace, &remove).await.map(drop)
     }
@@ -67,10 +62,7 @@ impl NodeHandler for GetIndexes {
 
     fn restrict(Context { admin, caller, .. }: &Context, report: &mut NodeIndexes) {
         let view = admin.cluster.view();
-        report.indexes.retain(|progress| {
-            let keyspace = view.in_use.by_name(&progress.keyspace);
-            keyspace.is_some_and(|keyspace| right_to(&view.topology, keyspace.id, caller).is_some())
-        });
+        report.indexes.retain(|progress| is_visible(&view, &progress.keyspace, caller));
     }
 }
 

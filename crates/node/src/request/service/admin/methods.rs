@@ -28,7 +28,7 @@ use crate::request::changes::{AskDriver, DriveTransaction, NoteReader, StorePart
 use crate::request::console_logins::UseToken;
 use crate::request::coordinator::{AskHolder, ReadDigest};
 use crate::request::feed::AskReplica;
-use crate::request::grants::right_to;
+use crate::request::grants::{is_visible, right_to};
 use crate::request::reports::{Reports, ShortReport};
 use crate::request::scan::ListEntries;
 use crate::request::service::transaction;
@@ -246,10 +246,7 @@ impl NodeHandler for GetLocalReads {
 
     fn restrict(Context { admin, caller, .. }: &Context, report: &mut Self::Report) {
         let view = admin.cluster.view();
-        report.retain(|reads| {
-            let keyspace = view.in_use.by_name(&reads.keyspace);
-            keyspace.is_some_and(|keyspace| right_to(&view.topology, keyspace.id, caller).is_some())
-        });
+        report.retain(|reads| is_visible(&view, &reads.keyspace, caller));
     }
 }
 

@@ -6,12 +6,13 @@ use atoll_protocol::index::{Query, QueryRange};
 use atoll_protocol::scan::Cursor;
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::wire::{ErrorCode, Failure, Invalid, Pace, Reply, ScanRequest};
+use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, ScanRequest};
 use bytes::Bytes;
 
 use super::ClientService;
 use super::scan::page_reply;
 use crate::cluster::state::View;
+use crate::request::check::no_such_index;
 use crate::request::scan::{self, Scan, ScanPage};
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
@@ -22,19 +23,12 @@ impl ClientService {
         self: &Arc<Self>,
         query: Box<Query>,
         params: RequestParams,
-        mut reply_to: ReplyTo,
+        reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.tasks.spawn("query", async move {
             let read = || service.query_page(&query, params);
-            let size = |(_, values): &(Reply, Bytes)| values.len();
-            match service
-                .read_page(&query.keyspace, query.level, params.deadline, &mut reply_to, read, size)
-                .await
-            {
-                Ok((reply, values)) => reply_to.send(&reply, values),
-                Err(failure) => reply_to.fail(failure),
-            }
+            service.send_page(&query.keyspace, query.level, params, reply_to, read).await;
         });
     }
 
@@ -89,9 +83,6 @@ impl ClientService {
         if self.peers.is_outdated(view.topology.epoch()) {
             return self.parts.not_serving("it may not know the index yet");
         }
-        let detail = format!(
-            "keyspace `{keyspace}` has no index `{index}`; see `atoll index list -k {keyspace}`"
-        );
-        Failure::coded(ErrorCode::IndexNotFound, detail)
+        no_such_index(keyspace, index)
     }
 }

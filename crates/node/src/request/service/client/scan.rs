@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::limits::PAGE_ITEMS_DEFAULT;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{PIECE_BYTES_MAX, TAG_BYTES};
 use atoll_protocol::scan::{Cursor, Order};
@@ -20,9 +21,6 @@ use crate::request::service::values::{ValueForm, is_sent_in_pieces, visible_cell
 use crate::runtime::read_memory::ReadKind;
 use crate::store::replica::StoredKey;
 
-/// The default number of items per page.
-const ITEMS_DEFAULT: u32 = 1_000;
-
 /// The maximum number of items per page. With their contexts, they fit a message's 1 MiB of metadata.
 const ITEMS_MAX: u32 = 10_000;
 
@@ -34,27 +32,29 @@ impl ClientService {
         form: ValueForm,
         order: Order,
         params: RequestParams,
-        mut reply_to: ReplyTo,
+        reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.tasks.spawn("scan", async move {
             let read = || service.page(request.clone(), form, order, params);
-            let size = |(_, values): &(Reply, Bytes)| values.len();
-            match service
-                .read_page(
-                    &request.keyspace,
-                    request.level,
-                    params.deadline,
-                    &mut reply_to,
-                    read,
-                    size,
-                )
-                .await
-            {
-                Ok((reply, values)) => reply_to.send(&reply, values),
-                Err(failure) => reply_to.fail(failure),
-            }
+            service.send_page(&request.keyspace, request.level, params, reply_to, read).await;
         });
+    }
+
+    /// Answers with the page that `read` returns, once there is memory for it.
+    pub(super) async fn send_page<F: Future<Output = Result<(Reply, Bytes), Failure>>>(
+        &self,
+        keyspace: &Name,
+        level: Level,
+        params: RequestParams,
+        mut reply_to: ReplyTo,
+        read: impl Fn() -> F,
+    ) {
+        let size = |(_, values): &(Reply, Bytes)| values.len();
+        match self.read_page(keyspace, level, params.deadline, &mut reply_to, read, size).await {
+            Ok((reply, values)) => reply_to.send(&reply, values),
+            Err(failure) => reply_to.fail(failure),
+        }
     }
 
     /// Runs `read` once there is memory for a page of `keyspace`, and passes that memory on to the reply.
@@ -153,7 +153,7 @@ impl ClientService {
         if let Some(bytes) = cursor {
             range = order.remainder(range, position_in(&beginning, bytes)?);
         }
-        let items_max = if items_max == 0 { ITEMS_DEFAULT } else { items_max.min(ITEMS_MAX) };
+        let items_max = if items_max == 0 { PAGE_ITEMS_DEFAULT } else { items_max.min(ITEMS_MAX) };
         let level =
             if keyspace.id.is_serial() { atoll_protocol::serial::read_level(level) } else { level };
         if !matches!(level, Level::One | Level::LocalOne) {

@@ -19,7 +19,7 @@ use atoll_protocol::codec::CodecError;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::get::batch;
-use atoll_protocol::ids::Epoch;
+use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::difference::KnownTopology;
@@ -42,8 +42,10 @@ use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::changes::{KeyChanges, ScriptId};
 use crate::request::coordinator::{AskHolder, Coordinator, answer_of, overloaded};
+use crate::request::feed::AskReplica;
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
+use crate::request::scan::ListEntries;
 use crate::runtime::env::Env;
 use crate::runtime::read_memory::ReadKind;
 use crate::runtime::tasks::Tasks;
@@ -410,17 +412,19 @@ impl PeerService {
     }
 
     async fn answer_call(&self, call: wire::Call, asked: Asked<'_>) -> (PeerReply, Bytes) {
-        let Asked { from: link, payload, params: RequestParams { deadline, .. }, planned } = asked;
+        let Asked { from: link, params: RequestParams { deadline, .. }, planned, .. } = asked;
         let (reports, pubsub, from) = (&*self.reports, &self.pubsub, link.peer);
+        let serve = |call| {
+            let payload = asked.payload.clone();
+            PeerCall { reports, pubsub, from, call, payload, planned, deadline }.serve()
+        };
+        if call.method == ListEntries::NAME {
+            let list = || serve(call.clone());
+            return self.read_in_turn(&asked, ReadKind::page(KeyspaceId(0)), list).await;
+        }
         // A feed call may be a long poll, so it reserves nothing while it runs. The caller of a holder has reserved the record.
-        let has_records = [
-            atoll_protocol::feed::peer::METHOD,
-            AskHolder::NAME,
-            atoll_protocol::index::LIST_METHOD,
-        ]
-        .contains(&&*call.method);
-        let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
-        let (reply, payload) = call.serve().await;
+        let has_records = [AskReplica::NAME, AskHolder::NAME].contains(&&*call.method);
+        let (reply, payload) = serve(call).await;
         (reply, if has_records { self.count_unsent(link, payload) } else { payload })
     }
 

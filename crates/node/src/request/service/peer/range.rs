@@ -1,15 +1,14 @@
 //! Lists a range of keys for the coordinator of a scan.
 
-use atoll_protocol::codec::{CodecError, decode_payload, encode_payload};
+use atoll_protocol::codec::{CodecError, decode_payload};
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, RangeRequest};
 use bytes::Bytes;
 
-use super::apply::Planned;
 use super::{PeerService, storage_failure};
-use crate::mutants::{Mutant, seeded_bug};
+use crate::cluster::net::binary_reply;
 use crate::store::replica::{ReplicaError, Span, StoredKey};
 
 impl PeerService {
@@ -49,28 +48,17 @@ impl PeerService {
         if !replica.are_valid(&spans) || order == Order::Reverse && !payload.is_empty() {
             return Err(malformed());
         }
-        let check_admitted = || {
-            let mut partitions = spans.iter().flat_map(Span::partitions);
-            let admitted = partitions.try_for_each(|partition| {
-                self.check_admitted(Planned { keyspace, partition, epoch })
-            });
-            if admitted.is_err() && seeded_bug(Mutant::GivenAwayIsEmpty) {
-                Ok(())
-            } else {
-                admitted
-            }
-        };
-        check_admitted()?;
+        let scans = self.parts.scans();
+        if !scans.may_list(keyspace, spans.clone(), epoch).await {
+            return Err(ReplicaError::Moved);
+        }
         let answer = if payload.is_empty() {
             let (reply, records) = replica.list(order, request, deadline).await?;
             (PeerReply::Range(reply), records.concat().into())
         } else {
-            let lists = replica.list_spans(request, spans.clone(), deadline).await?;
-            (PeerReply::Call("{}".to_owned()), encode_payload(&lists).map_err(undecodable)?)
+            binary_reply(&replica.list_spans(request, spans.clone(), deadline).await?)
         };
-        // A partition may have been handed over and dropped meanwhile.
-        check_admitted()?;
-        let counts = self.parts.deps.leases.confirm_listing(keyspace, epoch).await;
+        let counts = scans.confirm_listing(keyspace, spans, epoch).await;
         counts.then_some(answer).ok_or(ReplicaError::Moved)
     }
 }
