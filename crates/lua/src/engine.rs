@@ -14,7 +14,7 @@ use mlua::{
 
 use crate::fuel::{Allowance, Clock, Fuel, MEMORY_BYTES_MAX, STEPS_MAX, TIME_MAX};
 use crate::replies::{self, ForScript};
-use crate::{bit, document, json, pattern};
+use crate::{bit, document, json, pattern, structs};
 
 /// Instructions between two checks of the limits.
 const HOOK_INTERVAL: u32 = 200;
@@ -155,6 +155,9 @@ fn host_functions(lua: &Lua) -> mlua::Result<Table> {
         ("decode", lua.create_function(json::decode)?),
         ("pack", lua.create_function(document::pack)?),
         ("unpack", lua.create_function(document::unpack)?),
+        ("struct_pack", lua.create_function(structs::pack)?),
+        ("struct_unpack", lua.create_function(structs::unpack)?),
+        ("struct_size", lua.create_function(structs::size)?),
         ("bit", lua.create_function(bit::apply)?),
         ("caught", lua.create_function(caught)?),
         (

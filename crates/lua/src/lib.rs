@@ -13,6 +13,7 @@ mod engine;
 mod replies;
 mod json;
 mod document;
+mod structs;
 mod pattern;
 mod bit;
 mod fuel;

@@ -117,6 +117,15 @@ function cmsgpack.unpack(packed)
   return raw_unpack(values, 1, count)
 end
 
+struct = { size = host.struct_size }
+
+function struct.pack(format, ...) return host.struct_pack(format, { ... }) end
+
+function struct.unpack(format, data, position)
+  local values, count = host.struct_unpack(format, data, position)
+  return raw_unpack(values, 1, count)
+end
+
 bit = {}
 for _, name in ipairs { "tobit", "bnot", "bswap", "lshift", "rshift", "arshift", "rol", "ror" } do
   bit[name] = function(number, count) return host.bit(name, number, count or 0) end

@@ -29,6 +29,8 @@ fn scripts_have_their_libraries() {
         ("KEYS[1] .. ARGV[1] .. redis.call('a', 1, 2.5)", "ka3"),
         ("cjson.encode(cjson.decode('[1.5,null,\"a/b\",{}]'))", r#"[1.5,null,"a\/b",{}]"#),
         ("cmsgpack.unpack(cmsgpack.pack({a = {'b'}})).a[1]", "b"),
+        ("struct.pack('>I2Bc0', 258, 3, 'web')", "\x01\x02\x03web"),
+        ("table.concat({struct.unpack('<hBc0', '\\254\\255\\1ab')}, ' ')", "-2 a 5"),
         ("('a=1, b=22'):gsub('(%a)=(%d+)', '%2%1')", "1a, 22b"),
         ("('f(a(b))c'):match('%b()')", "(a(b))"),
         ("select(2, pcall(error, 'mine'))", "mine"),
@@ -89,6 +91,9 @@ fn nothing_leads_out_of_the_sandbox() {
         "table.insert({}, -2^31 + 1, 1)",
         "return ('a'):rep(1e6):find(('a?'):rep(1e6))",
         "local function f() return 1 + f() end f()",
+        "local s, t = ('a'):rep(1e6), {} for i = 1, 5e3 do t[i] = s end return struct.pack(('s'):rep(5e3), unpack(t))",
+        "return struct.unpack('c0', 'a')",
+        "return struct.unpack('b', 'a', 2^62)",
         "return cjson.decode(('['):rep(1e5))",
         "return cmsgpack.unpack(('\\145'):rep(1e5))",
     ] {
