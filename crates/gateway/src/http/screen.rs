@@ -94,7 +94,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, J: Judge> Screen<S, J> {
             Position::Body(0) if self.is_answering => None,
             Position::Body(0) => match parse(input) {
                 Some((head, bytes)) => {
+                    // A refusal has a body, which only hyper removes.
                     if bytes == input.len()
+                        && head.method != "HEAD"
                         && let Some(refusal) = self.judge.refusal(&head)
                     {
                         return Some(refusal);
@@ -229,6 +231,13 @@ mod tests {
         let head = "PUT /a HTTP/1.1\r\ncontent-length: 2\r\n\r\n";
         let (passed, answered) = exchange(&[EXCESS, head, "hi!", EXCESS, EXCESS]).await;
         assert_eq!((passed, &*answered), (format!("{head}hi"), "[503][200][503][503]"));
+    }
+
+    #[tokio::test]
+    async fn a_head_request_is_left_to_hyper() {
+        let head = "HEAD /excess HTTP/1.1\r\n\r\n";
+        let (passed, answered) = exchange(&[&format!("{head}!"), EXCESS]).await;
+        assert_eq!((&*passed, &*answered), (head, "[200][503]"));
     }
 
     #[tokio::test]
