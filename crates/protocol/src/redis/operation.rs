@@ -43,6 +43,39 @@ const NEVER_GROWING: &[&str] = &[
     "zremrangebyscore",
 ];
 
+/// The commands whose cost does not grow with their key, beyond decoding it.
+const WITHOUT_WALK: &[&str] = &[
+    "del",
+    "exists",
+    "expire",
+    "get",
+    "hexists",
+    "hget",
+    "hlen",
+    "lindex",
+    "llen",
+    "mget",
+    "mset",
+    "pexpire",
+    "psetex",
+    "pttl",
+    "scard",
+    "set",
+    "setex",
+    "setnx",
+    "sismember",
+    "strlen",
+    "ttl",
+    "type",
+    "unlink",
+    "zcard",
+    "zscore",
+];
+
+/// The most bytes that operations walk, and the most steps that they have, on a request thread. Each takes about 0.2 ms.
+const WALKED_BYTES_MAX: usize = 256 << 10;
+const LIGHT_STEPS_MAX: usize = 1_024;
+
 /// The limit on the total size of the replies in one round. Replies mostly share their memory with the stored value.
 const REPLY_BYTES_MAX: usize = 128 * RECORD_BYTES_MAX_CEILING;
 
@@ -131,6 +164,21 @@ impl Operation {
                     || matches!(command.name, "getex" | "getdel" | "getset")
             }),
         })
+    }
+
+    /// Whether `operations` on a record of `stored_bytes` would delay the other requests of their thread.
+    pub fn are_heavy<'a>(
+        operations: impl Iterator<Item = &'a Self> + Clone,
+        stored_bytes: usize,
+    ) -> bool {
+        let steps = operations.flat_map(Self::steps);
+        let count = steps.clone().count();
+        // Earlier steps may have enlarged the value.
+        let added: usize = steps.clone().take(count.saturating_sub(1)).map(Step::size).sum();
+        let is_excess =
+            |walks: usize| walks.saturating_mul(stored_bytes + added) > WALKED_BYTES_MAX;
+        count > LIGHT_STEPS_MAX
+            || is_excess(count) && is_excess(steps.filter(|step| step.walks_value()).count())
     }
 
     /// Whether it runs a script.
@@ -235,6 +283,15 @@ impl Step {
     /// Whether the step works on a key. This is false only for a script that declares none.
     pub fn needs_key(&self) -> bool {
         !matches!(self, Self::Script(script) if script.key.is_none())
+    }
+
+    fn walks_value(&self) -> bool {
+        match self {
+            Self::Command(_) => self.command().is_some_and(|it| !WITHOUT_WALK.contains(&it.name)),
+            Self::Cache(cache) => cache.action != CacheAction::Get,
+            Self::Watch => false,
+            Self::Script(_) | Self::Dump | Self::Restore(..) | Self::Edit(_) => true,
+        }
     }
 
     fn command(&self) -> Option<&'static Command> {

@@ -1,4 +1,5 @@
 //! Ranges of a sorted set. Members are stored in name order, so a range is selected in linear time, and only its members are sorted.
+//! Consecutive queries share a ranking instead.
 
 use std::ops::{Bound, Range, RangeBounds};
 
@@ -9,6 +10,7 @@ use super::keys::split;
 use crate::record::ValueType::SortedSet;
 use crate::types::collection::Collection;
 use crate::types::reply::Outcome;
+use crate::types::score_order::{Scored, by_rank};
 use crate::types::{Key, Reply, number};
 
 /// The index range that selects every member of a sorted set.
@@ -64,7 +66,7 @@ impl<'a> Bounds<'a> {
     }
 
     /// The scores and positions of the members within bounds by score or name.
-    fn admitted(&self, set: &Collection) -> impl Iterator<Item = (f64, usize)> {
+    fn admitted(&self, set: &Collection) -> impl Iterator<Item = Scored> {
         set.iter().enumerate().filter_map(move |(position, [member, score])| {
             let score = number::stored_score(score);
             let is_admitted = match self {
@@ -76,29 +78,58 @@ impl<'a> Bounds<'a> {
         })
     }
 
+    /// The same in score order, if the set has a ranking in which they are adjacent.
+    fn ranked<'s>(&self, set: &'s Collection) -> Option<&'s [Scored]> {
+        let ranking = set.ranking()?;
+        let score = |member: Option<&Scored>| member.map(|(score, _)| *score);
+        match self {
+            Self::Rank(_) => Some(ranking),
+            Self::Score(range) => {
+                Some(between(ranking, |bound, (score, _)| bound_of(bound, range).contains(score)))
+            }
+            Self::Lex(range) => (score(ranking.first()) == score(ranking.last())).then(|| {
+                between(ranking, |bound, (_, position)| {
+                    let name = set.name(*position);
+                    bound_of(bound, range).contains(&Lex::Member(&name))
+                })
+            }),
+        }
+    }
+
     /// The positions of the members in this range, in score order. `limit` does not apply to a range by index (Redis's rank).
     fn select(&self, set: &Collection, from: End, limit: Range<usize>) -> Vec<usize> {
         let ranks =
             if let Self::Rank(positions) = self { positions.within(set.len()) } else { limit };
-        select_ranks(self.admitted(set).collect(), from, ranks)
+        let Some(ranked) = self.ranked(set) else {
+            return select_ranks(self.admitted(set).collect(), from, ranks);
+        };
+        let (members, position) = (ranked.iter(), |(_, position): &Scored| *position);
+        match from {
+            End::First => members.skip(ranks.start).take(ranks.len()).map(position).collect(),
+            End::Last => members.rev().skip(ranks.start).take(ranks.len()).map(position).collect(),
+        }
     }
 }
 
-/// The score and position of each member. Positions are in name order, so these pairs sort by score and then name, as in Redis.
-pub(super) fn scores(set: &Collection) -> impl Iterator<Item = (f64, usize)> {
-    set.iter().enumerate().map(|(position, [_, score])| (number::stored_score(score), position))
+/// The range that has only the bound at one `end` of `range`.
+fn bound_of<T>(end: End, (min, max): &(Bound<T>, Bound<T>)) -> (Bound<&T>, Bound<&T>) {
+    match end {
+        End::First => (min.as_ref(), Bound::Unbounded),
+        End::Last => (Bound::Unbounded, max.as_ref()),
+    }
+}
+
+/// The part of `ranking` that `meets` the bounds at both ends.
+fn between(ranking: &[Scored], meets: impl Fn(End, &Scored) -> bool) -> &[Scored] {
+    let (_, rest) = ranking.split_at(ranking.partition_point(|member| !meets(End::First, member)));
+    rest.split_at(rest.partition_point(|member| meets(End::Last, member))).0
 }
 
 /// The positions of the `members` with these ranks: indices in score order, counted from one end.
-pub(super) fn select_ranks(
-    mut members: Vec<(f64, usize)>,
-    from: End,
-    ranks: Range<usize>,
-) -> Vec<usize> {
+pub(super) fn select_ranks(mut members: Vec<Scored>, from: End, ranks: Range<usize>) -> Vec<usize> {
     assert!(ranks.start <= ranks.end, "a range is not reversed");
-    let compare = |left: &(f64, usize), right: &(f64, usize)| {
-        let ascending = left.0.total_cmp(&right.0).then(left.1.cmp(&right.1));
-        if from == End::First { ascending } else { ascending.reverse() }
+    let compare = |left: &Scored, right: &Scored| {
+        if from == End::First { by_rank(left, right) } else { by_rank(right, left) }
     };
     if ranks.end < members.len() {
         members.select_nth_unstable_by(ranks.end, compare);
@@ -120,7 +151,8 @@ pub(super) fn with_score(set: &Collection, position: usize) -> [Reply; 2] {
 
 pub(super) fn count(key: &Key, args: &[Bytes], by: By) -> Outcome {
     assert!(by != By::Rank, "no command counts ranks");
-    Ok(Reply::count(Bounds::parse(by, args)?.admitted(key.read(SortedSet)?).count()))
+    let (bounds, set) = (Bounds::parse(by, args)?, key.read(SortedSet)?);
+    Ok(Reply::count(bounds.ranked(set).map_or_else(|| bounds.admitted(set).count(), <[_]>::len)))
 }
 
 pub(super) fn remove(key: &mut Key, args: &[Bytes], by: By) -> Outcome {

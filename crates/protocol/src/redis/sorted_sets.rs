@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::entries::{End, multi_pop_args, pop_count};
 use super::keys::split;
-use super::ranges::{ALL, scores, select_ranks, with_score};
+use super::ranges::{ALL, select_ranks, with_score};
 use super::scan::scan_whole;
 use crate::record::ValueType::SortedSet;
 use crate::record::{Field, Range};
@@ -101,7 +101,10 @@ pub(super) fn zrank(key: &Key, args: &[Bytes], from: End) -> Outcome {
     let set = key.read(SortedSet)?;
     let Some(position) = set.position(member) else { return Ok(Reply::Null) };
     let own = (number::stored_score(&set.entry(position)[1]), position);
-    let below = scores(set).filter(|other| *other < own).count();
+    let below = match set.ranking() {
+        Some(ranking) => ranking.partition_point(|other| *other < own),
+        None => set.scores().filter(|other| *other < own).count(),
+    };
     assert!(below < set.len(), "a member is not below itself");
     Ok(Reply::count(if from == End::First { below } else { set.len() - 1 - below }))
 }
@@ -125,7 +128,7 @@ pub(super) fn zmpop(key: &mut Key, args: &[Bytes]) -> Outcome {
 
 pub(super) fn zscan(key: &mut Key, args: &[Bytes]) -> Outcome {
     let entries = key.read(SortedSet).map(|set| {
-        select_ranks(scores(set).collect(), End::First, ALL)
+        select_ranks(set.scores().collect(), End::First, ALL)
             .into_iter()
             .map(|position| set.entry(position))
     });
@@ -134,7 +137,7 @@ pub(super) fn zscan(key: &mut Key, args: &[Bytes]) -> Outcome {
 
 fn take(key: &mut Key, end: End, count: usize) -> Outcome<Vec<[Reply; 2]>> {
     let set = key.read(SortedSet)?;
-    let positions = select_ranks(scores(set).collect(), end, 0..count);
+    let positions = select_ranks(set.scores().collect(), end, 0..count);
     let members = positions.iter().map(|position| with_score(set, *position)).collect();
     key.remove(SortedSet, positions).map(|_| members)
 }

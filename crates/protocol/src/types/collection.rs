@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
+use super::number::stored_score;
+use super::score_order::{ScoreOrder, Scored};
 use crate::record::ValueType;
 
 /// The size of the length prefix before each element.
@@ -34,6 +36,7 @@ pub(crate) struct Collection {
     /// The current contents in order, as entry numbers that refer to `stored` or `added`.
     order: Vec<u32>,
     size: usize,
+    score_order: ScoreOrder,
 }
 
 /// A part of the collection that is encoded in one step: a range of unchanged entries, or one added entry.
@@ -53,6 +56,7 @@ impl Collection {
             free: Vec::new(),
             order: Vec::new(),
             size: 0,
+            score_order: ScoreOrder::new(),
         }
     }
 
@@ -163,6 +167,16 @@ impl Collection {
         Some(value)
     }
 
+    /// The score and position of each member of a sorted set. Positions are in name order, so these pairs sort as in Redis.
+    pub(crate) fn scores(&self) -> impl Iterator<Item = Scored> {
+        self.iter().enumerate().map(|(position, [_, score])| (stored_score(score), position))
+    }
+
+    /// The sorted [`scores`](Self::scores), if so many queries have asked since the last edit that sorting pays.
+    pub(crate) fn ranking(&self) -> Option<&[Scored]> {
+        self.score_order.request(self.len(), || self.scores().collect())
+    }
+
     /// Adds or replaces entries of a sorted collection. Returns how many were added.
     pub(crate) fn upsert(&mut self, entries: BTreeMap<Bytes, Bytes>) -> usize {
         let mut insertions = Vec::new();
@@ -242,6 +256,7 @@ impl Collection {
     }
 
     fn allocate(&mut self, entry: Entry) -> u32 {
+        self.score_order = ScoreOrder::new();
         self.size += entry_size(self.value_type, [&entry[0], &entry[1]]);
         let number = self.free.pop().unwrap_or(narrow(self.stored_count() + self.added.len()));
         match self.added_mut(number) {
@@ -252,6 +267,7 @@ impl Collection {
     }
 
     fn release(&mut self, number: u32) {
+        self.score_order = ScoreOrder::new();
         self.size -= entry_size(self.value_type, self.slices(number));
         if self.added_mut(number).map(std::mem::take).is_some() {
             self.free.push(number);

@@ -24,6 +24,7 @@ pub(crate) mod default_ttl;
 mod rules;
 pub(crate) mod value;
 pub(crate) mod collection;
+pub(crate) mod score_order;
 pub mod number;
 pub(crate) mod reply;
 #[cfg(test)]

@@ -124,20 +124,26 @@ impl KeyChanges {
         {
             return Ok(self.run_merged(all, record, settled, get, deletion).await);
         }
-        let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
-        let merged = Merged::new(&record, now);
-        for (rules, operations) in all {
-            let key = key.get_or_insert_with(|| Key::new(&merged.cell, rules, now));
-            replies.push(key.run(&operations, rules, &NoScripts));
-        }
-        let update = key.map_or(Update::None, |key| merged.update(&key));
-        let update = match (deletion, &update) {
-            (Deletion::OfVisible, Update::Put(..)) => {
-                merged.removal_sparing_expired(now).unwrap_or(update)
+        let (now, context) = (self.env.wall(), record.context(target.stored.binding()));
+        let is_heavy = are_heavy(&all, &record);
+        let run = move || {
+            let (merged, mut key, mut replies) = (Merged::new(&record, now), None, Vec::new());
+            for (rules, operations) in all {
+                let key = key.get_or_insert_with(|| Key::new(&merged.cell, rules, now));
+                replies.push(key.run(&operations, rules, &NoScripts));
             }
-            _ => update,
+            let update = key.map_or(Update::None, |key| merged.update(&key));
+            let update = match (deletion, &update) {
+                (Deletion::OfVisible, Update::Put(..)) => {
+                    merged.removal_sparing_expired(now).unwrap_or(update)
+                }
+                _ => update,
+            };
+            (replies, update)
         };
-        Ok(Draft { replies, update, context: record.context(target.stored.binding()), read: None })
+        let (replies, update) =
+            if is_heavy { Box::pin(self.env.blocking(run)).await } else { run() };
+        Ok(Draft { replies, update, context, read: None })
     }
 
     /// Runs the operations on the `record` that `get` has found.
@@ -160,6 +166,7 @@ impl KeyChanges {
         }
         let has_script =
             all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
+        let is_heavy = are_heavy(&all, &record);
         let run = move |engine: &dyn ScriptEngine| {
             let replies: Vec<_> = all
                 .into_iter()
@@ -171,6 +178,8 @@ impl KeyChanges {
         };
         let (round, replies) = if has_script {
             Box::pin(self.scripts().with_engine(get.deadline, run)).await
+        } else if is_heavy {
+            Box::pin(self.env.blocking(move || run(&NoScripts))).await
         } else {
             run(&NoScripts)
         };
@@ -262,6 +271,10 @@ impl KeyChanges {
             }
         }
     }
+}
+
+fn are_heavy(all: &[Commands], record: &Record) -> bool {
+    Operation::are_heavy(all.iter().flat_map(|(_, operations)| operations), record.encoded_len())
 }
 
 pub(super) fn commands_of(request: &KeyChange) -> Commands {

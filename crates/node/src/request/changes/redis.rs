@@ -75,15 +75,27 @@ impl KeyChanges {
         let get = Get::plain(target, level, self.cluster.own_dc(), deadline, arrival).for_client();
         let (this, is_decided) = (self.clone(), get.is_linearizable());
         self.coordinator.get(get, move |found| {
-            answer(found.map(|found| {
-                let now = this.env.wall();
-                let mut key = this.key_of(&found.record, rules, now, (!is_decided).then_some(now));
+            let record = match found {
+                Ok(found) => found.record,
+                Err(failure) => return answer(Err(failure)),
+            };
+            let is_heavy = Operation::are_heavy(operations.iter(), record.encoded_len());
+            let now = this.env.wall();
+            let run = move |this: &Self| {
+                let mut key = this.key_of(&record, rules, now, (!is_decided).then_some(now));
                 let stamp = match rules.kind {
-                    Kind::Serial => is_decided.then(|| Stamp::of(&found.record)),
-                    _ => Some(Stamp::of_available(&found.record, &key)),
+                    Kind::Serial => is_decided.then(|| Stamp::of(&record)),
+                    _ => Some(Stamp::of_available(&record, &key)),
                 };
                 (key.run(&operations, rules, &NoScripts), stamp)
-            }));
+            };
+            if !is_heavy {
+                return answer(Ok(run(&this)));
+            }
+            this.tasks.clone().spawn("heavy-read", async move {
+                let env = this.env.clone();
+                answer(Ok(env.blocking(move || run(&this)).await));
+            });
         });
     }
 
@@ -96,7 +108,9 @@ impl KeyChanges {
     ) -> Option<Reply> {
         let (record, now, is_decided) =
             (self.coordinator.read_alone(get)?, self.env.wall(), get.is_linearizable());
-        if is_decided && !is_settled(&record, now) {
+        if is_decided && !is_settled(&record, now)
+            || Operation::are_heavy(std::iter::once(operation), record.encoded_len())
+        {
             return None;
         }
         self.coordinator.count_get();

@@ -1,6 +1,7 @@
 //! Tests the encoding of Redis operations as frame payloads, and lookups.
 
 mod flow;
+mod ranks;
 
 use bytes::Bytes;
 
