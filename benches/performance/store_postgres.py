@@ -45,8 +45,12 @@ class Replicated:
         """Fills the table `docs` with the values that loadgen has written, under their numbers."""
         file = cluster.folder / "rows.csv"
         cluster.atoll("export", "-k", keyspace, "--fast", "--raw", "--file", file)
+        with file.open() as rows:
+            columns = rows.readline().strip().replace(",", " text, ")
         self.sql(f"""CREATE TABLE docs (key bigint PRIMARY KEY, doc jsonb) WITH (fillfactor = 85);
-            \\copy docs FROM PROGRAM 'sed "1d; s/^user//" "{file}"' CSV
+            CREATE TEMPORARY TABLE exported ({columns} text);
+            \\copy exported FROM '{file}' CSV HEADER
+            INSERT INTO docs SELECT ltrim(key, 'user')::bigint, value::jsonb FROM exported;
             VACUUM (FREEZE, ANALYZE) docs; CHECKPOINT;""")
         file.unlink()
 
