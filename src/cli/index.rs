@@ -185,7 +185,7 @@ async fn await_build(
     console: &mut Console,
 ) -> Result<IndexReport, Error> {
     let (name, keyspace) = (&target.name, &target.keyspace.keyspace);
-    let (began, mut reported) = (Instant::now(), Instant::now());
+    let (began, mut reported, mut shown) = (Instant::now(), Instant::now(), 0.0);
     // bounded poll: until `timeout`
     loop {
         let nodes = retry::run(|| client.index_progress()).await.map_err(Error::Unfinished)?;
@@ -207,7 +207,9 @@ async fn await_build(
                 return Err(Error::NotFound { what });
             }
             reported = Instant::now();
-            console.talk(progress);
+            let is_stuck = std::mem::replace(&mut shown, report.progress) >= report.progress;
+            let hint = if is_stuck { "; if this lasts, `atoll status` has the cause" } else { "" };
+            console.talk(format!("{progress}{hint}"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -52,7 +52,7 @@ pub(super) struct PagesArgs {
 /// Whether keys are only counted.
 #[derive(Clone, Copy, Debug, Args)]
 struct CountArg {
-    /// Print only the number of keys
+    /// Print only the number of results
     #[arg(long, conflicts_with = "keys_only")]
     count: bool,
 }
