@@ -15,6 +15,7 @@ use atoll_protocol::wire::{Failure, RangeReply, Told};
 use bytes::Bytes;
 
 use super::Scan;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// How many replicas to ask.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -132,7 +133,10 @@ impl Listers {
     /// Returns the replicas' listings once they meet the consistency level. The first one has the full detail that the scan needs
     /// (`whole`); the others may have only digests.
     pub(super) fn complete(&mut self, whole: Told) -> Option<Vec<ReplicaList>> {
-        let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
+        let mut nodes = match self.choose(|node| self.lists.contains_key(&node)) {
+            Err(_) if seeded_bug(Mutant::OneReplicaAnswers) => self.lists.keys().copied().collect(),
+            chosen => chosen.ok()?,
+        };
         let has_records = |node: &NodeIndex| self.asked.get(node) == Some(&whole);
         let first = nodes.iter().position(has_records)?;
         nodes.swap(0, first);

@@ -77,7 +77,7 @@ impl Round<'_> {
     fn end_before(&mut self, index: usize, failure: Failure) -> Result<(), Failure> {
         if self.parts.get(index).is_some_and(|part| part.is_unbuilt) {
             let detail = format!(
-                "too few replicas have all of it for {}; retry, and see `atoll index list -k {}` for the progress",
+                "too few replicas have all of it for {}; retry, and see `atoll index list -k {}` for the progress, or `atoll status` for a node that is stuck",
                 self.scan.level, self.scan.keyspace.name
             );
             return Err(Failure::coded(ErrorCode::IndexBuilding, detail));
@@ -301,8 +301,11 @@ async fn replica_sets(target: &Target, window: &Window, local: Option<DcIndex>) 
     let (mut sets, mut places) = (Vec::<Vec<(Partition, Partition)>>::new(), BTreeMap::new());
     for (step, partition) in window.numbers.clone().map(Partition).enumerate() {
         share_thread(step).await;
-        let roles =
+        let mut roles =
             roles(&view.replicas(keyspace, partition), |dc| local.is_none_or(|local| dc == local));
+        if seeded_bug(Mutant::NodesCountedNotReplicas) {
+            roles.iter_mut().for_each(|(node, ..)| *node = NodeIndex(0));
+        }
         let place = *places.entry(roles).or_insert(sets.len());
         let Some(runs) = sets.get_mut(place) else {
             sets.push(vec![(partition, partition)]);

@@ -52,7 +52,7 @@ impl Node {
             PeerRequest::Range(request) if has_spans => {
                 let spans = decode_payload(&frame.payload).unwrap();
                 let lists = replica.list_spans(request, spans, deadline).await.unwrap();
-                (PeerReply::Call("{}".to_owned()), encode_payload(&lists).unwrap())
+                crate::cluster::net::binary_reply(&lists)
             }
             PeerRequest::Range(request) => {
                 let (reply, records) =
