@@ -115,7 +115,7 @@ atoll_seeded_bug::mutants! {
     ScanFailsBeforeDial = "scan-fails-before-dial", "Atoll 2026-12", "P11", Tests("atoll_node", "request::coordinator::replan"),
         "a scan fails although its replicas are up";
 
-    /// A replica answers a scan of a partition that it has handed over, instead of rejecting it (`request/service/peer/range`).
+    /// A replica answers a scan of a partition that it has handed over, instead of rejecting it (`request/scan`).
     /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
     GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Tests("scenarios", "a_scan_at_a_node_that_missed_a_move"),
         "a scan misses keys of a partition that has moved";
@@ -1147,6 +1147,11 @@ atoll_seeded_bug::mutants! {
     UnreadableKeySkipped = "unreadable-key-skipped", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
         "a query misses a value instead of failing";
 
+    /// A new entry does not split the range that listings skip as deleted (`store/index`).
+    /// Circumstance: an order is opened again after many were closed.
+    GapHidesEntry = "gap-hides-entry", "Atoll 2027-01", "P3", Tests("atoll_node", "store::index::"),
+        "a query misses a value";
+
     /// The indexes are not told of a removed key (`store/replica`).
     /// Circumstance: an indexed value expires and is purged.
     PurgedEntryKept = "purged-entry-kept", "Atoll 2027-01", "P9", Tests("atoll_node", "store::index::"),
@@ -1161,6 +1166,16 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: some replica sets have no quorum.
     QueryAnswersInPart = "query-answers-in-part", "Atoll 2027-01", "P3", Tests("scenarios", "indexes::a_query_fails"),
         "a query misses values instead of failing";
+
+    /// The first list of a replica set counts as its quorum (`request/scan`).
+    /// Circumstance: a scan or query while the other replicas fail.
+    OneReplicaAnswers = "one-replica-answers", "Atoll 2027-01", "P3", Tests("atoll_node", "request::scan::"),
+        "a page is read below its level";
+
+    /// Partitions with equally many replicas are listed by the same nodes (`request/scan`).
+    /// Circumstance: a scan or query of more nodes than the replication factor.
+    NodesCountedNotReplicas = "nodes-counted-not-replicas", "Atoll 2027-01", "P3", Tests("atoll_node", "request::scan::"),
+        "a page misses keys";
 
     /// A node counts as clean before its index store is rewritten (`control/rebalance`).
     /// Circumstance: an indexed keyspace adopts a residency rule.

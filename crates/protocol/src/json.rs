@@ -11,6 +11,9 @@ use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+/// Most objects have at most this many members, and so need one allocation.
+const MEMBERS_USUAL: usize = 24;
+
 /// The decoded bytes of a JSON string. An unpaired surrogate is encoded like a character.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Text<'a>(pub(crate) Cow<'a, [u8]>);
@@ -95,8 +98,11 @@ impl<'de> Visitor<'de> for ContainerVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let members = std::iter::from_fn(|| map.next_entry().transpose());
-        members.collect::<Result<_, _>>().map(Container::Object)
+        let mut members = Vec::with_capacity(MEMBERS_USUAL);
+        while let Some(member) = map.next_entry()? {
+            members.push(member);
+        }
+        Ok(Container::Object(members))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {

@@ -19,6 +19,9 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::collections::sort;
@@ -56,7 +59,14 @@ pub struct Index {
 }
 
 /// The JSON values of a record, parsed once for all indexes.
-pub struct Documents<'a>(Vec<Container<'a>>);
+pub struct Documents<'a>(Vec<Document<'a>>);
+
+/// A value. Each nested object or array is parsed when a path first enters it.
+struct Document<'a> {
+    root: Container<'a>,
+    /// By the address of their source text.
+    nested: RefCell<BTreeMap<usize, Option<Container<'a>>>>,
+}
 
 impl<'a> Documents<'a> {
     /// All strings of `record`, including expired ones: a touch on another replica may have extended them.
@@ -66,13 +76,13 @@ impl<'a> Documents<'a> {
 
     /// One value.
     pub fn of_value(value: &'a [u8]) -> Self {
-        Self(parse(value).into_iter().collect())
+        Self(Document::parse(value).into_iter().collect())
     }
 
     fn of_cells(cells: &mut dyn Iterator<Item = &'a Cell>) -> Self {
         let values = cells.filter_map(|cell| cell.body.typed_value());
         let strings = values.filter(|(value_type, _)| !value_type.is_collection());
-        Self(strings.filter_map(|(_, value)| parse(value)).collect())
+        Self(strings.filter_map(|(_, value)| Document::parse(value)).collect())
     }
 }
 
@@ -117,13 +127,13 @@ impl Index {
         types.try_fold(entry, |rest, field_type| terms::skip(field_type, rest))
     }
 
-    fn entry(&self, key: &[u8], document: &Container<'_>) -> Option<Vec<u8>> {
+    fn entry(&self, key: &[u8], document: &Document<'_>) -> Option<Vec<u8>> {
         let mut entry = Vec::with_capacity(key.len() + 32);
         if self.definition.scope == IndexScope::Group {
             terms::push_string(&mut entry, self.keyspace.grouping().ok()?.group(key));
         }
         for (place, field) in self.definition.fields.iter().enumerate() {
-            let source = find(document, field);
+            let source = document.find(field);
             if source
                 .and_then(|source| terms::push_json(&mut entry, field.field_type, source))
                 .is_none()
@@ -140,13 +150,18 @@ impl Index {
     }
 }
 
-fn parse(value: &[u8]) -> Option<Container<'_>> {
-    Container::parse(json::source(value)?)
-}
+impl<'a> Document<'a> {
+    fn parse(value: &'a [u8]) -> Option<Self> {
+        Some(Self { root: Container::parse(json::source(value)?)?, nested: RefCell::default() })
+    }
 
-/// The source text of `field` in `document`.
-fn find<'a>(document: &Container<'a>, field: &IndexField) -> Option<&'a str> {
-    let mut tokens = field.pointer.tokens();
-    let first = document.child(&tokens.next()?)?;
-    tokens.try_fold(first, |parent, token| Container::parse(parent)?.child(&token))
+    /// The source text of `field`.
+    fn find(&self, field: &IndexField) -> Option<&'a str> {
+        let (mut tokens, mut nested) = (field.pointer.tokens(), self.nested.borrow_mut());
+        let first = self.root.child(&tokens.next()?)?;
+        tokens.try_fold(first, |parent, token| {
+            let parsed = nested.entry(parent.as_ptr().addr());
+            parsed.or_insert_with(|| Container::parse(parent)).as_ref()?.child(&token)
+        })
+    }
 }

@@ -32,6 +32,17 @@ fn select<'a>(index: &Index, values: &[&'a str], query: serde_json::Value) -> Ve
 }
 
 #[test]
+fn nested_fields_of_one_value_are_found_in_their_own_parents() {
+    let documents = Documents::of_value(br#"{"a":{"n":1,"b":{"n":2}},"b":[{"n":3}]}"#);
+    let entries = |fields: &[&str], documents| index(fields).entries(b"k", documents);
+    let flat = Documents::of_value(br#"{"x":1,"y":2,"z":3}"#);
+    let expected = entries(&["x:number", "y:number", "z:number"], &flat);
+    for _ in 0..2 {
+        assert_eq!(entries(&["a/n:number", "a/b/n:number", "b/0/n:number"], &documents), expected);
+    }
+}
+
+#[test]
 fn numbers_sort_as_exact_decimals() {
     let long = format!("1.{}1", "0".repeat(2_000));
     let ascending: &[&[&str]] = &[

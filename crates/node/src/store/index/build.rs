@@ -96,7 +96,7 @@ impl Writer {
         local: &Arc<LocalIndex>,
         range: Range<&[u8]>,
     ) -> Result<(usize, Option<Vec<u8>>), IndexError> {
-        let range = layout::range(local.index.id, Section::Keys, range);
+        let range = layout::range(local.slot, Section::Keys, range);
         let page = self.store.engine.scan(&range.start..&range.end, PAGE)?;
         let keys = page
             .entries

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Token};
 use atoll_storage::{Error, Purpose, ScanLimit};
@@ -20,6 +21,9 @@ use crate::store::replica::{Replica, StoredKey};
 
 /// The keys of one page of a pass. They take a few milliseconds.
 const PAGE: ScanLimit = ScanLimit { entries_max: 1_024, bytes_max: 256 << 10 };
+
+/// A page also ends after records of this size, so that large values delay neither queries nor backpressure.
+const PAGE_RECORD_BYTES: usize = 2 << 20;
 
 /// A pass in progress.
 pub(super) struct Pass {
@@ -67,8 +71,9 @@ impl Writer {
         };
         let next = match page {
             Ok((keys, next)) => {
-                self.reindex_all(&mut keys.into_iter().filter_map(StoredKey::parse))?;
-                next
+                let mut keys = keys.into_iter().filter_map(StoredKey::parse);
+                self.reindex_some(&mut keys, PAGE_RECORD_BYTES)?;
+                keys.next().map(|key| key.as_bytes().to_vec()).or(next)
             }
             Err(_) if is_by_partition => {
                 self.note_unreadable(partition, &|_| true);
@@ -86,14 +91,17 @@ impl Writer {
         Ok(self.store.position.load(Ordering::Acquire) >= sequence)
     }
 
-    /// Reads `keys` again, and reindexes them where they are followed.
-    pub(super) fn reindex_all(
+    /// Reads `keys` again, and reindexes them where they are followed. It takes no further key after records of `bytes_left`.
+    pub(super) fn reindex_some(
         &mut self,
         keys: &mut dyn Iterator<Item = StoredKey>,
+        mut bytes_left: usize,
     ) -> Result<(), Error> {
         // A full disk still accepts deletes, and queries must continue to follow them.
         let (indexes, mut changes) = (self.store.indexes(), Changes::new(Purpose::Delete));
-        for key in keys {
+        while bytes_left > 0
+            && let Some(key) = keys.next()
+        {
             let partition = key.partition(self.replica.partitions());
             let followed = covering(&indexes, key.as_bytes())
                 .filter(|local| self.is_followed(local, partition));
@@ -105,6 +113,8 @@ impl Writer {
             {
                 _ if followed.is_empty() => {}
                 Ok(record) => {
+                    let bytes = record.as_ref().map_or(0, Record::encoded_len);
+                    bytes_left = bytes_left.saturating_sub(bytes);
                     self.reindex(&mut changes, &key, record.as_ref(), &mut followed.into_iter())?
                 }
                 Err(_) => self.note_unreadable(partition, &|id| {

@@ -5,22 +5,22 @@
 //! 1 │ stored key                 ─▶ Lock            a key that a transaction has locked
 //! 2 │ index │ 0 │ entry          ─▶ nothing         `protocol::index`
 //! 2 │ index │ 1 │ stored key     ─▶ its entries     each after its length (2 bytes), without the key at its end
-//! 2 │ index │ 2                  ─▶ PartitionSet    the partitions that are not built; all of them if it is absent
+//! 2 │ index │ 2                  ─▶ IndexId │ PartitionSet, the partitions that are not built
 //! ```
 //!
+//! `index` is a [`Slot`]. It is short, because memtables sort fastest by the first eight bytes of a key.
 //! The store never needs a migration: one of another format is emptied and built again.
 
 use std::ops::Range;
 
 use atoll_protocol::directory::Progress;
-use atoll_protocol::index::IndexId;
 use atoll_protocol::scan::after_prefix;
 use atoll_protocol::token::{Partition, Partitions};
 use bytes::{Buf, BufMut};
 use serde::{Deserialize, Serialize};
 
 /// The version of this layout, and of the entries in it.
-pub(super) const FORMAT: u8 = 1;
+pub(super) const FORMAT: u8 = 2;
 
 /// The key of the [`State`].
 pub(super) const STATE: &[u8] = &[0];
@@ -30,7 +30,11 @@ pub(super) const LOCKS: u8 = 1;
 pub(super) const INDEXES: u8 = 2;
 
 /// The bytes before an entry or a stored key in the range of an index.
-pub(super) const HEAD_BYTES: usize = 1 + size_of::<IndexId>() + 1;
+pub(super) const HEAD_BYTES: usize = 1 + size_of::<Slot>() + 1;
+
+/// The number of an index in this store. It is used again after the range of the index has been dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Slot(pub(super) u16);
 
 /// The sections in the range of an index.
 #[derive(Clone, Copy)]
@@ -108,24 +112,24 @@ impl PartitionSet {
 }
 
 /// The key of `rest` in a section of an index.
-pub(super) fn key(index: IndexId, section: Section, rest: &[u8]) -> Vec<u8> {
-    [&[INDEXES][..], &index.0, &[section as u8], rest].concat()
+pub(super) fn key(index: Slot, section: Section, rest: &[u8]) -> Vec<u8> {
+    [&[INDEXES][..], &index.0.to_be_bytes(), &[section as u8], rest].concat()
 }
 
 /// The keys of `range` in a section of an index.
-pub(super) fn range(index: IndexId, section: Section, range: Range<&[u8]>) -> Range<Vec<u8>> {
+pub(super) fn range(index: Slot, section: Section, range: Range<&[u8]>) -> Range<Vec<u8>> {
     key(index, section, range.start)..key(index, section, range.end)
 }
 
 /// All keys of an index.
-pub(super) fn whole(index: IndexId) -> Range<Vec<u8>> {
-    let start = [&[INDEXES][..], &index.0].concat();
+pub(super) fn whole(index: Slot) -> Range<Vec<u8>> {
+    let start = [&[INDEXES][..], &index.0.to_be_bytes()].concat();
     start.clone()..after_prefix(start)
 }
 
 /// The index that `key` belongs to.
-pub(super) fn index_in(key: &[u8]) -> Option<IndexId> {
-    Some(IndexId(*key.strip_prefix(&[INDEXES])?.first_chunk()?))
+pub(super) fn index_in(key: &[u8]) -> Option<Slot> {
+    Some(Slot(u16::from_be_bytes(*key.strip_prefix(&[INDEXES])?.first_chunk()?)))
 }
 
 /// The key of the lock of a stored key.

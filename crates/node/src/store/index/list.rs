@@ -21,9 +21,10 @@ use atoll_protocol::scan::Order;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::wire::Told;
-use atoll_storage::ScanLimit;
+use atoll_storage::{ScanLimit, ScanPage};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedMutexGuard;
 
 use super::layout::{self, HEAD_BYTES, Section};
 use super::store::{IndexError, LocalIndex, Store};
@@ -35,6 +36,9 @@ use crate::store::replica::{
 
 /// The most entries and deleted entries that one listing passes. They take a few milliseconds.
 const EXAMINED_MAX: usize = 32_768;
+
+/// The smallest page of entries. The engine passes 16 deleted ones for each, so a page without any entry is long enough for a gap.
+const PAGE_ENTRIES_MIN: usize = 16;
 
 /// The most pages of a pass that one job does. Between jobs, the deadline is checked.
 const FOLLOWED_PAGES_MAX: usize = 4;
@@ -83,6 +87,9 @@ struct Listing {
     checks_left: u32,
 }
 
+/// Held by the one listing that runs passes. The others wait without a thread, so that scans and disk reads continue.
+type Follower = Option<OwnedMutexGuard<()>>;
+
 enum Turn {
     /// Continue after this pause.
     Wait(Box<Listing>, Duration),
@@ -116,7 +123,11 @@ impl Indexes {
             Box::new(Listing { request, sequence, locks: None, checks_left: LOCK_CHECKS });
         while env.mono() < deadline {
             let indexes = self.clone();
-            match replica.run_index_listing(deadline, move || indexes.take_turn(listing)).await? {
+            let Some(follower) = self.await_follower(listing.sequence, deadline).await else {
+                break;
+            };
+            let turn = move || indexes.take_turn(listing, follower);
+            match replica.run_index_listing(deadline, turn).await? {
                 Turn::Done(lists) => return Ok(lists),
                 Turn::Wait(rest, Duration::ZERO) => listing = rest,
                 Turn::Wait(rest, pause) => {
@@ -129,24 +140,47 @@ impl Indexes {
         Err(ReplicaError::Overloaded(Limit::OperationsInflight))
     }
 
-    fn take_turn(&self, listing: Box<Listing>) -> Result<Turn, ReplicaError> {
-        let open = self.inner.open.read();
-        let Some(open) = &*open else { return Ok(Turn::Done(listing.request.all_unbuilt())) };
-        self.list_when_ready(open, listing).map_err(|error| match self.noted(error) {
-            IndexError::Records(error) => error,
-            error => ReplicaError::Storage(error.to_string()),
+    /// Waits until the position has reached `sequence`, or this listing is the one that may follow. `None` after the deadline.
+    async fn await_follower(&self, sequence: u64, deadline: MonoTime) -> Option<Follower> {
+        let is_behind = || {
+            let open = self.inner.open.try_read();
+            let position =
+                open.and_then(|it| Some(it.as_ref()?.store.position.load(Ordering::Acquire)));
+            position.is_none_or(|position| position < sequence)
+        };
+        if !is_behind() {
+            return Some(None);
+        }
+        let guard =
+            self.inner.env.until(deadline, self.inner.follower.clone().lock_owned()).await?;
+        Some(is_behind().then_some(guard))
+    }
+
+    fn take_turn(&self, listing: Box<Listing>, follower: Follower) -> Result<Turn, ReplicaError> {
+        let (open, refusal) = (self.inner.open.read(), listing.request.all_unbuilt());
+        let Some(open) = &*open else { return Ok(Turn::Done(refusal)) };
+        self.list_when_ready(open, listing, follower).or_else(|error| match self.noted(error) {
+            IndexError::Records(error) => Err(error),
+            // The node itself works, so the query must blame its index.
+            IndexError::Store(_) | IndexError::Folder(_) => Ok(Turn::Done(refusal)),
         })
     }
 
-    fn list_when_ready(&self, open: &Open, mut listing: Box<Listing>) -> Result<Turn, IndexError> {
+    fn list_when_ready(
+        &self,
+        open: &Open,
+        mut listing: Box<Listing>,
+        follower: Follower,
+    ) -> Result<Turn, IndexError> {
         let (store, id) = (&open.store, listing.request.index);
         let Some(local) = store.find(id) else {
             return Ok(Turn::Done(listing.request.all_unbuilt()));
         };
         let is_behind = || store.position.load(Ordering::Acquire) < listing.sequence;
-        for _ in (0..FOLLOWED_PAGES_MAX).take_while(|_| is_behind()) {
+        for _ in (0..FOLLOWED_PAGES_MAX).take_while(|_| follower.is_some() && is_behind()) {
             self.follow(&mut open.writer.lock(), listing.sequence)?;
         }
+        drop(follower);
         if is_behind() {
             return Ok(Turn::Wait(listing, Duration::ZERO));
         }
@@ -174,7 +208,7 @@ impl Indexes {
         if request.spans.iter().all(|span| unbuilt.contains(&span.list)) {
             return Ok(Turn::Done(request.all_unbuilt()));
         }
-        let listed = self.read_entries(store, &local, request)?;
+        let listed = self.read_entries(open, &local, request)?;
         // The entries may have been dropped meanwhile.
         if !store.find(id).is_some_and(|current| Arc::ptr_eq(&current, &local)) {
             return Ok(Turn::Done(request.all_unbuilt()));
@@ -209,28 +243,24 @@ impl Indexes {
 
     fn read_entries(
         &self,
-        store: &Store,
+        open: &Open,
         local: &LocalIndex,
         request: &EntryRequest,
     ) -> Result<SpanLists, IndexError> {
         let (replica, index, order) = (&self.inner.replica, &local.index, request.order);
         let mut range =
-            layout::range(index.id, Section::Entries, &request.range.start..&request.range.end);
+            layout::range(local.slot, Section::Entries, &request.range.start..&request.range.end);
         let mut keys_left = request.keys_max.clamp(1, LIST_KEYS_MAX) as usize;
         let mut bytes_left = request.bytes_max.clamp(1, LIST_BYTES_MAX) as usize;
-        let (mut listed, mut examined) = (SpanLists::default(), 0);
-        while range.start < range.end && listed.next.is_none() {
-            let scan = store.engine.for_tags(&|_| true);
-            let scan = if order == Order::Reverse { scan.reversed() } else { scan };
+        let (mut listed, mut examined, mut found) = (SpanLists::default(), 0, 0);
+        while listed.next.is_none() {
+            let part = local.gaps.lock().next_part(&mut range, order);
+            if part.is_empty() {
+                break;
+            }
             // One entry more than is wanted shows where the next page starts. Pages grow while they have few requested entries.
-            let limit = ScanLimit {
-                entries_max: keys_left + 1 + examined / 4,
-                bytes_max: LIST_BYTES_MAX as usize,
-            };
-            let page = scan.scan(&range.start..&range.end, limit, &|_| true, None)?;
-            examined += page.examined;
-            let deleted = page.examined.saturating_sub(page.entries.len());
-            self.inner.deleted_passed.fetch_add(deleted as u64, Ordering::Relaxed);
+            let (page, next) = scan_part(open, local, part, order, keys_left + 1 + found / 4)?;
+            (examined, found) = (examined + page.examined, found + page.entries.len());
             for entry in page.entries.into_iter().map(|(key, _)| key.slice(HEAD_BYTES..)) {
                 if keys_left == 0 || bytes_left == 0 {
                     listed.next = Some(order.position_of(&entry).into());
@@ -256,13 +286,40 @@ impl Indexes {
                 list.examined += 1;
                 records.extend(record);
             }
-            let Some(next) = page.next.filter(|_| listed.next.is_none()) else { break };
-            if examined >= EXAMINED_MAX {
-                listed.next = next.get(HEAD_BYTES..).map(Bytes::copy_from_slice);
-            }
             range = order.remainder(range, next);
+            if examined >= EXAMINED_MAX && listed.next.is_none() && !range.is_empty() {
+                listed.next = order.beginning(&range).get(HEAD_BYTES..).map(Bytes::copy_from_slice);
+            }
         }
         self.inner.counts.entries_examined.fetch_add(examined as u64, Ordering::Relaxed);
         Ok(listed)
     }
+}
+
+/// The first entries of `part`, and the position behind them. If it passes only deleted ones, it notes them as a gap.
+fn scan_part(
+    Open { store, writer }: &Open,
+    local: &LocalIndex,
+    mut part: Range<Vec<u8>>,
+    order: Order,
+    entries_max: usize,
+) -> Result<(ScanPage, Vec<u8>), IndexError> {
+    let entries_max = entries_max.max(PAGE_ENTRIES_MIN);
+    let limit = ScanLimit { entries_max, bytes_max: LIST_BYTES_MAX as usize };
+    let (sequence, scan) = (store.engine.sequence(), store.engine.for_tags(&|_| true));
+    let scan = if order == Order::Reverse { scan.reversed() } else { scan };
+    let mut page = scan.scan(&part.start..&part.end, limit, &|_| true, None)?;
+    let behind = if order == Order::Reverse { &mut part.start } else { &mut part.end };
+    if let Some(next) = page.next.take() {
+        *behind = next;
+    }
+    let behind = behind.clone();
+    if page.entries.is_empty()
+        && local.gaps.lock().is_worth_adding(&part, page.examined)
+        && let Some(_writer) = writer.try_lock()
+        && store.engine.sequence() == sequence
+    {
+        local.gaps.lock().insert(part);
+    }
+    Ok((page, behind))
 }

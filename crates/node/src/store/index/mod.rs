@@ -21,6 +21,7 @@ mod follow;
 mod build;
 mod writer;
 mod store;
+mod gaps;
 mod layout;
 #[cfg(test)]
 mod tests;
@@ -101,14 +102,14 @@ struct Inner {
     definitions: RwLock<Arc<[Arc<Index>]>>,
     /// Blocking jobs hold a read guard while they use the store, so that its files are removed only when it is closed.
     open: RwLock<Option<Open>>,
+    /// Lets one listing at a time wait for the writer.
+    follower: Arc<tokio::sync::Mutex<()>>,
     has_workers: AtomicBool,
     /// Whether the folder may have files.
     has_files: AtomicBool,
     /// Whether the store must be emptied.
     is_damaged: AtomicBool,
     lag_micros: AtomicU64,
-    /// The deleted entries that queries have passed since the last compaction of everything.
-    deleted_passed: AtomicU64,
     counts: QueryCounts,
 }
 
@@ -121,8 +122,7 @@ impl Indexes {
     pub(crate) fn new(parts: IndexParts) -> Self {
         let IndexParts { env, tasks, workers, conditions, meta, replica, folder, start } = parts;
         let has_files = AtomicBool::new(folder.existed);
-        let (definitions, open, has_workers, is_damaged, lag_micros, deleted_passed, counts) =
-            Default::default();
+        let (definitions, open, has_workers, is_damaged, lag_micros, counts) = Default::default();
         let inner = Inner {
             env,
             tasks,
@@ -134,11 +134,11 @@ impl Indexes {
             start,
             definitions,
             open,
+            follower: Arc::default(),
             has_workers,
             has_files,
             is_damaged,
             lag_micros,
-            deleted_passed,
             counts,
         };
         Self { inner: Arc::new(inner) }

@@ -16,12 +16,13 @@ use atoll_protocol::feed::{Position, StartHistory};
 use atoll_protocol::index::{Index, IndexId};
 use atoll_protocol::limits::INDEX_ENTRY_BYTES_MAX;
 use atoll_protocol::record::Lock;
-use atoll_protocol::token::{Partition, Partitions};
+use atoll_protocol::token::Partition;
 use atoll_storage::{Compression, Disk, Durability, Engine, Error, Options, ScanLimit};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::layout::{self, FORMAT, PartitionSet, STATE, Section, State};
+use super::gaps::Gaps;
+use super::layout::{self, FORMAT, PartitionSet, STATE, Section, Slot, State};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::disk::{DiskFolder, empty_folder};
 use crate::store::replica::{JoinRecords, ReplicaError, StoredKey};
@@ -64,8 +65,13 @@ pub(super) enum IndexError {
 /// An index on this node. If its entries are dropped, it is replaced by a new one.
 pub(super) struct LocalIndex {
     pub(super) index: Arc<Index>,
+    pub(super) slot: Slot,
     pub(super) unbuilt: Mutex<PartitionSet>,
+    pub(super) gaps: Mutex<Gaps>,
 }
+
+/// The ID and the unbuilt partitions of a stored index; `None` if they are missing.
+pub(super) type StoredIndex = Option<(IndexId, PartitionSet)>;
 
 /// The open store.
 pub(super) struct Store {
@@ -179,30 +185,23 @@ impl Store {
         self.indexes.lock().iter().find(|local| local.index.id == id).cloned()
     }
 
-    /// Reads which partitions of `index` are built.
-    pub(super) fn load(
-        &self,
-        index: Arc<Index>,
-        partitions: Partitions,
-    ) -> Result<LocalIndex, Error> {
-        let stored = self.engine.get(&layout::key(index.id, Section::Unbuilt, &[]))?;
-        let unbuilt = stored.map_or_else(
-            || PartitionSet::all(partitions),
-            |bits| PartitionSet::from_bytes(bits.into()),
-        );
-        Ok(LocalIndex { index, unbuilt: Mutex::new(unbuilt) })
-    }
-
     /// The indexes that have any key in the store.
-    pub(super) fn stored_indexes(&self) -> Result<Vec<IndexId>, Error> {
-        let (mut found, mut start) = (Vec::new(), vec![layout::INDEXES]);
+    pub(super) fn stored_indexes(&self) -> Result<BTreeMap<Slot, StoredIndex>, Error> {
+        let (mut found, mut start) = (BTreeMap::new(), vec![layout::INDEXES]);
         loop {
             let page = self
                 .engine
                 .scan(&start..&[layout::INDEXES + 1], ScanLimit { entries_max: 1, ..PAGE })?;
-            let id = page.entries.first().and_then(|(key, _)| layout::index_in(key));
-            found.extend(id);
-            match id.map(|id| layout::whole(id).end).or(page.next) {
+            let slot = page.entries.first().and_then(|(key, _)| layout::index_in(key));
+            if let Some(slot) = slot {
+                let stored = self.engine.get(&layout::key(slot, Section::Unbuilt, &[]))?;
+                let parts = stored.as_deref().and_then(<[u8]>::split_first_chunk);
+                let parse = |(id, bits): (&_, &[u8])| {
+                    (IndexId(*id), PartitionSet::from_bytes(bits.to_vec()))
+                };
+                found.insert(slot, parts.map(parse));
+            }
+            match slot.map(|slot| layout::whole(slot).end).or(page.next) {
                 Some(next) => start = next,
                 None => return Ok(found),
             }
@@ -225,5 +224,10 @@ impl Store {
 
 /// Whether `error` will recur until the store is emptied.
 pub(super) fn is_damage(error: &Error) -> bool {
-    matches!(error, Error::Corrupt { .. } | Error::Poisoned { .. }) || error.is_failed_read()
+    match error {
+        Error::Corrupt { .. } | Error::Poisoned { .. } => true,
+        // An operator has deleted its files.
+        Error::Disk { source, .. } if source.kind() == io::ErrorKind::NotFound => true,
+        _ => error.is_failed_read(),
+    }
 }

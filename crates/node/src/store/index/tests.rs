@@ -206,6 +206,59 @@ async fn a_write_behind_a_pass_is_left_to_the_next() {
 }
 
 #[tokio::test]
+async fn a_page_of_a_pass_has_few_large_values() {
+    let folder = TempDir::new().unwrap();
+    let mut bench = Bench::start(&folder, SHOP, 1);
+    bench.settle();
+    let large = format!(r#"{{"n":1,"text":"{}"}}"#, "x".repeat(800 << 10));
+    let record = foreign_write(1, CellBody::Value(large.into()));
+    bench.store(["a", "b", "c", "d"].map(|key| (key, record.clone())));
+    assert_eq!([bench.step(), bench.step()].map(|it| it == Remaining::Writes), [true, false]);
+    bench.settle();
+}
+
+#[tokio::test]
+async fn deleted_entries_are_passed_once_and_hide_no_new_one() {
+    for order in [Order::Forward, Order::Reverse] {
+        let folder = TempDir::new().unwrap();
+        let mut bench = Bench::start(&folder, SHOP, 1);
+        let keys: Vec<_> = (0..1_000).map(|number| format!("k{number}")).collect();
+        bench.store((0..).zip(&keys).map(|(n, key)| (&**key, foreign_write(1, value(n)))));
+        bench.settle();
+        let closed = keys.iter().filter(|key| *key != "k500");
+        bench.store(closed.map(|key| (&**key, foreign_write(2, CellBody::Tombstone))));
+        let examined = || bench.indexes.counts().entries_examined.swap(0, Ordering::Relaxed);
+        assert_eq!(bench.keys(order, 5).await.unwrap(), ["k500"]);
+        assert!(examined() >= 1_000);
+        assert_eq!(bench.keys(order, 5).await.unwrap(), ["k500"]);
+        assert!(examined() <= 256);
+
+        bench.put("low", 100);
+        bench.put("high", 900);
+        let mut expected = ["low", "k500", "high"];
+        if order == Order::Reverse {
+            expected.reverse();
+        }
+        assert_eq!(bench.keys(order, 5).await.unwrap(), expected);
+        assert!(examined() <= 258);
+        bench.settle();
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_folder_is_built_again() {
+    let folder = TempDir::new().unwrap();
+    let mut bench = Bench::start(&folder, SHOP, 1);
+    bench.put("a", 1);
+    bench.settle();
+    std::fs::remove_dir_all(folder.path().join("indexes")).unwrap();
+    assert!(bench.indexes.begin_erasure(&BTreeSet::new()).is_err(), "it needs a new file");
+    bench.settle();
+    assert!(files_with(&folder, b"") > 0);
+    assert_eq!(bench.keys(Order::Forward, 1).await.unwrap(), ["a"]);
+}
+
+#[tokio::test]
 async fn a_lock_that_stays_is_reported_also_after_a_restart() {
     let (folder, serial) = (TempDir::new().unwrap(), SHOP.to_serial());
     let mut bench = Bench::start(&folder, serial, 1);

@@ -38,6 +38,10 @@ impl Indexes {
             return Err("the indexes are behind the records".to_owned());
         }
         let [expected, found] = self.contents(store).map_err(|error| error.to_string())?;
+        if found.iter().any(|(key, _)| indexes.iter().any(|local| local.gaps.lock().contains(key)))
+        {
+            return Err("a gap of an index has an entry".to_owned());
+        }
         match (expected.difference(&found).next(), found.difference(&expected).next()) {
             (Some((key, _)), _) => Err(format!("the index store lacks {}", key.escape_ascii())),
             (_, Some((key, _))) => {
@@ -67,17 +71,17 @@ impl Indexes {
                     StoredKey::key_in(&stored).unwrap_or_default(),
                     Replica::decode_whole(record)?,
                 );
-                for index in covering(&indexes, &stored).map(|local| &local.index) {
-                    let entries = index.entries(key, &Documents::of(&record));
+                for local in covering(&indexes, &stored) {
+                    let entries = local.index.entries(key, &Documents::of(&record));
                     let list =
                         Some(layout::encode_entries(&entries, key)).filter(|list| !list.is_empty());
                     expected.extend(
-                        list.map(|list| (layout::key(index.id, Section::Keys, &stored), list)),
+                        list.map(|list| (layout::key(local.slot, Section::Keys, &stored), list)),
                     );
                     expected.extend(
                         entries
                             .iter()
-                            .map(|it| (layout::key(index.id, Section::Entries, it), Vec::new())),
+                            .map(|it| (layout::key(local.slot, Section::Entries, it), Vec::new())),
                     );
                     expected.extend(record.lock().map(|_| (layout::lock_key(&stored), Vec::new())));
                 }
@@ -86,7 +90,7 @@ impl Indexes {
             range.start = next;
         }
         let marks: Vec<_> =
-            indexes.iter().map(|it| layout::key(it.index.id, Section::Unbuilt, &[])).collect();
+            indexes.iter().map(|it| layout::key(it.slot, Section::Unbuilt, &[])).collect();
         let found =
             store.read_all(vec![layout::LOCKS]..vec![u8::MAX])?.into_iter().map(|(key, value)| {
                 (

@@ -5,14 +5,13 @@
 //! 3. A damaged store is emptied and built again. The files are also removed when the last index is dropped.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::report::ConditionKind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_storage::{Budget, Progress, Reclaim};
+use atoll_storage::{Budget, Progress};
 
 use super::build::{Build, Goal};
 use super::store::IndexError;
@@ -48,13 +47,6 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often it asks the engine whether deleted entries are worth reclaiming.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Compacting this many bytes costs about as much as passing one deleted entry. An index that is used as a queue is compacted
-/// once queries have spent that much on its deleted entries.
-const BYTES_PER_DELETED_ENTRY: u64 = 16;
-
-/// Fewer passed entries than this start no compaction, however small the store is.
-const DELETED_PASSED_MIN: u64 = 65_536;
 
 /// The worker that follows, builds and sweeps.
 pub(super) struct Indexer {
@@ -123,7 +115,7 @@ impl Indexer {
         match failure {
             Some(error) if has_lasted(self.failing_since) => {
                 let detail = format!(
-                    "the indexes do not follow writes, so queries need other replicas: {error}"
+                    "the indexes do not follow writes, so queries need other replicas: {error}; check the disk, or delete the folder `indexes` in the data directory, which is then built again"
                 );
                 inner.conditions.raise(ConditionKind::IndexBehind, "", detail);
             }
@@ -192,7 +184,7 @@ impl Indexes {
             (removed, !unlisted.removed.is_empty())
         };
         writer
-            .reindex_all(&mut removed.into_iter())
+            .reindex_some(&mut removed.into_iter(), usize::MAX)
             .inspect_err(|_| schedule.sweep_at = MonoTime::default())?;
         let now = env.mono();
         if now >= schedule.rest_until && schedule.begin_next(&mut writer, now) {
@@ -240,20 +232,12 @@ impl Indexes {
     pub(super) fn compact(&self, reclaim_at: MonoTime, now: MonoTime) -> Result<bool, IndexError> {
         let open = self.inner.open.read();
         let Some(engine) = open.as_ref().map(|open| &open.store.engine) else { return Ok(false) };
-        let passed = self.inner.deleted_passed.load(Ordering::Relaxed);
-        let is_worth_it = passed >= DELETED_PASSED_MIN
-            && passed * BYTES_PER_DELETED_ENTRY >= engine.statistics().table_bytes;
-        if let Some(what) = is_worth_it
-            .then_some(Reclaim::Everything)
-            .or_else(|| (now >= reclaim_at).then(|| engine.plan_reclaim())?)
+        if now >= reclaim_at
+            && let Some(what) = engine.plan_reclaim()
         {
             engine.begin_reclaim(what)?;
         }
-        let has_worked = engine.maintain(Budget::default())? != Progress::Idle;
-        if is_worth_it {
-            self.inner.deleted_passed.store(0, Ordering::Relaxed);
-        }
-        Ok(has_worked)
+        Ok(engine.maintain(Budget::default())? != Progress::Idle)
     }
 }
 

@@ -17,11 +17,13 @@ use atoll_protocol::record::{Lock, Record};
 use atoll_protocol::token::Partition;
 use atoll_protocol::transaction::transaction_of;
 use atoll_storage::{Batch, Error, Purpose};
+use parking_lot::Mutex;
 
 use super::build::Build;
 use super::follow::Pass;
-use super::layout::{self, FORMAT, STATE, Section, State};
+use super::layout::{self, FORMAT, PartitionSet, STATE, Section, Slot, State};
 use super::store::{LocalIndex, Store};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{Replica, StoredKey};
 
 /// The size at which a batch is written, although its page has more keys.
@@ -38,7 +40,7 @@ pub(super) struct Writer {
     /// The indexes whose set of unbuilt partitions differs from the stored one.
     unsaved: BTreeSet<IndexId>,
     /// The indexes whose entries must be dropped, even if they are defined again.
-    dropping: BTreeSet<IndexId>,
+    dropping: BTreeSet<Slot>,
     saved_position: u64,
     pub(super) pass: Option<Pass>,
     pub(super) build: Option<Build>,
@@ -100,22 +102,38 @@ impl Writer {
         let (kept, dropped): (Vec<_>, Vec<_>) =
             store.indexes().iter().cloned().partition(|it| ids.contains(&it.index.id));
         (*store.indexes.lock(), self.definitions) = (kept.as_slice().into(), None);
-        self.dropping.extend(dropped.iter().map(|local| local.index.id));
+        self.dropping.extend(dropped.iter().map(|local| local.slot));
         self.build
             .take_if(|build| build.indexes.iter().any(|local| !ids.contains(&local.index.id)));
-        self.dropping.extend(store.stored_indexes()?.into_iter().filter(|id| !ids.contains(id)));
+        let mut stored = BTreeMap::new();
+        for (slot, index) in store.stored_indexes()? {
+            match index.filter(|(id, _)| ids.contains(id) && !self.dropping.contains(&slot)) {
+                Some((id, unbuilt)) => _ = stored.insert(id, (slot, unbuilt)),
+                None => _ = self.dropping.insert(slot),
+            }
+        }
         while let Some(range) = self.dropping.first().copied().map(layout::whole) {
             store.engine.drop_range(&range.start..&range.end)?;
             self.dropping.pop_first();
         }
 
+        let slots = kept.iter().map(|local| local.slot).chain(stored.values().map(|it| it.0));
+        let used: BTreeSet<Slot> = slots.collect();
+        let mut free = (0..=u16::MAX).map(Slot).filter(|slot| !used.contains(slot));
         let mut kept: BTreeMap<_, _> =
             kept.into_iter().map(|local| (local.index.id, local)).collect();
-        let local = |index: &Arc<Index>| match kept.remove(&index.id) {
-            Some(local) => Ok(local),
-            None => store.load(index.clone(), partitions).map(Arc::new),
+        let local = |index: &Arc<Index>| {
+            kept.remove(&index.id).unwrap_or_else(|| {
+                let (slot, unbuilt) = stored.remove(&index.id).unwrap_or_else(|| {
+                    self.unsaved.insert(index.id);
+                    let slot = free.next().expect("the size of the definitions is limited");
+                    (slot, PartitionSet::all(partitions))
+                });
+                let (index, unbuilt) = (index.clone(), unbuilt.into());
+                Arc::new(LocalIndex { index, slot, unbuilt, gaps: Mutex::default() })
+            })
         };
-        let indexes: Arc<[_]> = definitions.iter().map(local).collect::<Result<_, Error>>()?;
+        let indexes: Arc<[_]> = definitions.iter().map(local).collect();
         *store.indexes.lock() = indexes.clone();
         let mut changes = Changes::new(Purpose::Delete);
         let locked: Vec<StoredKey> = store.locks.lock().keys().cloned().collect();
@@ -145,7 +163,7 @@ impl Writer {
             let entries =
                 documents.as_ref().map(|all| index.entries(&user_key, all)).unwrap_or_default();
             let (list_key, list) = (
-                layout::key(index.id, Section::Keys, key.as_bytes()),
+                layout::key(local.slot, Section::Keys, key.as_bytes()),
                 layout::encode_entries(&entries, &user_key),
             );
             let old_list = self
@@ -159,10 +177,14 @@ impl Writer {
             }
             let old = layout::decode_entries(&old_list, &user_key);
             for entry in old.iter().filter(|entry| !entries.contains(entry)) {
-                changes.delete(layout::key(index.id, Section::Entries, entry));
+                changes.delete(layout::key(local.slot, Section::Entries, entry));
             }
             for entry in entries.iter().filter(|entry| !old.contains(entry)) {
-                changes.batch.put(&layout::key(index.id, Section::Entries, entry), &[]);
+                let key = layout::key(local.slot, Section::Entries, entry);
+                if !seeded_bug(Mutant::GapHidesEntry) {
+                    local.gaps.lock().split_at(&key);
+                }
+                changes.batch.put(&key, &[]);
             }
             if list.is_empty() {
                 changes.delete(list_key);
@@ -227,8 +249,8 @@ impl Writer {
     fn write_with_state(&mut self, mut batch: Batch, purpose: Purpose) -> Result<(), Error> {
         for local in self.unsaved.iter().filter_map(|id| self.store.find(*id)) {
             batch.put(
-                &layout::key(local.index.id, Section::Unbuilt, &[]),
-                local.unbuilt.lock().as_bytes(),
+                &layout::key(local.slot, Section::Unbuilt, &[]),
+                &[&local.index.id.0, local.unbuilt.lock().as_bytes()].concat(),
             );
         }
         let position = self.store.position.load(Ordering::Acquire);

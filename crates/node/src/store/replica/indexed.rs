@@ -26,6 +26,12 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The most removed keys that wait for the indexes: a few megabytes, and more than a purge removes between two passes.
 const REMOVED_KEYS_MAX: usize = 16_384;
 
+/// Parsing this many bytes of a record takes about as long as indexing a small one.
+const BYTES_PER_PAUSE: usize = 8 << 10;
+
+/// The longest pause after one batch. The other keys of the stripe wait too, and must meet their deadlines.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
 /// The changes of a replica that the engine does not list as writes.
 #[derive(Debug, Default)]
 pub(crate) struct Unlisted {
@@ -62,17 +68,22 @@ impl IndexSignals {
             .store(u32::try_from(pause.as_micros()).unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 
-    /// Notes that `keys` were written. Returns how long their stripe must pause.
-    pub(super) fn note_written<'a>(&self, keys: impl Iterator<Item = &'a StoredKey>) -> Duration {
+    /// Notes that keys were written, each with the size of its record. Returns how long their stripe must pause.
+    pub(super) fn note_written<'a>(
+        &self,
+        writes: impl Iterator<Item = (&'a StoredKey, usize)>,
+    ) -> Duration {
         if !self.is_used.load(Ordering::Acquire) {
             return Duration::ZERO;
         }
         let keyspaces = self.keyspaces.read();
-        let count = keys.filter(|key| is_among(key, &keyspaces)).count() as u64;
+        let indexed = writes.filter(|(key, _)| is_among(key, &keyspaces));
+        let count: u64 = indexed.map(|(_, bytes)| (1 + bytes / BYTES_PER_PAUSE) as u64).sum();
         if count > 0 {
             self.changed.notify_one();
         }
         Duration::from_micros(count * u64::from(self.pause_micros.load(Ordering::Relaxed)))
+            .min(PAUSE_MAX)
     }
 
     /// Notes that `key` was removed from the engine.
@@ -171,7 +182,10 @@ impl Replica {
                 inner.engine.digest(key.as_bytes()).map_err(|error| inner.read_error(&error))?;
             return Ok(digest.map(|digest| (RangeEntry { key: entry, digest, bytes: None }, None)));
         }
-        let record = inner.engine.get(key.as_bytes()).map_err(|error| inner.read_error(&error))?;
+        // Only a read from memory uses the cache of whole rows.
+        let (engine, stored) = (&inner.engine, key.as_bytes());
+        let record = engine.get_in_memory(stored).or_else(|_| engine.get(stored));
+        let record = record.map_err(|error| inner.read_error(&error))?;
         let keyspace = StoredKey::keyspace_in(key.as_bytes()).unwrap_or(KeyspaceId(0));
         record
             .map(|record| inner.describe(keyspace, entry, record, told, inner.env.wall()))

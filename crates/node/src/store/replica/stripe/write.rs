@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::super::answers::Answers;
 use super::super::sizes::Stored;
-use super::super::{ReplicaError, WriteOutcome};
+use super::super::{ReplicaError, StoredKey, WriteOutcome};
 use super::{Draft, Overlap, Pending, Resume, Stripe, Waiter, Write};
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -47,8 +47,7 @@ impl Stripe {
             self.versions.clear();
         }
         self.pause += self.inner.engine.write_pause(bytes);
-        self.pause +=
-            self.inner.index_signals.note_written(draft.writes().map(|pending| &pending.key));
+        self.pause += self.inner.index_signals.note_written(draft.writes().map(written_size));
         self.mark_written(draft);
         self.report_failure(&result);
         self.settle_mints(draft, &result);
@@ -209,4 +208,11 @@ fn stored_size(Pending { key, write, .. }: &Pending) -> (&[u8], Stored) {
         Write::Purge => Stored::Nothing,
     };
     (key.as_bytes(), stored)
+}
+
+fn written_size(Pending { key, write, .. }: &Pending) -> (&StoredKey, usize) {
+    match write {
+        Write::Whole(image) | Write::Operand(image) => (key, image.encoded_len),
+        Write::Purge => (key, 0),
+    }
 }
