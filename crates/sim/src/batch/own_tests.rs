@@ -82,23 +82,32 @@ impl TestPrograms {
         target: &str,
         filter: &str,
     ) -> Result<Option<String>, String> {
-        let listed = self.run(None, target, &["--list", filter])?;
-        let listed = String::from_utf8_lossy(&listed.stdout);
-        let tests: Vec<_> = listed.lines().filter_map(|line| line.strip_suffix(": test")).collect();
+        let list = |selection| {
+            let listed = self.run(None, target, &["--list", selection, filter])?.stdout;
+            let listed = String::from_utf8_lossy(&listed);
+            let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+            Ok::<Vec<_>, String>(names.map(str::to_owned).collect())
+        };
+        let (mut tests, slow) = (list("--include-ignored")?, list("--ignored")?);
+        // A slow test can search for minutes, only to pass.
+        tests.sort_by_key(|test| slow.contains(test));
         if tests.is_empty() {
             return Err(format!(
                 "no test of `{target}` matches `{filter}`; correct the entry of `{mutant}`"
             ));
         }
-        for test in tests {
-            let output = self.run(Some(mutant), target, &["--exact", test])?;
+        for test in &tests {
+            let output = self.run(Some(mutant), target, &["--include-ignored", "--exact", test])?;
             let is_expected = expected_invariant(mutant).is_none_or(|name| reports(&output, name));
             if output.status.success() || !is_expected {
                 continue;
             }
             let key = (target.to_owned(), test.to_owned());
             if !self.passing.contains(&key)
-                && !self.run(None, target, &["--exact", test])?.status.success()
+                && !self
+                    .run(None, target, &["--include-ignored", "--exact", test])?
+                    .status
+                    .success()
             {
                 return Err(format!("{test} fails without a mutant"));
             }
@@ -120,7 +129,7 @@ impl TestPrograms {
             .ok_or_else(|| format!("there is no test target `{target}`"))?;
         let mut tests = Command::new(program);
         tests.args(arguments).current_dir(folder).env_remove("ATOLL_MUTANT");
-        tests.arg("--include-ignored").env("ATOLL_SLOW_TESTS", "1");
+        tests.env("ATOLL_SLOW_TESTS", "1");
         // A failure caused by a mutant must not be saved as a regression case.
         tests
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")

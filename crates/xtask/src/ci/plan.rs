@@ -63,7 +63,7 @@ pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
         normal([vec![tools], source_checks(), vec![terraform]].concat()),
         idle(first_lints.chain(lints).collect()),
         idle(vec![
-            slow_tests(Part::Models, QUICK_PROGRAMS).needs(BUILD).after("rustdoc"),
+            models(scope, tenth).needs(BUILD).after("rustdoc"),
             slow_tests(Part::Scenarios, SLOW_PROGRAMS).needs(OPTIMIZED),
         ]),
         // Plain seeds come last, because they are short and keep two cores busy until the end.
@@ -188,6 +188,16 @@ fn lints() -> Vec<Step> {
         other_workspace("clippy-python", "bindings/python", "clippy"),
         Step::new("cargo-deny", deny),
     ]
+}
+
+/// Without `--all`, the model of transactions runs a tenth of its 4,000 seeds. All of them take 11 minutes of CPU time.
+fn models(scope: Scope, tenth: u64) -> Step {
+    let mut step = slow_tests(Part::Models, QUICK_PROGRAMS);
+    if scope != Scope::All {
+        let (first, end) = (400 * tenth, 400 * (tenth + 1));
+        step.line = format!("ATOLL_TRANSACTION_SEEDS={first}..{end} {}", step.line);
+    }
+    step
 }
 
 fn slow_tests(part: Part, programs: &str) -> Step {

@@ -99,12 +99,12 @@ fn retries_have_their_own_locks_below_a_frontier_in_the_future() {
 
 #[test]
 #[ignore = "slow"]
-#[expect(clippy::disallowed_methods, reason = "a longer search is started by hand")]
+#[expect(clippy::disallowed_methods, reason = "CI or a developer selects the seeds")]
 fn many_histories_are_strictly_serializable() {
-    let count = std::env::var("ATOLL_MODEL_SEEDS").ok();
+    let count = std::env::var("ATOLL_TRANSACTION_SEEDS").ok();
     let seeds = count.as_deref().unwrap_or("4000");
     let (first, end) = seeds.split_once("..").unwrap_or(("0", seeds));
     let (first, end): (u64, u64) = (first.parse().unwrap(), end.parse().unwrap());
     run_seeds(first..end, Timestamp(0), one_keyspace);
-    run_seeds(first..first.midpoint(end), Timestamp(0), several_keyspaces);
+    run_seeds(first / 2..end / 2, Timestamp(0), several_keyspaces);
 }
