@@ -23,11 +23,19 @@ enum Kind {
     Terminated,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ByteOrder {
+    Little,
+    Big,
+}
+
 /// The rest of a format, and the options that are in effect.
 struct Format<'a> {
     rest: &'a [u8],
-    is_big_endian: bool,
+    order: ByteOrder,
     alignment: usize,
+    /// Whether unknown letters and digits are skipped, as Redis does in `struct.size`.
+    ignores_letters: bool,
 }
 
 struct Field {
@@ -101,7 +109,7 @@ pub(crate) fn unpack(
 /// `struct.size`.
 pub(crate) fn size(lua: &Lua, format: LuaString) -> Result<usize> {
     let format = format.as_bytes();
-    let (mut format, mut end) = (Format::new(lua, &format)?, 0);
+    let (mut format, mut end) = (Format { ignores_letters: true, ..Format::new(lua, &format)? }, 0);
     while let Some(Field { kind, size, start }) = format.next(end)? {
         if size == 0 && matches!(kind, Kind::Characters | Kind::Terminated) {
             return Err(Error::runtime("the options 's' and 'c0' have no fixed size"));
@@ -114,7 +122,7 @@ pub(crate) fn size(lua: &Lua, format: LuaString) -> Result<usize> {
 impl<'a> Format<'a> {
     fn new(lua: &Lua, text: &'a [u8]) -> Result<Self> {
         Fuel::spend(lua, text.len())?;
-        Ok(Self { rest: text, is_big_endian: false, alignment: 1 })
+        Ok(Self { rest: text, order: ByteOrder::Little, alignment: 1, ignores_letters: false })
     }
 
     /// The field that follows `offset` bytes.
@@ -154,13 +162,15 @@ impl<'a> Format<'a> {
     fn set(&mut self, option: u8) -> Result<()> {
         match option {
             b' ' => {}
-            b'<' | b'>' => self.is_big_endian = option == b'>',
+            b'<' => self.order = ByteOrder::Little,
+            b'>' => self.order = ByteOrder::Big,
             b'!' => match self.number(ALIGNMENT_DEFAULT)? {
                 alignment if alignment.is_power_of_two() => self.alignment = alignment,
                 other => {
                     return Err(Error::runtime(format!("alignment {other} is not a power of 2")));
                 }
             },
+            _ if self.ignores_letters && option.is_ascii_alphanumeric() => {}
             _ => {
                 let option = option.escape_ascii();
                 return Err(Error::runtime(format!("invalid format option '{option}'")));
@@ -181,7 +191,7 @@ impl<'a> Format<'a> {
 
     /// Converts between little-endian and the format's byte order.
     fn reorder(&self, bytes: &mut [u8]) {
-        if self.is_big_endian {
+        if self.order == ByteOrder::Big {
             bytes.reverse();
         }
     }
