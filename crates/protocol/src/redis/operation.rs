@@ -72,9 +72,11 @@ const WITHOUT_WALK: &[&str] = &[
     "zscore",
 ];
 
-/// The most bytes that operations walk, and the most steps that they have, on a request thread. Each takes about 0.2 ms.
+/// The most bytes that operations walk on a request thread. Ranks take about 0.2 ms for them.
 const WALKED_BYTES_MAX: usize = 256 << 10;
-const LIGHT_STEPS_MAX: usize = 1_024;
+
+/// The most steps that run on a request thread: a full request of single commands.
+const LIGHT_STEPS_MAX: usize = Operation::PER_REQUEST_MAX;
 
 /// The limit on the total size of the replies in one round. Replies mostly share their memory with the stored value.
 const REPLY_BYTES_MAX: usize = 128 * RECORD_BYTES_MAX_CEILING;
