@@ -92,7 +92,9 @@ type Follower = Option<OwnedMutexGuard<()>>;
 
 enum Turn {
     /// Continue after this pause.
-    Wait(Box<Listing>, Duration),
+    Wait(Duration),
+    /// None of the requested lists can be made.
+    Unbuilt,
     Done(EntryLists),
 }
 
@@ -126,13 +128,15 @@ impl Indexes {
             let Some(follower) = self.await_follower(listing.sequence, deadline).await else {
                 break;
             };
-            let turn = move || indexes.take_turn(listing, follower);
-            match replica.run_index_listing(deadline, turn).await? {
+            let job = move || Ok((indexes.take_turn(&mut listing, follower)?, listing));
+            let turn;
+            (turn, listing) = replica.run_index_listing(deadline, job).await?;
+            match turn {
                 Turn::Done(lists) => return Ok(lists),
-                Turn::Wait(rest, Duration::ZERO) => listing = rest,
-                Turn::Wait(rest, pause) => {
+                Turn::Unbuilt => return Ok(listing.request.all_unbuilt()),
+                Turn::Wait(Duration::ZERO) => {}
+                Turn::Wait(pause) => {
                     env.sleep(pause).await;
-                    listing = rest;
                     listing.sequence = replica.sequence();
                 }
             }
@@ -156,25 +160,25 @@ impl Indexes {
         Some(is_behind().then_some(guard))
     }
 
-    fn take_turn(&self, listing: Box<Listing>, follower: Follower) -> Result<Turn, ReplicaError> {
-        let (open, refusal) = (self.inner.open.read(), listing.request.all_unbuilt());
-        let Some(open) = &*open else { return Ok(Turn::Done(refusal)) };
+    fn take_turn(&self, listing: &mut Listing, follower: Follower) -> Result<Turn, ReplicaError> {
+        let open = self.inner.open.read();
+        let Some(open) = &*open else { return Ok(Turn::Unbuilt) };
         self.list_when_ready(open, listing, follower).or_else(|error| match self.noted(error) {
             IndexError::Records(error) => Err(error),
             // The node itself works, so the query must blame its index.
-            IndexError::Store(_) | IndexError::Folder(_) => Ok(Turn::Done(refusal)),
+            IndexError::Store(_) | IndexError::Folder(_) => Ok(Turn::Unbuilt),
         })
     }
 
     fn list_when_ready(
         &self,
         open: &Open,
-        mut listing: Box<Listing>,
+        listing: &mut Listing,
         follower: Follower,
     ) -> Result<Turn, IndexError> {
         let (store, id) = (&open.store, listing.request.index);
         let Some(local) = store.find(id) else {
-            return Ok(Turn::Done(listing.request.all_unbuilt()));
+            return Ok(Turn::Unbuilt);
         };
         let is_behind = || store.position.load(Ordering::Acquire) < listing.sequence;
         for _ in (0..FOLLOWED_PAGES_MAX).take_while(|_| follower.is_some() && is_behind()) {
@@ -182,16 +186,16 @@ impl Indexes {
         }
         drop(follower);
         if is_behind() {
-            return Ok(Turn::Wait(listing, Duration::ZERO));
+            return Ok(Turn::Wait(Duration::ZERO));
         }
         let mut locked = Vec::new();
         if let Some(wait) =
             listing.request.lock_wait.filter(|_| !seeded_bug(Mutant::QueryIgnoresLocks))
         {
-            let locks = self.remaining_locks(store, &local, &mut listing);
+            let locks = self.remaining_locks(store, &local, listing);
             if !locks.is_empty() && listing.checks_left > 0 {
                 (listing.locks, listing.checks_left) = (Some(locks), listing.checks_left - 1);
-                return Ok(Turn::Wait(listing, wait / LOCK_CHECKS));
+                return Ok(Turn::Wait(wait / LOCK_CHECKS));
             }
             if locks.len() > LOCKED_KEYS_MAX {
                 return Err(ReplicaError::Overloaded(Limit::OperationsInflight).into());
@@ -206,12 +210,12 @@ impl Indexes {
             unbuilt = VecSet::new();
         }
         if request.spans.iter().all(|span| unbuilt.contains(&span.list)) {
-            return Ok(Turn::Done(request.all_unbuilt()));
+            return Ok(Turn::Unbuilt);
         }
         let listed = self.read_entries(open, &local, request)?;
         // The entries may have been dropped meanwhile.
         if !store.find(id).is_some_and(|current| Arc::ptr_eq(&current, &local)) {
-            return Ok(Turn::Done(request.all_unbuilt()));
+            return Ok(Turn::Unbuilt);
         }
         Ok(Turn::Done(EntryLists { listed, unbuilt: unbuilt.into_iter().collect(), locked }))
     }

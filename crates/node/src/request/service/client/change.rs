@@ -14,7 +14,7 @@ use crate::runtime::read_memory::ReadKind;
 use crate::telemetry::request_latency::RequestKind;
 
 /// An admitted change.
-pub(super) struct KeyChange {
+pub(super) struct ClientChange {
     pub(super) request: SerialRequest,
     /// The new value, or the text of a patch.
     pub(super) value: Bytes,
@@ -23,7 +23,7 @@ pub(super) struct KeyChange {
 }
 
 impl ClientService {
-    pub(super) fn change(self: &Arc<Self>, change: KeyChange, mut reply_to: ReplyTo) {
+    pub(super) fn change(self: &Arc<Self>, change: ClientChange, mut reply_to: ReplyTo) {
         let view = self.cluster.view();
         let asked = RequestKind::Put(level_of_change(&view, &change.request));
         if change.request.change.action.is_patch()
@@ -37,7 +37,7 @@ impl ClientService {
                 return self.clone().patch_later(change, kind, asked, reply_to);
             }
         }
-        let KeyChange { request, value, params, session } = change;
+        let ClientChange { request, value, params, session } = change;
         self.puts.change(
             request,
             value,
@@ -65,22 +65,14 @@ impl ClientService {
     #[cold]
     fn patch_later(
         self: Arc<Self>,
-        patch: KeyChange,
+        patch: ClientChange,
         kind: ReadKind,
         asked: RequestKind,
-        mut reply_to: ReplyTo,
+        reply_to: ReplyTo,
     ) {
         self.tasks.clone().spawn("waiting-patch", async move {
-            let RequestParams { deadline, arrival, .. } = patch.params;
-            match reply_to.reader().reserve(&self.env, kind, deadline).await {
-                Ok(memory) => {
-                    reply_to.memory = Some(memory);
-                    self.change(patch, reply_to);
-                }
-                Err(failure) => {
-                    reply_to.record_latency(asked, arrival.at, Some(&failure));
-                    reply_to.fail(failure);
-                }
+            if let Some(reply_to) = self.await_memory(kind, asked, patch.params, reply_to).await {
+                self.change(patch, reply_to);
             }
         });
     }

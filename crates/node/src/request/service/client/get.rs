@@ -102,22 +102,35 @@ impl ClientService {
     }
 
     #[cold]
-    fn get_later(self: Arc<Self>, read: KeyRead, kind: ReadKind, mut reply_to: ReplyTo) {
+    fn get_later(self: Arc<Self>, read: KeyRead, kind: ReadKind, reply_to: ReplyTo) {
         self.tasks.clone().spawn("waiting-get", async move {
-            let RequestParams { deadline, arrival, .. } = read.params;
-            match reply_to.reader().reserve(&self.env, kind, deadline).await {
-                Ok(_) if reply_to.link().is_closed() => {}
-                Ok(memory) => {
-                    reply_to.memory = Some(memory);
-                    self.get(read, reply_to);
-                }
-                Err(failure) => {
-                    let asked = RequestKind::Get(read.get.level);
-                    reply_to.record_latency(asked, arrival.at, Some(&failure));
-                    reply_to.fail(failure);
-                }
+            let asked = RequestKind::Get(read.get.level);
+            let ready = self.await_memory(kind, asked, read.params, reply_to).await;
+            if let Some(reply_to) = ready.filter(|reply_to| !reply_to.link().is_closed()) {
+                self.get(read, reply_to);
             }
         });
+    }
+
+    /// Returns `reply_to` with memory for its reply, or fails the request if there is none in time.
+    pub(super) async fn await_memory(
+        &self,
+        kind: ReadKind,
+        asked: RequestKind,
+        params: RequestParams,
+        mut reply_to: ReplyTo,
+    ) -> Option<ReplyTo> {
+        match reply_to.reader().reserve(&self.env, kind, params.deadline).await {
+            Ok(memory) => {
+                reply_to.memory = Some(memory);
+                Some(reply_to)
+            }
+            Err(failure) => {
+                reply_to.record_latency(asked, params.arrival.at, Some(&failure));
+                reply_to.fail(failure);
+                None
+            }
+        }
     }
 }
 

@@ -52,7 +52,7 @@ use crate::telemetry::counters::{Counter, Counters};
 use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
-use change::KeyChange;
+use change::ClientChange;
 use decode::{ClientRequest, Operation, Traffic, decode};
 use get::KeyRead;
 use load::KeyRequest;
@@ -228,8 +228,10 @@ impl ClientService {
             Operation::Puts(batch) => {
                 self.put_batch(batch, payload, params, reply_to).for_each(drop)
             }
-            Operation::Serial(serial, session) => self
-                .change(KeyChange { request: serial, value: payload, params, session }, reply_to),
+            Operation::Serial(serial, session) => self.change(
+                ClientChange { request: serial, value: payload, params, session },
+                reply_to,
+            ),
             Operation::Scan(scan, form, order) => self.scan(scan, form, order, params, reply_to),
             Operation::Query(query) => self.query(query, params, reply_to),
             Operation::Records(records, form) => {
