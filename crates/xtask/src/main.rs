@@ -7,6 +7,7 @@
 //! - `monitoring` makes the alerts and the dashboard.
 //! - `release` builds and checks all files of a release.
 //! - `sim …` runs the deterministic simulator.
+//! - `sim-reference` generates the page of the simulator's invariants, faults and features.
 //! - `test [FILTER]` runs the quick tests of what has changed, and `test --slow` the slow tier.
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
 //! - `upgrade-test` upgrades a cluster of the last release.
@@ -30,6 +31,7 @@ mod upgrade;
 mod tidy;
 
 mod monitoring;
+mod sim_reference;
 
 mod process;
 mod repository;
@@ -55,6 +57,7 @@ usage: cargo xtask COMMAND
   sim replay FILE | sim shrink FILE          run a failure again, or make it small
   sim enumerate | sim mutants                crash images; seeded bugs that must be found
   sim list-mutants                           the table of all seeded bugs
+  sim-reference          rebuild the page of the simulator's invariants, faults and features from its sources
   test [FILTER]          quick unit tests of the changed crates; with FILTER also slow ones, and black-box tests
   test --slow [FILTER]   the tests that `cargo test --workspace` leaves out, with an optimized node
   test --slow --part P   one part of them: models, scenarios, components, black-box or exclusive
@@ -81,6 +84,7 @@ fn main() -> ExitCode {
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
         ["release", arguments @ ..] => release::run(&root, arguments).unwrap_or_else(refuse),
         ["sim", arguments @ ..] => sim::run(&root, arguments).unwrap_or_else(refuse),
+        ["sim-reference"] => sim_reference::run(&root),
         ["test"] => test::run(&root, None),
         ["test", "--slow", arguments @ ..] => slow::run(&root, arguments).unwrap_or_else(refuse),
         ["features"] => ExitCode::from(features::check(&root)),

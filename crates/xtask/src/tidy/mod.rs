@@ -27,6 +27,7 @@ mod links;
 mod lockfile;
 mod markdown;
 mod monitoring;
+mod sim_reference;
 mod topology;
 mod units;
 mod versions;
@@ -56,7 +57,7 @@ impl fmt::Display for Problem {
 }
 
 /// Every rule, in the order of this folder.
-const CHECKS: [fn(&Repository) -> Vec<Problem>; 16] = [
+const CHECKS: [fn(&Repository) -> Vec<Problem>; 17] = [
     comments::check,
     essay::check,
     forbidden::check,
@@ -69,6 +70,7 @@ const CHECKS: [fn(&Repository) -> Vec<Problem>; 16] = [
     lockfile::check,
     markdown::check,
     monitoring::check,
+    sim_reference::check,
     topology::check,
     units::check,
     versions::check,

@@ -412,7 +412,7 @@ fn all_problems_are_reported_once_and_in_order() {
         .map(|p| format!("{}:{}", p.path, p.line))
         .collect();
     assert_eq!(report, ["src/a.rs:1", "src/a.rs:1", "src/b.rs:1"]);
-    assert_eq!(CHECKS.len(), 16);
+    assert_eq!(CHECKS.len(), 17);
 }
 
 #[test]
