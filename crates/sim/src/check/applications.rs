@@ -8,9 +8,16 @@ use std::time::Duration;
 
 use crate::plan::{Fault, FaultKind};
 
+/// An application's request fails only if it overlaps the first 2 s of a sudden fault. A hot
+/// counter in three datacenters has no failure, and returns to its local proposer when one
+/// datacenter is left.
 pub(crate) const AVAILABLE: &str = "I39 one sick node fails no request";
+/// Values and locks with a TTL of an hour are still there.
 pub(crate) const UNEXPIRED: &str = "I40 one wrong clock expires nothing early";
+/// A value with a TTL of 4 s can be read back: from 1 s after a clock step, 6 s after a freeze, and
+/// immediately after a suspension.
 pub(crate) const LIVES: &str = "I51 a new value lives for its TTL";
+/// No addition of an application to a serial counter counts twice, although the SDK fails over.
 pub(crate) const COUNTED_ONCE: &str = "I25 a change takes effect at most once";
 
 /// The documented time until requests are routed around an unhealthy node.

@@ -10,10 +10,14 @@ use std::ops::Range;
 use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 
-/// The name of the invariant.
+/// Every listed backup verifies and restores, with unchanged expiry times. It has each value
+/// acknowledged before it began and not replaced since, none deleted or replaced before, and none
+/// that was never written. Through outages, drops and wrong clocks, the newest copy of each
+/// keyspace is kept and chosen. A restored key replaces no newer write.
 pub const INVARIANT: &str = "I27 a backup restores";
 
-/// The name of the invariant that a restore must report missing data if the change log has lost an object.
+/// After an object of the change log is lost, a restore to the latest time has the last recorded
+/// mark, or reports an omission.
 pub const OMISSIONS: &str = "I54 a restore names what it leaves out";
 
 /// The values of one key with their expiry times.

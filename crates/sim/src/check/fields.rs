@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::ids::DcIndex;
 
-/// The invariant's name in reports.
+/// In a siblings Redis database, an acknowledged field that no removal can have seen is present,
+/// and one that an acknowledged removal saw is absent: in later answers of the same quorum, and at
+/// `ALL` after healing.
 pub const INVARIANT: &str = "I35 a field stays until it is removed, and never returns";
 
 /// What an operation does after it has read the key.

@@ -10,10 +10,18 @@ use atoll_protocol::time::MonoTime;
 
 use crate::history::{Affected, Outage};
 
+/// No subscriber gets a message twice, or from another channel.
 const AT_MOST_ONCE: &str = "I41 a message arrives at most once";
+/// No subscriber gets a message after a later one of the same publisher.
 const IN_ORDER: &str = "I41 a publisher's messages arrive in order";
+/// A message enters another datacenter in one frame, in more only within 15 s of an outage among
+/// those nodes and the publisher's, and in none if its channel never had a subscriber there.
 const CROSSES_ONCE: &str = "I42 a message crosses once, and only to subscribers";
+/// After healing, every acknowledged subscriber gets the messages of every node.
 pub(crate) const ARRIVES: &str = "I43 a message arrives when nothing fails";
+/// A subscriber has no gap in a publisher's messages, unless one of their two nodes or the link
+/// between them failed then or up to 10 s before. A slow shared link or less than 10% loss is no
+/// failure. Subscriptions that timed out are not judged.
 const NO_GAP: &str = "I56 a reachable subscriber misses no message";
 
 /// How long messages may still be lost after an outage: the connection can take 4 s to time out, and 6 s to be reopened.

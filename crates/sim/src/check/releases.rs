@@ -10,7 +10,9 @@ use atoll_protocol::wan::BUNDLE_KIND;
 use atoll_protocol::wire::{self, Kind, PeerNotice, PeerReply, PeerRequest, Reply};
 use serde::de::DeserializeOwned;
 
-/// The name of the invariant.
+/// A node of the previous release receives no message, method, step, record version, critical
+/// extension or topology section that it does not know; no client receives an extension that it did
+/// not accept.
 pub(crate) const DECODABLE: &str = "I36 the previous release can decode what it is sent";
 
 /// The first request ID of the simulated SDK. Other clients count from 1, so the ID shows whether a reply is for the SDK.

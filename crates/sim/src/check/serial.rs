@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::serial::{Action, Change, Outcome, Precondition, Version};
 
-/// The invariant's name in reports.
+/// The operations of a serial key have an order that respects real time. It has each acknowledged
+/// change once, an unknown one at most once, and no refused one.
 pub const INVARIANT: &str = "I23/I25 a serial key has one order, with each write once";
 
 /// The maximum number of operations per key: each takes one bit of a mask.

@@ -14,6 +14,8 @@ use bytes::Bytes;
 use super::fields::{self, Effect, Reach};
 use super::serial::{self, Told};
 
+/// Collections and counters in them pass the checks of a read; a serial key has its last write, or
+/// an undecided one. After a node lost data, only scans at `ALL` must be complete.
 pub(crate) const INVARIANT: &str = "I73/P3 scans, feeds and backups show every kind of keyspace";
 
 /// The contents of one keyspace.

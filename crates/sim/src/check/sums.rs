@@ -7,10 +7,19 @@ use std::collections::BTreeSet;
 
 use super::fields::{Disks, Effect, Operation, Reach, Verdict, first_violation};
 
+/// An acknowledged addition is in later sums of the same quorum, and at `ALL` after healing, unless
+/// a reset can have seen it or it can have expired. In a scenario, writes outlast an unseen TTL
+/// that ended before them.
 pub(crate) const COUNTED: &str = "I65 an acknowledged addition counts until it is removed";
+/// No sum has an addition twice, even one that was retried with its request ID, and none has a
+/// refused one.
 pub(crate) const ONCE: &str = "I66 nothing counts twice";
+/// The additions that an acknowledged removal or `SET` saw do not return.
 pub(crate) const RESET: &str = "I67 a reset removes exactly what it saw";
+/// No merge removes a TTL; in a scenario, an expired window does not count in the next one.
 pub(crate) const WINDOW: &str = "I68 windows end";
+/// Replicas converge without reads, and a get has no siblings; in a scenario, tallies stay below 1
+/// KiB through restarts and moves.
 pub(crate) const MERGED: &str = "I69 replicas show one value, and tallies shrink";
 
 /// The maximum number of additions to one counter. It keeps their sum below 2⁵³, so the sum is exact even as the floating-point

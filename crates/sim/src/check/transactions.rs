@@ -8,9 +8,33 @@
 
 use std::collections::BTreeMap;
 
+/// The order that reads show and real time form no cycle, and no read has an aborted or repeated
+/// write. Scans and backups have every earlier transaction, and no decision key.
 pub(crate) const SERIALIZABLE: &str = "I78/P12 transactions are strictly serializable";
+/// Every answered sending of a transaction gets the same result. Drills kill the driver of a group
+/// after its claims and after its decision, and that of a staged transfer at each half round trip.
+/// Each member must take effect once and whole.
 pub(crate) const ONCE: &str = "I79/P12 a request ID has one result";
+/// The keys of a dead driver are usable within 3 s, the census finishes a commit that no request
+/// meets, and every datacenter commits under contention. No working driver is resolved, and groups
+/// starve no get or write. With purges, anti-entropy and no clock that goes back, no lock or
+/// unfinished part is left at rest.
+///
+/// Drills also set limits in simulated time. A get takes at most 300 ms after a driver has
+/// restarted with its locks, and a transaction commits within 10 s after the common driver has
+/// died. A driver whose disk hangs for 850 ms is not resolved. A key that 30 clients in three
+/// datacenters share gets 6 commits per round trip. Beside one buyer, nine of ten gets take at most
+/// 3.5 round trips, and beside continuous groups a plain write takes at most 16. A transfer takes
+/// at most 2.5 round trips if the datacenters write its keys in turn, and 3.5 if the nodes of one
+/// do so without a pause.
+///
+/// An uncontended order across keyspaces takes at most 3.5 round trips. If its resident region
+/// fails at any stage, the global stock is writable within 3 s, and new orders lock nothing after 6
+/// s.
 pub(crate) const UNLOCKED: &str = "I80/P12 no lock stays";
+/// Unless they may be torn, the keyspaces of a restore have all of each transaction or none, with
+/// every write that it read or checked. After healing, a backup and the follower reach whole points
+/// under steady transactions.
 pub(crate) const WHOLE: &str = "I81/P12 restores have whole transactions";
 
 /// The most writes in a group. Each has two bits, so that one that applies twice shows.

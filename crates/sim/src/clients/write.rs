@@ -1,4 +1,10 @@
 //! How a client writes.
+//!
+//! Reports
+//! - `I10/P1 strict quorum`: Only sloppy puts count fallbacks.
+//! - `I10/P1 acknowledgements`: A put never counts more replicas and fallbacks together than the
+//!   key has replicas.
+//! - `I6/P9 sibling bound`: An acknowledged blind put leaves no more siblings than the limit.
 
 use std::time::Duration;
 

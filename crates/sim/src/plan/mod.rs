@@ -336,6 +336,8 @@ pub enum FaultKind {
         power: bool,
     },
     /// Power loss after `calls` more disk calls, possibly during startup.
+    ///
+    /// The node starts again after 0.3 s, whatever the fault's duration.
     KillAtDiskCall {
         /// The node.
         node: u16,
@@ -343,6 +345,8 @@ pub enum FaultKind {
         calls: u32,
     },
     /// A clean stop.
+    ///
+    /// The node starts again after 0.7 s, whatever the fault's duration.
     Stop {
         /// The node.
         node: u16,
@@ -352,7 +356,7 @@ pub enum FaultKind {
         /// The node.
         node: u16,
     },
-    /// Power loss, and a part of the data directory is lost.
+    /// Power loss, and a part of the data directory is lost: the store or the metadata.
     LosePart {
         /// The node.
         node: u16,
@@ -372,11 +376,15 @@ pub enum FaultKind {
         node: u16,
     },
     /// The process is paused (SIGSTOP).
+    ///
+    /// Its clocks keep running.
     Pause {
         /// The node.
         node: u16,
     },
     /// The CPU is slowed down.
+    ///
+    /// Drawn plans make every poll take 2 to 20 times as long.
     Slow {
         /// The node.
         node: u16,
@@ -406,6 +414,8 @@ pub enum FaultKind {
         bytes_per_second: u64,
     },
     /// Calls to the disk fail with an I/O error.
+    ///
+    /// It affects some or all reads, writes, or syncs of files or directories.
     DiskErrors {
         /// The node.
         node: u16,
@@ -415,11 +425,15 @@ pub enum FaultKind {
         per_mille: u32,
     },
     /// The disk is full.
+    ///
+    /// Writes, extensions and new files are refused.
     DiskFull {
         /// The node.
         node: u16,
     },
     /// Each blocking disk call is delayed by up to `stall_ms`.
+    ///
+    /// Drawn plans delay a call by up to 30 s.
     DiskStall {
         /// The node.
         node: u16,
@@ -461,7 +475,8 @@ pub enum FaultKind {
         /// Whether all its clocks stand still too, as in a frozen virtual machine.
         frozen: bool,
     },
-    /// The wall clock jumps.
+    /// The wall clock jumps, by up to ten minutes or by days. In a correction, all clocks do, one
+    /// by one.
     ClockJump {
         /// The node.
         node: u16,

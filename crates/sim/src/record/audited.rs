@@ -15,6 +15,8 @@ use super::Recorder;
 use crate::disk::{SimDisk, Survival, Unsynced, Volume};
 use crate::plan::Audit;
 
+/// When a node acknowledges a change of a keyspace or password, its record would survive a power
+/// loss, unless the disk has failed.
 const INVARIANT: &str = "I44 an acknowledged change is in the audit log";
 
 /// The check is skipped after a disk fault whose name contains one of these strings.

@@ -1,4 +1,7 @@
 //! Reads the topologies that nodes send each other, as whole documents or as differences from one that was seen earlier.
+//!
+//! Reports
+//! - `I9 one history of epochs`: Each epoch has one topology, which follows from the one before.
 
 use std::collections::{BTreeMap, BTreeSet};
 

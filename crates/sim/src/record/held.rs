@@ -1,4 +1,7 @@
 //! Checks that fallbacks store the hints that they acknowledge.
+//!
+//! Reports
+//! - `I10/P1 fallback keeps`: A fallback that acknowledges has the record in its hint store.
 
 use atoll_node::healing::handoff::HintStore;
 use atoll_node::store::replica::StoredKey;

@@ -1,4 +1,8 @@
 //! Checks that durable writes survive a restart.
+//!
+//! Reports
+//! - `I1/P1 a restart keeps what was durable`: A node that restarts on an undamaged disk still has
+//!   every write that it held durably.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;

@@ -6,6 +6,10 @@
 //! Invariants
 //! - Recording has no side effects: its disk reads do not count as calls of the node.
 //! - A replica is recorded as holding a write before its acknowledgement is sent.
+//!
+//! Reports
+//! - `I7 counters go on where they were`: A node that resumes its incarnation continues above every
+//!   counter that it has used.
 
 mod tap;
 mod situations;

@@ -1,4 +1,8 @@
 //! Tracks each key's owners across topology changes, and checks that new owners have the acknowledged writes (I14).
+//!
+//! Reports
+//! - `I14/P1 new owners have what was acknowledged`: When the owners of a key change, as many of
+//!   the new ones have an acknowledged write as its level needs.
 
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::quorum::Level;

@@ -1,4 +1,14 @@
 //! Records purges, and checks that every owner has seen a version before it is purged (I8).
+//!
+//! Reports
+//! - `I8/P6 no hint is outstanding at a purge`: When owners store a frontier, no hint for one of
+//!   them waits since before the round.
+//! - `I8/P6 every owner has seen what is purged`: When owners are told to purge a record, each of
+//!   them holds all of it, or has purged it.
+//! - `I8/P6 a new owner brings nothing back`: When a node begins to count for a key, it has no
+//!   value whose deletion all other owners have purged.
+//! - `I72/P6 a salvage brings nothing back`: After repairing a file, a node has no value whose
+//!   deletion all other owners have purged.
 
 use std::collections::{BTreeMap, BTreeSet};
 

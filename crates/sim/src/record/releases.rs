@@ -9,7 +9,8 @@ use super::Recorder;
 use crate::check::releases::{DECODABLE, SDK_REQUEST_IDS, describe, has_extensions, is_known};
 use crate::plan::Release;
 
-/// The name of the invariant.
+/// In a cluster that had an older release, no node proposes or stores a cluster version beyond that
+/// release until an operator asks. Voters do not spread earlier, and no index or patch is accepted.
 pub(crate) const REVERSIBLE: &str =
     "I46 an upgrade can be rolled back until an operator finalizes it";
 

@@ -2,6 +2,10 @@
 //! is, told to stop serving the partition under the old topology.
 //!
 //! The check looks at one old and one new owner. It therefore holds while other owners are down or have lost their disks.
+//!
+//! Reports
+//! - `I14/P1 a complete owner has what sealed ones had`: When a new owner says that it is complete,
+//!   it has every write that its sources had acknowledged at their seals.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Link and transport wrappers that pass every frame a node sends to the recorder. They also corrupt some bulk transfers.
+//!
+//! Reports
+//! - `I10/P1 an operation id names one put`: No coordinator reuses an id, even after a restart: a
+//!   late acknowledgement would count.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Once};

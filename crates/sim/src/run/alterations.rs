@@ -31,6 +31,8 @@ use crate::check::keyspaces::Deposit;
 use crate::record::Recorder;
 use crate::world::World;
 
+/// In the end, a keyspace is as its last acknowledged change left it. A restored one has its
+/// values, and no node stores those of an erased one.
 const INVARIANT: &str = "I31 a changed keyspace stays so";
 
 /// The two record size limits, in bytes, between which the keyspace alternates.

@@ -26,6 +26,8 @@ use crate::plan::Healers;
 use crate::record::Recorder;
 use crate::world::World;
 
+/// When `repair sync` succeeds, a majority in each target has the writes that a majority in the
+/// source had acknowledged.
 const INVARIANT: &str = "I45 after a sync, the targets have the source's writes";
 
 /// The pause between two polls: a few round trips between datacenters.

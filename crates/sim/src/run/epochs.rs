@@ -3,6 +3,12 @@
 //! 1. [`change_topology`] runs them under faults. One batch of added nodes does start, and must answer gets.
 //! 2. [`check_topology`] checks after healing that all nodes share one topology with every acknowledged change.
 //!    It then removes the added nodes: changes must complete without waiting for nodes that never start.
+//!
+//! Reports
+//! - `I9 one topology`: Once everything is connected, all nodes have the same.
+//! - `I9 no lost change of the topology`: The topology contains every acknowledged change.
+//! - `I13 changes of the topology end`: Once everything has healed, data that moves arrives, and
+//!   nodes that were added can be removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,6 +5,9 @@
 //! 3. [`check_dropped`] checks that nodes have dropped the data that they no longer own.
 //!
 //! The read and write checkers detect data loss.
+//!
+//! Reports
+//! - `I16 what others own is dropped`: Once data has moved, nodes store only what they own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

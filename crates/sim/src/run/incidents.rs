@@ -2,6 +2,10 @@
 //!
 //! [`begin_incident`] runs under the faults of the plan. [`end_incident`] runs once they have healed, and leaves a cluster of the founders
 //! that are left, which the other checks expect.
+//!
+//! Reports
+//! - `I9 an emptied founder rejoins its cluster`: A founder that starts from the founding file with
+//!   an empty disk never answers at `QUORUM` alone.
 
 use std::time::Duration;
 

@@ -5,6 +5,14 @@
 //! 1. [`create_keyspaces`] starts them. Under faults, they create `extra-0` with different definitions, `extra-1` with equal
 //!    ones, and so on, and put a value into each. From cluster version 8, only one definition of each name may result.
 //! 2. [`check_keyspaces`] queries all nodes at the end and passes the results to `check/keyspaces.rs`.
+//!
+//! Reports
+//! - `I9/P1 what a keyspace held is reachable`: The values that were put into such a keyspace can
+//!   be read.
+//! - `I9 membership`: In the end all nodes know the same keyspaces.
+//! - `P11 a refused keyspace is not created`: A keyspace whose creation was refused does not exist.
+//! - `I9/P1 keyspaces`: An acknowledged keyspace exists with the definition that its client saw,
+//!   under its name or an alias.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,6 +6,12 @@
 //! 3. A machine may come back with its old disk: while its partitions move, or after its removal. It must learn that it was removed.
 //! 4. [`check_losses`] checks that the replacement completes after healing. Then the founders' names are added again, with empty
 //!    disks, and the nodes that replaced them leave with all others that were added.
+//!
+//! Reports
+//! - `I18 a lost machine is replaced`: Once everything has healed, the successor of a lost machine
+//!   has all its partitions, and the machine can be removed.
+//! - `I9 a removed node learns that it was removed`: It does so even if it was down at the time,
+//!   and the other nodes refuse it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,6 +13,8 @@ use bytes::Bytes;
 use super::admin::Admin;
 use crate::record::Recorder;
 
+/// After rotations under faults, every node has each password whose creation was acknowledged, and
+/// none whose revocation was.
 const INVARIANT: &str = "I34 a password is valid until it is revoked";
 
 /// The passwords of one client.

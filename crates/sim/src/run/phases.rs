@@ -1,4 +1,8 @@
 //! The phases of a run.
+//!
+//! Reports
+//! - `I13 liveness`: Once everything has healed, nodes come back, operations end, and every key can
+//!   be read at `ALL`. No node dies without a fault.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

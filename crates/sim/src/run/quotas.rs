@@ -23,6 +23,8 @@ use super::recovery::{Operator, await_version, wait_for};
 use super::visitor::PATIENCE;
 use crate::world::World;
 
+/// A flood stops within two seconds of its quota, also across a restart, a move and a lost node;
+/// other keyspaces and deletes pass; deleting reopens it.
 pub(super) const BOUNDED: &str = "I63 a quota stops growth and nothing else";
 
 /// The size of each value, large enough that metadata and tombstones add little.

@@ -2,6 +2,9 @@
 //!
 //! [`Operator`] knows only what the manual says (`manual.rs`), and follows the typed reason of each rejection. It gives each command until it is
 //! accepted once: the nodes must finish the rest. [`check_health`] runs in every run, after everything else has ended.
+//!
+//! Reports
+//! - `I33 a node that answers is not lost`: In every run, declaring a running node lost is refused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +22,8 @@ use crate::exec::Owner;
 use crate::record::Recorder;
 use crate::world::World;
 
-/// The invariant's name in reports.
+/// An operator who follows the typed rejections gets rid of lost machines; the nodes finish each
+/// accepted command; a loss is reported until acknowledged; no replicas stay different.
 pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 
 /// The codes of the status conditions that a healthy cluster must not report.

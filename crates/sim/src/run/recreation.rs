@@ -15,6 +15,8 @@ use super::admin::Admin;
 use super::keyspaces::creation;
 use crate::record::Recorder;
 
+/// An acknowledged write that names a keyspace ID was stored in that keyspace, even if the name has
+/// passed to another.
 const INVARIANT: &str = "I52/P6 a write reaches only the keyspace that it was prepared for";
 
 /// The state of the operator that recreates the keyspace, and of the client that writes to it.

@@ -32,8 +32,14 @@ use crate::history::LossKind;
 use crate::plan::Plan;
 use crate::world::{Search, World};
 
+/// No file outside its datacenter has a marker of a keyspace that was created with a rule, or that
+/// took its name, also after that datacenter is lost.
 pub(super) const STAYS_HOME: &str = "I82/P13 a resident keyspace reaches no disk abroad";
+/// Once the topology says `holds`, no file outside its datacenter has a marker of a keyspace that
+/// adopted the rule, except on disks that returned to an earlier state.
 const LEAVES: &str = "I83/P13 no file abroad has a keyspace whose rule holds";
+/// After healing, the rule holds, and gets at `LOCAL_QUORUM` from abroad return the acknowledged
+/// keys.
 const USABLE: &str = "I84/P13 an adoption ends, and default levels work abroad";
 
 const RESIDENT: &str = "resident";

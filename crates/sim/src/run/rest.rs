@@ -1,4 +1,20 @@
 //! Checks that the cluster converges by itself and becomes idle once all faults have healed.
+//!
+//! Reports
+//! - `I9 who is alive is believed to be`: Within 20 s after everything is connected, and at rest,
+//!   no node suspects another, and all are members of their pools.
+//! - `I13/P9 boundedness`: At rest, a node has the tasks that it had before the first operation.
+//! - `I3/P7 replicas heal without reads`: 60 s after everything has healed, the owners of each key
+//!   agree, although no client has read it.
+//! - `I13 failed writes are tried again`: At rest, every record that a node has minted is on its
+//!   disk.
+//! - `I3 repair comes to rest`: Between replicas that agree, two cycles of anti-entropy move no
+//!   record. The check is repeated if a purge overlapped them.
+//! - `I12 trees are those of what is stored`: At rest, a Merkle tree equals one that is built from
+//!   scratch.
+//! - `I11 hints are delivered`: No hint is left once all nodes have been up for a while.
+//! - `I11 hints end once`: Every hint that a node found or wrote has ended in exactly one way, or
+//!   waits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! Checks that damaged tables and value files are repaired (I71). The world checks what each repair leaves (I72).
+//!
+//! Reports
+//! - `I71/P8 damaged files are repaired`: No damaged table, quarantine or value file is left 60 s
+//!   after all nodes are back, plus two round trips per file, partition and replica, and 48 s to
+//!   confirm a bad sector.
 
 use std::time::Duration;
 

@@ -4,6 +4,10 @@
 //! 2. [`check_scaling`] checks that all added servers leave after healing.
 //!
 //! `world/machines.rs` checks that no machine is terminated while the cluster needs it.
+//!
+//! Reports
+//! - `I13 servers that came leave again`: Once everything has healed, every autoscaled server hands
+//!   its data over and is terminated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -26,6 +26,9 @@ use bytes::Bytes;
 use super::recovery::{Operator, perform};
 use crate::world::{Running, World};
 
+/// A level or an administrative change that the real report calls available succeeds within a
+/// minute; otherwise the report names a cause. Random plans check gets and changes at the end, and
+/// after healing if a loss is unresolved.
 const TRUTHFUL: &str = "I75 the status calls nothing available that keeps failing";
 
 /// How long a request may fail while the status calls it available.

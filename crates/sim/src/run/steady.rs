@@ -8,6 +8,8 @@ use super::load::Load;
 use super::rest::{HEALING, HEALING_STEP};
 use crate::world::World;
 
+/// With `steady_traffic`, puts continue after the faults until all moves, table repairs, refills
+/// and hints have ended.
 const RECOVERS: &str = "I77/P7 recovery ends under steady traffic";
 
 /// The number of keys that the puts overwrite in turn: a few in each partition.

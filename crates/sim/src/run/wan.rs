@@ -1,6 +1,10 @@
 //! I37: after any fault, a load below the capacity of the links between datacenters drains.
 //!
 //! The load continues after the faults have ended, until no node reports a lag or has a hint. I38 checks that reported lag.
+//!
+//! Reports
+//! - `I37/P7 a load below the capacity drains`: After the faults, and while the load continues, all
+//!   hints are delivered and the lag falls below 1.5 s.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -9,6 +9,8 @@ use atoll_node::server::node::Node;
 use super::World;
 use crate::history::{Affected, Outage};
 
+/// Four times a second, a node's lag is at least the age of each write that it has coordinated and
+/// stored, and that a datacenter never had.
 const INVARIANT: &str = "I38 the reported lag is never too low";
 
 impl World {

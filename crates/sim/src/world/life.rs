@@ -1,4 +1,7 @@
 //! A node's lifecycle: start, crash or stop, and restart on the surviving disk contents.
+//!
+//! Reports
+//! - `I1/P1 a sound disk is refused`: No node reports an undamaged disk as corrupt.
 
 use std::sync::Arc;
 use std::time::Duration;

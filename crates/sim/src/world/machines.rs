@@ -3,6 +3,10 @@
 //! 1. The autoscaler requests a machine. Its node starts once it is in the topology, as with `join = true`.
 //! 2. A machine that is no longer wanted is terminated at once, with its data. Its node must already have left the cluster.
 //! 3. A call takes time and may fail before, during or after its work. The calling node may die meanwhile.
+//!
+//! Reports
+//! - `I30 a machine ends after its node has left`: When a provider terminates a machine, some node
+//!   knows a topology without it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

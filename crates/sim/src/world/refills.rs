@@ -1,4 +1,8 @@
 //! Checks that no node refills a data directory that has lost nothing (I9).
+//!
+//! Reports
+//! - `I9 a sound data directory is not filled again`: A node whose disk had no faults, and that
+//!   syncs every write, never refills its directory.
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;

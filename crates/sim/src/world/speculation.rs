@@ -1,6 +1,10 @@
 //! Checks that speculative reads stay within their budget (I13/P9).
 //!
 //! A node is checked when its process exits, and at the end of the run.
+//!
+//! Reports
+//! - `I13/P9 speculation keeps its budget`: No node process sends more speculative reads than 5 %
+//!   of its gets plus ten.
 
 use atoll_node::request::coordinator::{GETS_PER_READ, IN_ADVANCE};
 use atoll_node::server::node::Node;

@@ -1,4 +1,8 @@
 //! Upgrades and rollbacks. As with a package, installing a release takes effect when the node next starts.
+//!
+//! Reports
+//! - `I46 finalization needs every member upgraded`: Every member supports the cluster version that
+//!   the topology has.
 
 use std::time::Duration;
 

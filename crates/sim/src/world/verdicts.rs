@@ -6,6 +6,14 @@
 //!    had an impaired path to it.
 //! 2. A node that resumes after a long pause does not immediately suspect its peers.
 //! 3. When everything has healed, no node suspects another one, and all are members of their pools.
+//!
+//! Reports
+//! - `I9 who stood still judges no node`: After a pause of two seconds or more, a node reports no
+//!   peer as silent for a while.
+//! - `I9 several observers mark a node down`: A node is marked down only if it was dead, stopped or
+//!   paused, or two nodes had trouble on their path to it; one suffices for an observer that knows
+//!   no third node. Loss below 30% counts only while the two ends of that path have no link to each
+//!   other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -22,9 +22,17 @@ use super::transactions::Ending;
 use crate::history::{Forgetting, LossKind};
 pub(crate) use selection::{Field, GROUPS, NUMBER, STRING, Selection, Sorting};
 
+/// Each item matches, follows the one before it, and has all siblings with their context. No value
+/// is expired, refused, or replaced by a write that the query must see.
 pub(crate) const MATCHING: &str = "I90/P3 a query returns matching answers in order";
+/// A query that reaches its last page has each value that it must see, once for each position,
+/// unless the value can expire or a write with other fields may have replaced it.
 pub(crate) const COMPLETE: &str = "I91/P3 a query finds what is there";
+/// Within 60 s, every node has built every index, and its entries are those of its records; also
+/// after a power loss, a salvage and a rollback. A query at `ALL` equals a filtered scan.
 pub(crate) const REBUILT: &str = "I92/P7 at rest, an index equals its records";
+/// Serial increments are strictly serializable, also in transactions, and a failing patch changes
+/// nothing. With siblings, each acknowledged member stays, and no refused one appears.
 pub(crate) const PATCHED: &str = "I93/P1 a patch applies once and whole, or not at all";
 
 /// The end of the keys that only patches write. Their values are not in [`Writes`].

@@ -9,6 +9,8 @@ use super::steps::{FOUNDER, command, happens, name, newest, pause, require};
 use crate::exec::ProcessId;
 use crate::world::World;
 
+/// A dropped keyspace survives a restart of the cluster in which the first node's clock is past the
+/// retention.
 const KEPT: &str = "I51 a dropped keyspace is kept for its retention";
 
 const KEEP: Duration = Duration::from_hours(1);

@@ -10,6 +10,7 @@ use crate::disk::DiskFaults;
 use crate::run::recovery::{Operator, wait_for};
 use crate::world::World;
 
+/// `QUORUM` puts through a node whose disk reads fail succeed without a retry.
 const FORWARDED: &str = "I64 an unreadable replica fails no put";
 
 /// The number of keys to write. Together, their values fill several memtables.

@@ -21,6 +21,7 @@ use crate::run::phases::LWW;
 use crate::run::recovery::{Operator, wait_for};
 use crate::world::World;
 
+/// A value that was deleted while its fallback was down stays deleted.
 const STAYS_DELETED: &str = "I60/P6 a returning fallback resurrects nothing";
 const LIVENESS: &str = "I13 liveness";
 

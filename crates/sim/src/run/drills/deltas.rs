@@ -18,6 +18,8 @@ use crate::run::keyspaces::{creation, wanted};
 use crate::run::recovery::{Operator, wait_for};
 use crate::world::World;
 
+/// While three datacenters edit one hash of 1,000 fields, an edit costs under 3 kB on all links
+/// together.
 const SMALL: &str = "I70 concurrent edits travel as deltas";
 
 const KEYSPACE: &str = "hashes";

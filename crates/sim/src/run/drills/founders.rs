@@ -11,7 +11,9 @@ use crate::net::{Effect, FaultId, Impairment};
 use crate::run::recovery::RECOVERABLE;
 use crate::world::World;
 
+/// A removed founder that is reinstalled serves no client.
 const FOUNDED_ONCE: &str = "I47 a reinstalled founder founds no second cluster";
+/// The nodes of two clusters with the same name refuse each other.
 const APART: &str = "I47 two clusters with one name stay apart";
 
 pub(super) fn reinstall(world: &mut World) -> Option<()> {

@@ -10,6 +10,8 @@ use atoll_protocol::wire::{PutBody, PutRequest, QuorumKind, Request};
 use super::steps::{FOUNDER, command, grow, name, pause, require};
 use crate::world::World;
 
+/// Keys that expired before a node joined disappear from all nodes, without a restart or another
+/// write.
 const PURGED: &str = "I59 dead records are purged after a change of leader";
 
 /// The number of keys to write: about two for each of the 16 partitions.

@@ -11,8 +11,11 @@ use crate::plan::Release;
 use crate::run::recovery::RECOVERABLE;
 use crate::world::World;
 
+/// A node of such a release is refused by its peers.
 const REFUSED: &str = "I48 a release that is too old is refused";
+/// Empty founders that have refused a peer for its release serve nothing.
 const FOUNDED_ONCE: &str = "I47 empty founders beside a refused peer found no second cluster";
+/// Its peers refuse it too.
 const FAILS_CLOSED: &str = "I48 a node that cannot read the topology serves no client";
 
 /// The node with the old release.

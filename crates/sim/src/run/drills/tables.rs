@@ -20,6 +20,8 @@ use crate::net::{Effect, FaultId, Impairment, Net};
 use crate::run::recovery::{Operator, RECOVERABLE, wait_for};
 use crate::world::World;
 
+/// Neither finalization nor an added node changes the owners of a keyspace with four or five
+/// replicas before its data moves, even if only an isolated node knows it.
 const ONLY_BY_MOVES: &str = "I50/P1 owners change only by moves";
 
 const DC: DcIndex = DcIndex(0);

@@ -12,6 +12,7 @@ use crate::run::finalization::finish_upgrade;
 use crate::run::new_features::set_comment;
 use crate::world::World;
 
+/// A finalized cluster that grew to three datacenters accepts changes without the first one.
 const SPREAD: &str = "I49 administration survives the loss of one of three datacenters";
 
 pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {

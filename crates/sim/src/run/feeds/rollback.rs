@@ -25,6 +25,8 @@ use crate::run::recovery::{Operator, wait_for};
 use crate::run::visitor::PATIENCE;
 use crate::world::World;
 
+/// After all disks are replaced by older copies, a later cursor has expired and an earlier one has
+/// not. No rollback is reported unless a disk lost data.
 pub(super) const ONE_HISTORY: &str =
     "I55/P3 a cursor expires after a rollback, and survives crashes";
 

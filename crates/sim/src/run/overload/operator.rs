@@ -12,6 +12,8 @@ use crate::plan::Bottleneck;
 use crate::run::recovery::{Operator, wait_for};
 use crate::world::{Newcomer, World};
 
+/// All nodes answer a status request, which names the bottleneck and nothing else; no node is
+/// suspected; a join ends within 60 s.
 const OPERABLE: &str = "I58 an overloaded cluster can be operated";
 
 /// The time allowed for a join. Its data would fill the disk's queue for a few seconds.

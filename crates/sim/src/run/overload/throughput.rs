@@ -9,7 +9,11 @@ use crate::plan::Overload;
 use crate::record::Recorder;
 use crate::run::load::{Load, Tally};
 
+/// After 2 s of overload, successes reach 0.8 of the capacity at twice the load and 0.6 above that,
+/// and under 1% of the puts have an unknown outcome. At half the capacity all succeed; 5 s after
+/// the overload, with at most 1.5 times the earlier latency.
 const AT_CAPACITY: &str = "I57 an overloaded cluster works at its capacity";
+/// After the first 2 s of an overload, 95% of a light client's puts succeed.
 const SPARED: &str = "I57 an overload spares a light client";
 
 /// The periods that are judged.

@@ -12,7 +12,8 @@ use crate::run::recovery::{RECOVERABLE, perform};
 use crate::run::visitor::PATIENCE;
 use crate::world::World;
 
-/// The invariant's name in reports.
+/// After the loss of half of the replicas, every answer is linearizable until the operator
+/// acknowledges the loss. After smaller losses, all keys must work without that.
 pub(in crate::run) const CONSENT: &str = "I85/P1 a serial write is lost only with consent";
 
 const CONSENTED: &str = "loss of serial writes acknowledged";

@@ -21,6 +21,8 @@ use crate::run::epochs::RETRY_DELAY;
 use crate::run::visitor::PATIENCE;
 use crate::world::World;
 
+/// In a finalized cluster, a native delete beside a Redis `EXPIRE` leaves a value that its context
+/// does not cover, and removes one that it covers.
 const INVARIANT: &str = "I53/P1 a delete removes exactly what it saw";
 
 /// The number of keys, each of which is used for one race.

@@ -15,6 +15,7 @@ use crate::check::serial::Told;
 use crate::plan::FaultKind;
 use crate::world::World;
 
+/// Tenures do not overlap, and fencing numbers increase.
 const INVARIANT: &str = "I24 a lease has one holder";
 
 const KEY: &str = "lease";

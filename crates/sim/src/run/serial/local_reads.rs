@@ -29,7 +29,10 @@ use crate::run::epochs::RETRY_DELAY;
 use crate::run::recovery::await_version;
 use crate::world::World;
 
+/// No get returns a lower version than a write, get, scan or feed had revealed before it began.
 pub(in crate::run) const FRESH: &str = "I88/P3 a local get sees all that was revealed";
+/// A run without the option has no lease call, and renewals end at rest. In scenarios, nine of ten
+/// gets are local at 1% writes, and a lost region stalls one write for at most 1.5 s.
 pub(in crate::run) const LEASES_BOUNDED: &str = "I89 leases cost nothing unless they are used";
 
 const KEYS: [&str; 2] = ["local-0", "local-1"];

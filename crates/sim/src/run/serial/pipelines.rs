@@ -30,7 +30,10 @@ use crate::record::Recorder;
 use crate::run::epochs::RETRY_DELAY;
 use crate::world::World;
 
+/// No reader finds a later increment of an ordered pipeline without an earlier one.
 const ORDERED: &str = "I86/P3 a pipeline's writes become visible in order";
+/// A refused command has no effect, none after a `TRYAGAIN` has run, and no key counts twice
+/// although the client repeats as go-redis does.
 const COUNTED_ONCE: &str = "I87/P11 a pipeline's replies are true, and it counts once";
 
 /// The pipelines of each client.

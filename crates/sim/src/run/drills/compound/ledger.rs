@@ -18,6 +18,8 @@ use crate::run::serial::definition;
 use crate::run::status::{Probe, write};
 use crate::world::World;
 
+/// After overlapping failures, every put and delete at `QUORUM` holds, unless a command or the
+/// status has warned.
 const WHOLE: &str = "I76/P1 a recovery loses nothing, or reports the loss";
 
 const SERIAL: &str = "serial";

@@ -1,5 +1,10 @@
 //! I74: once the clocks agree, an addition with a new request ID is accepted, whatever they showed before.
 //! After a clock correction, this needs cluster version 6, so it runs after the finalization.
+//!
+//! Reports
+//! - `I74 a new request ID is accepted`: Once the clocks agree, an addition with a new request ID
+//!   is accepted, whatever they showed before. After a clock correction, the cluster is first
+//!   upgraded to version 6 or later.
 
 use std::time::Duration;
 
