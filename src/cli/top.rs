@@ -27,6 +27,15 @@ pub(super) async fn top(args: TopArgs, console: &mut Console) -> Result<(), Erro
         let verb = if nodes.contains(',') { "are" } else { "is" };
         console.talk(format!("warning: {nodes} {verb} not included: {detail}"));
     }
+    for keyspace in &document.keyspaces {
+        if let Some(dcs) = &keyspace.keys_counted_in {
+            console.talk(format!(
+                "note: keys of `{}` are counted only in {}, because of its residency rule",
+                keyspace.name,
+                dcs.join(", ")
+            ));
+        }
+    }
     match args.reach.output.output {
         ReportFormat::Json => console.json(&document),
         ReportFormat::Table if document.clients.is_empty() => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use atoll_client::{Client, Error};
 use atoll_protocol::wire::NodeReply;
-use atoll_protocol::wire::methods::{GetTraffic, KeyTraffic, Traffic};
+use atoll_protocol::wire::methods::{GetResidency, GetTraffic, KeyTraffic, Traffic};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -55,6 +55,9 @@ pub struct TopKeyspace {
     pub reads_per_second: f64,
     /// Admitted writes.
     pub writes_per_second: f64,
+    /// The datacenters of its residency rule, if it has one. Requests to nodes elsewhere do not count for its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys_counted_in: Option<Vec<String>>,
 }
 
 /// The requests for one key.
@@ -91,6 +94,12 @@ pub async fn fetch(client: &Client, limit: usize) -> Result<TopDocument, Error> 
     }
     for (name, limit) in policy(client).await?.rate_limits {
         sums.clients.entry(name.into()).and_modify(|row| row.rate_limit = Some(limit.get()));
+    }
+    for rule in client.call(&GetResidency::default()).await?.iter().filter(|rule| rule.is_current())
+    {
+        if let Some(row) = sums.keyspaces.get_mut(rule.keyspace.as_str()) {
+            row.keys_counted_in = Some(rule.datacenters.iter().map(ToString::to_string).collect());
+        }
     }
     Ok(TopDocument {
         clients: busiest(sums.clients, limit, |client| {

@@ -144,6 +144,17 @@ impl Accounts {
         Ok(slot)
     }
 
+    /// Samples `count` operations on each of the `keys` of an admitted request. [`charge`](Self::charge) samples only a single key.
+    pub(super) fn sample<'a>(
+        &self,
+        keys: impl Iterator<Item = (&'a Name, &'a [u8])>,
+        count: u32,
+        at: MonoTime,
+    ) {
+        let mut shard = self.shard(at);
+        keys.for_each(|(keyspace, key)| shard.current.keys.offer(keyspace, key, count));
+    }
+
     /// Ends an admitted request. If its outcome shows that the node is overloaded, limits the requests in flight of the busiest
     /// clients.
     pub(super) fn release(

@@ -232,7 +232,7 @@ impl ClientService {
     }
 
     /// Whether a residency rule excludes this datacenter. `atoll top` samples the keys of such a keyspace only at home.
-    fn is_abroad(&self, view: &View, keyspace: &Name) -> bool {
+    pub(super) fn is_abroad(&self, view: &View, keyspace: &Name) -> bool {
         let own = self.cluster.own_dc();
         view.topology.has_residency()
             && view.keyspace(keyspace).is_some_and(|found| view.topology.excludes(found.id, own))

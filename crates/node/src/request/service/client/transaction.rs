@@ -70,6 +70,7 @@ impl ClientService {
         match call {
             TransactionCall::Single(single @ RunTransaction { keyspace, .. }) => {
                 let transaction = &Arc::new(Transaction::decode(single, payload)?);
+                self.sample_keys(&transaction.program, |_| Some(keyspace), params.arrival.at);
                 let start = |measurement| async move {
                     let (id, results) =
                         run(reports, keyspace, transaction.clone(), params, measurement).await?;
@@ -82,6 +83,10 @@ impl ClientService {
                 let program = decode_payload(payload).map_err(|error| Invalid::Message {
                     detail: format!("the transaction cannot be decoded: {error}"),
                 })?;
+                let keyspace_of = |index: usize| {
+                    Some(&across.keyspaces.get(usize::from(*across.places.get(index)?))?.0)
+                };
+                self.sample_keys(&program, keyspace_of, params.arrival.at);
                 let widest = self.widest_use(&self.cluster.view(), &uses);
                 let (keyspace, _) = widest.expect("an admitted call has keyspaces");
                 let start = |measurement| async move {
@@ -92,6 +97,27 @@ impl ClientService {
                 self.run_program(&program, keyspace, params, reply_to, start).await
             }
         }
+    }
+
+    /// Counts the keys of an admitted `program` for `atoll top`. `keyspace_of` gets the index of a key.
+    fn sample_keys<'a>(
+        &self,
+        program: &Program,
+        keyspace_of: impl Fn(usize) -> Option<&'a Name>,
+        at: MonoTime,
+    ) {
+        let (view, keys) = (self.cluster.view(), program.keys());
+        // A run lists each key once, so its commands count for all keys in equal parts.
+        let count = match program {
+            Program::Run(run) => run.commands().checked_div(keys.len()).unwrap_or(1),
+            _ => 1,
+        };
+        let sampled = keys.iter().enumerate().filter_map(|(index, (key, ..))| {
+            let keyspace = keyspace_of(index)?;
+            (view.keyspace(keyspace).is_some() && !self.is_abroad(&view, keyspace))
+                .then_some((keyspace, &key[..]))
+        });
+        self.accounts.sample(sampled, u32::try_from(count).unwrap_or(u32::MAX), at);
     }
 
     /// Runs a client's `program` with `start`. An atomic read first reserves the memory of a page of `keyspace`.
@@ -183,6 +209,7 @@ impl RedisService {
         let (params, mut slot) = self.admit(client, &requirements, &[], deadline).await?;
         let measurement = slot.as_mut().map(Slot::take_measurement);
         service.replica.pacer().note_request(params.arrival.at);
+        service.sample_keys(&transaction.program, |_| Some(name), params.arrival.at);
         let params =
             RequestParams { expected: Some(ExpectedKeyspace::of(&open.keyspace)), ..params };
         let result = run(&service.reports, name, transaction, params, measurement).await;
