@@ -9,6 +9,7 @@ mod revocations;
 mod status;
 mod storage;
 mod summary;
+mod round_trips;
 mod short;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use crate::store::replica::Replica;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
+pub(super) use round_trips::RoundTrips;
 pub(super) use short::ShortReport;
 
 /// Reports on this node, and gathers those of others.
@@ -53,6 +55,7 @@ pub(crate) struct Reports {
     pub(super) audit: AuditLog,
     pub(super) sizes: Arc<Sizes>,
     pub(super) console: ConsoleLogins,
+    pub(super) round_trips: RoundTrips,
 }
 
 /// The cluster-wide reports of wire format 1. A new one is a [`NodeMethod`](atoll_protocol::wire::NodeMethod).

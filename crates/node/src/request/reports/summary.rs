@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::report::SummaryAnswer;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{DcLinks, NodeSummary, PeerReply, PeerRequest};
@@ -70,16 +70,27 @@ impl Reports {
                 sent_bytes: 0,
             };
             let mut rtts = Vec::new();
-            for node in view.topology.nodes_in(dc).filter(|node| self.parts.deps.lives(*node)) {
-                let state = self.peers.state(node);
+            let live: Vec<_> =
+                view.topology.nodes_in(dc).filter(|node| self.parts.deps.lives(*node)).collect();
+            for node in &live {
+                let state = self.peers.state(*node);
                 links.reachable += 1;
                 rtts.extend(state.rtt);
                 links.sent_bytes += state.path.map_or(0, |path| path.sent_bytes);
             }
-            // Report the mean round-trip time, because it rises with the first delayed packet, unlike the minimum.
-            links.rtt = rtts.iter().sum::<Duration>().checked_div(u32::try_from(rtts.len()).ok()?);
+            let mean = rtts.iter().sum::<Duration>().checked_div(u32::try_from(rtts.len()).ok()?);
+            links.rtt = self.probed_rtt(dc, &live).or(mean);
             Some(links)
         };
         view.topology.dc_indices().filter_map(links_to).collect()
+    }
+
+    /// The round-trip time to one of the `live` nodes of another datacenter. Neighbours choose different ones.
+    fn probed_rtt(&self, dc: DcIndex, live: &[NodeIndex]) -> Option<Duration> {
+        if dc == self.cluster.own_dc() {
+            return None;
+        }
+        let target = live.get(usize::from(self.cluster.own().0).checked_rem(live.len())?)?;
+        self.round_trips.measure(&self.parts.deps, dc, *target)
     }
 }

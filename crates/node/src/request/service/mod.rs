@@ -55,7 +55,7 @@ use crate::telemetry::protocols::Protocols;
 use super::accounts::Accounts;
 use super::grants;
 use super::pubsub::PubSub;
-use super::reports::Reports;
+use super::reports::{Reports, RoundTrips};
 use super::sizes::Sizes;
 use admin::AdminService;
 use client::ClientService;
@@ -105,6 +105,7 @@ impl Service {
             audit,
             sizes: Sizes::start(&parts),
             console: ConsoleLogins::new(parts.clone()),
+            round_trips: RoundTrips::default(),
         });
         let puts = Arc::new(PutRouter { parts: parts.clone(), sizes: reports.sizes.clone() });
         let admin = Arc::new(AdminService {
