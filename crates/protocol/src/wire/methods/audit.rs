@@ -104,7 +104,10 @@ impl GetAudit {
         self.covers(&record.time)
             && self.before.as_ref().is_none_or(|before| record.position() < *before)
             && (caller.is_none() || *caller == record.caller)
-            && (object.is_none() || *object == record.object)
+            // The object of a grant is its keyspace.
+            && (object.is_none()
+                || *object == record.object
+                || object.as_ref() == record.details.get("client"))
             && action.as_ref().is_none_or(|action| record.action.starts_with(action))
             && outcome.as_ref().is_none_or(|outcome| *outcome == record.outcome)
     }
