@@ -26,11 +26,13 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Topology;
 use tokio::sync::{mpsc, watch};
 
+use super::grow::forget;
 use super::layout::{Layout, remove_if_present};
 use super::life::{NodeState, Restart, RunState, Verb};
 use super::names::expand;
 use super::prepare::{PlannedNode, Prepared, prepare};
 use super::process::Launch;
+use super::removed::removed_among;
 use super::roster::Roster;
 use super::supervisor::{Deps, Event, Message, Supervisor, order};
 use super::{DevError, access, control, ready};
@@ -95,7 +97,7 @@ impl DevCluster {
         options: &DevOptions,
         binary: &Path,
     ) -> Result<(Self, mpsc::Receiver<Event>), DevError> {
-        let prepared = prepare_patiently(env, options).await?;
+        let prepared = prepare_members(env, options).await?;
         skip_founding_wait(&prepared.nodes);
         let layout = prepared.layout;
         // What an earlier run left behind must not be taken for this one's.
@@ -267,6 +269,18 @@ impl DevCluster {
     fn failed(&self, detail: String) -> DevError {
         DevError::Control { dir: self.layout.root().to_path_buf(), detail }
     }
+}
+
+/// Prepares the folder, and deletes the nodes that the cluster has removed.
+async fn prepare_members(env: &Env, options: &DevOptions) -> Result<Prepared, DevError> {
+    let prepared = prepare_patiently(env, options).await?;
+    let removed = removed_among(&prepared.nodes);
+    if removed.is_empty() {
+        return Ok(prepared);
+    }
+    removed.iter().try_for_each(|node| forget(&options.dir, node))?;
+    drop(prepared);
+    prepare_patiently(env, options).await
 }
 
 /// Prepares the folder; ports may still be held by the nodes of a supervisor that was killed a moment ago.

@@ -14,7 +14,7 @@
 //! 1. Make the folder complete; what is there is kept, so that a second start continues with the data of the first.
 //! 2. Start one real process per node, wait until all are connected (`ready.rs`), say where they are (`banner.rs`,
 //!    `roster.rs`, `access.rs`).
-//! 3. Start nodes that die again, unless the user has killed or stopped them.
+//! 3. Start nodes that die again, unless the user has killed or stopped them, or the cluster has removed them.
 //! 4. Stop everything at the first signal.
 //!
 //! Invariants
@@ -40,6 +40,7 @@ mod prepare;
 mod process;
 mod provide;
 mod ready;
+mod removed;
 mod roster;
 mod run;
 mod supervisor;

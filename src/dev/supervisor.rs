@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::life::{Action, Input, NodeLife, NodeState, Restart, RunState, Verb};
 use super::prepare::PlannedNode;
 use super::process::{End, Launch, Running, launch};
+use super::removed::removed_among;
 use super::roster::Roster;
 
 /// Something to print for people.
@@ -89,7 +90,7 @@ pub(super) struct Supervisor {
 
 /// A node and its process.
 struct Managed {
-    name: Name,
+    planned: PlannedNode,
     launch: Launch,
     life: NodeLife,
     running: Option<Running>,
@@ -97,8 +98,8 @@ struct Managed {
 
 impl Managed {
     /// A node that is down.
-    fn new(name: Name, launch: Launch, restart: Restart) -> Self {
-        Self { name, launch, life: NodeLife::new(restart), running: None }
+    fn new(planned: PlannedNode, launch: Launch, restart: Restart) -> Self {
+        Self { planned, launch, life: NodeLife::new(restart), running: None }
     }
 }
 
@@ -117,7 +118,7 @@ impl Supervisor {
     ) -> Self {
         let nodes = nodes.into_iter();
         let managed =
-            |(planned, launch): (PlannedNode, Launch)| Managed::new(planned.name, launch, restart);
+            |(planned, launch): (PlannedNode, Launch)| Managed::new(planned, launch, restart);
         let nodes = nodes.map(managed).collect();
         Self {
             deps,
@@ -159,8 +160,9 @@ impl Supervisor {
     fn handle_message(&mut self, message: Message) {
         match message {
             Message::Order { verb, nodes, answer } => {
-                let named =
-                    |(index, node): (usize, &Managed)| nodes.contains(&node.name).then_some(index);
+                let named = |(index, node): (usize, &Managed)| {
+                    nodes.contains(&node.planned.name).then_some(index)
+                };
                 let nodes: Vec<usize> = self.nodes.iter().enumerate().filter_map(named).collect();
                 let is_ignored = self.is_closing && verb == Verb::Start;
                 for &node in nodes.iter().filter(|_| !is_ignored) {
@@ -169,8 +171,8 @@ impl Supervisor {
                 self.waiting.push(Waiting { nodes, answer });
             }
             Message::Adopt(planned, launch) => {
-                if self.nodes.iter().all(|node| node.name != planned.name) {
-                    self.nodes.push(Managed::new(planned.name.clone(), launch, self.restart));
+                if self.nodes.iter().all(|node| node.planned.name != planned.name) {
+                    self.nodes.push(Managed::new(planned.clone(), launch, self.restart));
                     self.roster = self.roster.as_ref().map(|roster| Arc::new(roster.with(planned)));
                 }
             }
@@ -183,7 +185,16 @@ impl Supervisor {
     fn handle_exit(&mut self, index: usize, status: ExitStatus) {
         node_at(&mut self.nodes, index).running = None;
         self.handle_input(index, Input::Exited);
-        let text = match node_at(&mut self.nodes, index).life.shown() {
+        let Managed { planned, life, .. } = node_at(&mut self.nodes, index);
+        let state = life.shown();
+        let is_removed = state == RunState::Restarting
+            && status.code().is_some()
+            && !removed_among(std::slice::from_ref(planned)).is_empty();
+        let text = match state {
+            _ if is_removed => {
+                self.handle_input(index, Input::Order(Verb::Stop));
+                "was removed from the cluster, and stays down".to_owned()
+            }
             RunState::Restarting => format!("died ({status}); starts again in two seconds"),
             _ => format!("ended ({status})"),
         };
@@ -233,14 +244,14 @@ impl Supervisor {
     }
 
     fn tell(&mut self, index: usize, text: String) {
-        let node = node_at(&mut self.nodes, index).name.clone();
+        let node = node_at(&mut self.nodes, index).planned.name.clone();
         // Dropped if nothing reads the events, or not fast enough: they are for people.
         let _ = self.deps.events.try_send(Event { node, text });
     }
 
     fn state_of(node: &Managed) -> NodeState {
         NodeState {
-            id: node.name.clone(),
+            id: node.planned.name.clone(),
             state: node.life.shown(),
             pid: node.running.as_ref().map(|running| running.pid),
             deaths: node.life.deaths(),

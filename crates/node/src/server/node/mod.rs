@@ -85,7 +85,7 @@ pub use opening::StartState;
 pub use pace::Pacing;
 pub use parts::NodeParts;
 pub use start::{NodeOptions, Purpose, Wan};
-pub use topology::load_topology;
+pub use topology::{load_topology, stored as stored_topology};
 
 /// How long requests that arrive during shutdown are held before they are rejected. Clients need time to retry at another node.
 const REFUSE_AFTER: Duration = Duration::from_millis(200);

@@ -79,8 +79,11 @@ fn differing(file: &Topology, cluster: &Topology) -> Vec<String> {
     file.nodes().iter().filter(|node| !is_same(node)).map(|node| node.name.to_string()).collect()
 }
 
-/// The topology in the data directory, if there is one.
-pub(super) fn stored(config: &Config) -> Result<Option<Topology>, StartError> {
+/// The topology in the data directory, if there is one and no node is running on it.
+///
+/// # Errors
+/// The directory's metadata cannot be read.
+pub fn stored(config: &Config) -> Result<Option<Topology>, StartError> {
     let path = config.data_dir.join(META);
     if !path.exists() {
         return Ok(None);
