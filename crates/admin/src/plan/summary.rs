@@ -16,7 +16,12 @@ impl Plan {
             "{moves} of {replicas} replicas of partitions move, about {}; the least possible is {moves_least}",
             size(*bytes)
         )];
-        if *moves > 0 {
+        lines.extend(self.down_nodes.iter().map(|node| {
+            format!(
+                "{node} is down, and the move waits for it; start it, or if its machine is permanently gone, run `atoll topology remove {node} --lost`"
+            )
+        }));
+        if *moves > 0 && self.down_nodes.is_empty() {
             let took = span(Duration::from_secs(self.seconds));
             lines.push(if self.speed_is_known {
                 format!("it takes about {took}, if nodes copy as fast as they did before")

@@ -1,6 +1,6 @@
 //! Estimates the data movement, duration and disk usage of a topology change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_client::admin::{ClusterView, Topology};
@@ -40,6 +40,9 @@ pub struct Plan {
     pub seconds: u64,
     /// Whether the duration is based on measured transfers.
     pub speed_is_known: bool,
+    /// The owners of moving partitions that are down. The move waits for them, so `seconds` does not apply.
+    #[schemars(with = "Vec<String>")]
+    pub down_nodes: Vec<Name>,
     /// All nodes.
     pub nodes: Vec<PlannedNode>,
     /// Transfers by pair of nodes.
@@ -106,6 +109,8 @@ struct Totals {
     gained: Loads,
     /// Copies by source and destination.
     links: BTreeMap<(NodeIndex, NodeIndex), usize>,
+    /// The old and new owners of the partitions that move, and their sources.
+    involved: BTreeSet<NodeIndex>,
     /// Before and after the change.
     survives: BTreeMap<DcIndex, (Option<Survives>, Option<Survives>)>,
 }
@@ -231,6 +236,7 @@ impl Plan {
         let mut totals = Totals::default();
         visit_rows(topology, next, view, |row| totals.add(&row, topology, next));
         let survives = totals.tolerance(next);
+        let down_nodes = totals.down_nodes(topology, measured);
         let Totals { before, after, gained, links, .. } = totals;
         let mut sources = BTreeMap::<NodeIndex, Vec<NodeIndex>>::new();
         links.keys().for_each(|(from, to)| sources.entry(*to).or_default().push(*from));
@@ -276,6 +282,7 @@ impl Plan {
             bytes_between_dcs: far.map(|((_, to), partitions)| bytes(*to, *partitions)).sum(),
             seconds: took.max().into_iter().chain(unsorted.max()).sum::<Duration>().as_secs(),
             speed_is_known: known.rates != Rates::default(),
+            down_nodes,
             links: links.iter().filter_map(link).collect(),
             survives,
             nodes,
@@ -306,10 +313,18 @@ impl Totals {
         for (from, to) in &row.copies {
             *self.gained.entry(*to).or_default() += 1;
             *self.links.entry((*from, *to)).or_default() += 1;
+            self.involved.extend(row.before.iter().chain(&row.after).chain([from]));
         }
         let (now, after) = self.survives.entry(row.dc).or_default();
         include_row(now, topology, &row.before);
         include_row(after, next, &row.after);
+    }
+
+    /// A node that the change adds is not in `topology`, and has not been measured either.
+    fn down_nodes(&self, topology: &Topology, measured: &BTreeMap<Name, Measured>) -> Vec<Name> {
+        let members = self.involved.iter().filter(|node| topology.has(**node));
+        let names = members.filter_map(|node| Some(&topology.node(*node)?.name));
+        names.filter(|name| !measured.contains_key(*name)).cloned().collect()
     }
 
     fn tolerance(&self, next: &Topology) -> Vec<FaultTolerance> {

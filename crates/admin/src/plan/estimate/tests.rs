@@ -152,3 +152,20 @@ fn copies_are_uncompressed_and_unsorted_values_are_read_slowly() {
     node.values.unsorted_bytes = UNSORTED_CACHED_BYTES + 5_120_000_000;
     assert_eq!(plan_with(&single(), &edits, node).seconds, sorted.seconds + 512);
 }
+
+#[test]
+fn a_plan_names_the_nodes_that_are_down_instead_of_a_duration() {
+    let (topology, dead) = (single(), name("eu-1"));
+    let keyspaces = KeyspaceMap::new(&topology);
+    let view = ClusterView { topology: topology.clone(), keyspaces, answered_by: name("eu-2") };
+    let measured = ["eu-2", "eu-3"].map(|node| (name(node), Measured::default())).into();
+    let plan = |edits: &[TopologyEdit]| {
+        Plan::compute(&topology, &topology.after(edits).unwrap(), &view, &measured)
+    };
+    let leave = TopologyEdit::Weigh { node: dead.clone(), capacity: 0 };
+    let blocked = plan(&[add("eu/a/eu-4=10.0.0.4:7400"), leave]);
+    assert_eq!(blocked.down_nodes, [dead]);
+    let summary = blocked.summary(None).join("\n");
+    assert!(summary.contains("remove eu-1 --lost") && !summary.contains("it takes"), "{summary}");
+    assert!(plan(&[TopologyEdit::AddDc { dc: name("us") }]).down_nodes.is_empty());
+}
