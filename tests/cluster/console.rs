@@ -1,5 +1,8 @@
 //! The web console: its logins, its guards, its routes, and its pages in a browser.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use atoll_admin::plan::{ChangeSet, Proposal};
 use atoll_client::admin::Password;
 use atoll_client::{ErrorKind, ProfileFile, Role};
@@ -394,6 +397,9 @@ async fn admins_see_access_activity_and_the_audit_log() {
     let older = admin.get(&format!("admin/audit?action=keyspace.create&until={time}")).await;
     assert_eq!(json!([older["records"][0]["object"], older["more"]]), json!(["payroll", false]));
 
+    let grants = admin.get("admin/audit?action=keyspace.&object=app").await;
+    assert_eq!(grants["records"][0]["action"], "keyspace.grant");
+
     until("the client is the busiest", async || {
         app.send("PUT /v1/keyspaces/shop/keys/k").await;
         let top = admin.get("admin/top?limit=1").await;
@@ -446,6 +452,9 @@ async fn the_overview_follows_load_and_faults() {
     admin.post("dev/delay", json!({"one": "eu", "other": "us", "delay_ms": 50})).await.is(200);
     admin.sees("the link is slow", |all| all["links"][0]["rtt_us"].as_u64() > Some(50_000)).await;
     admin.post("dev/rate", json!({"one": "us", "kbit_per_second": 5_000})).await.is(200);
+    let faults = admin.get("dev/faults").await;
+    assert_eq!(faults[0]["node"], "eu-1");
+    assert!(faults[0]["links"][0].as_str().unwrap().starts_with("→ us-1: delay 50ms, rate 5"));
     admin.sees("us reports its replication", |all| all["replication"][1]["lag_ms"].is_u64()).await;
     admin.post("dev/cut", json!({"one": "us"})).await.is(200);
     admin
@@ -473,6 +482,72 @@ async fn the_overview_follows_load_and_faults() {
     assert_eq!(all["dcs"][0]["serial_share"], 0.0);
     admin.post("dev/start", json!({"target": "us-1"})).await.is(200);
     admin.sees("us is back", |all| all["health"] == "ok").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_round_trip_time_of_an_idle_link_follows_a_delay_at_once() {
+    let (_cluster, admin) = dev(&["eu", "us"]).await;
+    admin.post("dev/delay", json!({"one": "us", "delay_ms": 300})).await.is(200);
+    let samples = RefCell::new(BTreeSet::new());
+    admin
+        .sees("the whole delay", |all| {
+            samples.borrow_mut().insert(all["sampled_at_ms"].as_u64());
+            all["links"][0]["rtt_us"].as_u64() >= Some(600_000)
+        })
+        .await;
+    // A probe may take as long as ten samples. A smoothed estimate only approaches the delay.
+    assert!(samples.borrow().len() <= 12, "{samples:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_busiest_keys_include_transactions_and_name_residency_rules() {
+    let (cluster, admin) = dev(&["eu", "us"]).await;
+    for line in ["orders --kind serial --residency eu", "stock --kind serial --residency eu"] {
+        atoll(&cluster.cli(), &format!("keyspace create {line}")).await;
+    }
+    let set = |keyspace, key| json!({"op": "set", "keyspace": keyspace, "key": key, "value": "1"});
+    let top = until("the keys are listed", async || {
+        for operations in
+            [[set("orders", "a"), set("orders", "b")], [set("orders", "c"), set("stock", "d")]]
+        {
+            let batch = json!({"atomic": true, "operations": operations}).to_string();
+            admin.0.send("POST /v1/keyspaces/orders/batch\nHost: localhost:1", batch).await;
+        }
+        let top = admin.get("admin/top").await;
+        let name = |row: &Value| format!("{} {}", row["keyspace"], row["key"]).replace('"', "");
+        let keys: BTreeSet<_> = top["keys"].as_array().unwrap().iter().map(name).collect();
+        let is_complete = keys.iter().eq(["orders a", "orders b", "orders c", "stock d"]);
+        if is_complete { Ok(top) } else { Err(top.to_string()) }
+    })
+    .await;
+    assert_eq!(top["keyspaces"][0]["keys_counted_in"], json!(["eu"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_removed_node_names_another_and_leaves_the_dev_cluster() {
+    let (cluster, admin) = dev(&["eu", "us"]).await;
+    let cli = cluster.cli();
+    for line in ["dev add eu-2 --dir dev", "topology remove eu-1"] {
+        atoll(&cli, line).await;
+    }
+    let all = admin.sees("its removal", |all| all["health"] == "unknown").await;
+    assert!(all["summary"].as_str().unwrap().starts_with("Node eu-1 was removed"), "{all}");
+    assert_eq!(all["problems"], json!([]));
+
+    for line in ["dev kill eu-1 --dir dev", "dev start eu-1 --dir dev"] {
+        atoll(&cli, line).await;
+    }
+    until("it is not restarted", async || {
+        let output = cluster.output();
+        output.contains("eu-1: was removed from the cluster").then_some(()).ok_or(output)
+    })
+    .await;
+    let cluster = cluster.start_again().await;
+    let nodes: Vec<_> = cluster.roster().into_iter().map(|entry| entry.id).collect();
+    assert_eq!(nodes, ["eu-2", "us-1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
-use crate::route::{Reply, check_confirmation, name, post, with};
+use crate::route::{Reply, check_confirmation, get, name, post, with};
 
 /// With longer delays, a link is as good as cut.
 const DELAY_MS_MAX: u32 = 2_000;
@@ -38,6 +38,14 @@ pub struct DevCluster {
 #[derive(Serialize, JsonSchema)]
 struct Done {
     message: String,
+}
+
+/// The emulated conditions on the links of one node.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct NodeFaults {
+    node: String,
+    /// One line for each peer, such as `→ us-1: delay 50ms, rate 5 Mbit/s`. Empty if the node does not answer.
+    links: Vec<String>,
 }
 
 struct Dev {
@@ -110,6 +118,8 @@ pub(super) fn routes(host: &GatewayHost, cluster: DevCluster) -> Vec<Route> {
             .with_body::<DelayLink>(),
         post("/v1/dev/rate", "dev_rate", "Limit the rate of a link", with(dev, rate))
             .with_body::<LimitLink>(),
+        get("/v1/dev/faults", "dev_faults", "List cuts, delays and rate limits", with(dev, faults))
+            .for_admins(),
         post("/v1/dev/heal", "dev_heal", "Clear all cuts, delays and rate limits", with(dev, heal)),
         post("/v1/dev/add", "dev_add", "Add a node", with(dev, add)).with_body::<AddNode>(),
     ]
@@ -171,6 +181,11 @@ async fn rate(dev: Arc<Dev>, call: Call) -> Reply<Done> {
     done(&format!("Limited each node to {kbit_per_second} kbit/s between {one} and {other}."))
 }
 
+async fn faults(dev: Arc<Dev>, _: Call) -> Reply<Vec<NodeFaults>> {
+    let printed = dev.fault(&["show", "-o", "json", "--deadline", "10s"], &[]).await?;
+    serde_json::from_slice(&printed).map_err(cannot_run)
+}
+
 async fn heal(dev: Arc<Dev>, _: Call) -> Reply<Done> {
     dev.fault(&["heal"], &[]).await?;
     done("Cleared all cuts, delays and rate limits.")
@@ -202,10 +217,12 @@ impl Dev {
     }
 
     async fn steer(&self, verb: &str, target: Option<&str>) -> Result<(), RouteError> {
-        run(self.command(&["dev", verb], &[target])?.arg("--dir").arg(&self.cluster.dir)).await
+        run(self.command(&["dev", verb], &[target])?.arg("--dir").arg(&self.cluster.dir))
+            .await
+            .map(drop)
     }
 
-    async fn fault(&self, words: &[&str], sides: &[Option<&str>]) -> Result<(), RouteError> {
+    async fn fault(&self, words: &[&str], sides: &[Option<&str>]) -> Result<Vec<u8>, RouteError> {
         run(self
             .command(&[&["fault"], words].concat(), sides)?
             .arg("--profile")
@@ -214,11 +231,12 @@ impl Dev {
     }
 }
 
-async fn run(command: &mut Command) -> Result<(), RouteError> {
+/// Returns what `command` has printed.
+async fn run(command: &mut Command) -> Result<Vec<u8>, RouteError> {
     let output = command.output().await.map_err(cannot_run)?;
     let detail = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
     match output.status.code() {
-        Some(0) => Ok(()),
+        Some(0) => Ok(output.stdout),
         Some(USAGE_ERROR) => Err(RouteError::Invalid(detail)),
         _ => Err(RouteError::Incomplete(detail)),
     }

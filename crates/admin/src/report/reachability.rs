@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_client::Name;
+use atoll_protocol::report::ConditionKind;
 
 use super::{ClusterReport, LinkState, Liveness, NodeHealth};
 
@@ -25,6 +26,12 @@ pub(crate) fn cut_off_nodes(nodes: &[NodeHealth], observer: &Name) -> BTreeSet<N
 }
 
 impl ClusterReport {
+    /// Whether the observer was removed from the cluster. All nodes then refuse it, so the report says nothing about them.
+    pub fn is_observer_removed(&self) -> bool {
+        let own = self.nodes.iter().find(|node| node.name == self.observer);
+        own.is_none_or(|own| own.reports(ConditionKind::Removed))
+    }
+
     /// Where `dc` is unreachable from: the observer's whole datacenter if no node there is connected to it, or else the observer.
     pub(crate) fn unreachable_from(&self, dc: &Name) -> &Name {
         let dcs = self.dcs();

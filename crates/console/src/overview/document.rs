@@ -32,7 +32,8 @@ pub(super) struct Overview {
     epoch: u64,
     sampled_at_ms: u64,
     interval_ms: u64,
-    /// `ok`, `degraded`, or `unavailable` if ONE, LOCAL_QUORUM or a serial keyspace fails somewhere.
+    /// `ok`, `degraded`, or `unavailable` if ONE, LOCAL_QUORUM or a serial keyspace fails somewhere. `unknown` if this node was
+    /// removed from the cluster.
     health: &'static str,
     /// `full` while the storage quota of some keyspace refuses writes, otherwise `ok`. It does not affect `health`.
     quotas: &'static str,
@@ -82,6 +83,9 @@ struct DcOverview {
     dc: Name,
     nodes: usize,
     up: usize,
+    /// Whether nodes that this node cannot reach may be running there. They count as down, so clients of other datacenters may be
+    /// able to use more levels than are listed.
+    cut_off: bool,
     levels: Vec<LevelShare>,
     /// The share of partitions that work in serial keyspaces; null if there are none.
     serial_share: Option<f64>,
@@ -126,9 +130,11 @@ struct NodeOverview {
 
 /// `report` is that of `sample`, redacted for the caller.
 pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
-    let problems = report.problems();
+    let is_removed = report.is_observer_removed();
+    let problems = if is_removed { Vec::new() } else { report.problems() };
     let dcs = report.dcs();
-    let (mut health, mut summary) = verdict(report, &dcs, &problems);
+    let (mut health, mut summary) =
+        if is_removed { ("unknown", removal(report)) } else { verdict(report, &dcs, &problems) };
     if problems.iter().any(ClusterProblem::is_keyspace_outage) {
         health = "unavailable";
         summary.push_str(" Some keyspaces are unavailable.");
@@ -154,17 +160,27 @@ pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
         summary,
         problem_groups: is_large(report.nodes.len()).then(|| report.group_problems(&problems)),
         problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
-        problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
         serial_failures: serial_failures(report, &dcs),
         residency: report.residency().iter().map(residency).collect(),
         requests: requests(sample, report.nodes.iter()),
-        dcs: dcs.iter().map(|name| dc(sample, report, name)).collect(),
+        dcs: dcs.iter().map(|name| dc(sample, report, name, &problems)).collect(),
         links: links.collect(),
         replication: report.replication(),
         nodes: report.nodes.iter().map(|member| node(sample, member)).collect(),
         moving: report.topology.moves().len(),
         paused: report.topology.is_paused(),
+        problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
     }
+}
+
+/// The summary of a node that was removed.
+fn removal(report: &ClusterReport) -> String {
+    let own = &report.observer;
+    let other = report.nodes.iter().find(|node| node.name != *own && node.holds_data);
+    format!(
+        "Node {own} was removed from the cluster, and no longer knows its state. Open the console of another node: `atoll console --node {}`.",
+        other.map_or("NODE", |node| node.name.as_str())
+    )
 }
 
 /// The health, and a short summary.
@@ -263,12 +279,20 @@ fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) ->
     })
 }
 
-fn dc(sample: &Sample, report: &ClusterReport, dc: &DcHealth<'_>) -> DcOverview {
+fn dc(
+    sample: &Sample,
+    report: &ClusterReport,
+    dc: &DcHealth<'_>,
+    problems: &[ClusterProblem],
+) -> DcOverview {
     let levels = report.availability.iter().filter(|availability| availability.dc == *dc.name);
     DcOverview {
         dc: dc.name.clone(),
         nodes: dc.nodes.len(),
         up: dc.up,
+        cut_off: report.is_state_unknown(dc.name)
+            || problems.iter().any(|problem| problem.cuts_off(dc.name))
+            || dc.nodes.iter().any(|node| report.cut_off.contains(&node.name)),
         levels: levels.map(|availability| level_share(report, availability)).collect(),
         serial_share: report.serial_availability.get(dc.name).copied(),
         requests: requests(sample, dc.nodes.iter().copied()),

@@ -158,7 +158,21 @@ fn a_datacenter_that_others_reach_is_not_reported_as_failed() {
             (_, answer) => *answer = SummaryAnswer::Down(None),
         });
         assert!(all["summary"].as_str().unwrap().contains(expected), "{}", all["summary"]);
+        assert_eq!(
+            [0, 1, 2].map(|dc| all["dcs"][dc]["cut_off"] == true),
+            [reachable > 0, false, false]
+        );
     }
+}
+
+#[test]
+fn a_removed_node_names_another_instead_of_an_outage() {
+    let all = overview(|index, answer| match (index, answer) {
+        (0, SummaryAnswer::Summary(summary)) => summary.conditions.push(notice("removed")),
+        (_, answer) => *answer = SummaryAnswer::Down(None),
+    });
+    assert_eq!((&all["health"], &all["problems"]), (&json!("unknown"), &json!([])));
+    assert!(all["summary"].as_str().unwrap().ends_with("`atoll console --node n1`."));
 }
 
 #[test]
