@@ -14,8 +14,10 @@ function decode(text?: string | null, base64?: string | null): Uint8Array<ArrayB
 
 const hex = (byte: number) => byte.toString(16).padStart(2, "0");
 
+const escapeByte = (byte: number) => `\\x${hex(byte)}`;
+
 function escapeBytes(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : `\\x${hex(byte)}`)).join(
+  return Array.from(bytes, (byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : escapeByte(byte))).join(
     "",
   );
 }
@@ -42,15 +44,32 @@ export function editableText(values: Content[]): EditableText | undefined {
   return lines.some((line) => /(?!\t)\p{Cc}/u.test(line)) ? undefined : { text: lines.join("\n"), newline };
 }
 
-/** Like a key's name. Backslashes are doubled, so that different elements never look the same. */
-export function elementName(text?: string | null, base64?: string | null): string {
-  const doubled = (raw: string) => raw.replaceAll("\\", "\\\\");
-  return keyName(base64 ? { key_base64: btoa(doubled(atob(base64))) } : { key: doubled(text ?? "") });
+/** Characters that cannot be seen, and spaces other than a single one between words. */
+const INVISIBLE = /[\p{Cc}\p{Cf}]|(?! )\p{Z}|^ +| +$| {2,}/gu;
+
+/** `protect` escapes backslashes, which would otherwise read as the start of an escape. */
+function printable({ key, key_base64 }: Key, protect: (raw: string) => string): string {
+  const text = key_base64 ? escapeBytes(decode(null, btoa(protect(atob(key_base64))))) : protect(key ?? "");
+  return text.replace(INVISIBLE, (characters) => Array.from(decode(characters), escapeByte).join(""));
 }
 
-/** Invisible characters are escaped, so that the name can be read and typed. */
+/** Like a key's name, but backslashes are doubled. */
+export function elementName(key?: string | null, key_base64?: string | null): string {
+  return printable({ key, key_base64 }, (raw) => raw.replaceAll("\\", "\\\\"));
+}
+
+/** Invisible bytes are escaped, so that the name can be read and typed. Different keys have different names. */
 export function keyName(key: Key): string {
-  return (
-    key.key?.replace(/[\p{Cc}\p{Cf}]/gu, (character) => escapeBytes(decode(character))) ?? escapeBytes(keyBytes(key))
-  );
+  return printable(key, (raw) => raw.replace(/\\(?=x[\da-f]{2})/gi, "\\x5c"));
+}
+
+/** The inverse of `keyName`. */
+export function keyNamed(name: string): Key {
+  const parts = name.split(/\\x([\da-f]{2})/i);
+  const bytes = parts.flatMap((part, index) => (index % 2 ? Number.parseInt(part, 16) : [...decode(part)]));
+  try {
+    return { key: new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(bytes)) };
+  } catch {
+    return { key_base64: btoa(String.fromCharCode(...bytes)) };
+  }
 }

@@ -35,11 +35,13 @@ export const token = {
 
 export class ApiError extends Error {
   readonly status: number;
+  readonly code?: Problem["code"];
 
   constructor(status: number, problem: Partial<Problem>) {
     const detail = problem.detail ?? `The node answered with status ${status}.`;
     super(problem.may_have_applied ? `${detail} (The change may have been applied.)` : detail);
     this.status = status;
+    this.code = problem.code;
   }
 }
 

@@ -7,8 +7,9 @@ const tenths = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 const hundredths = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
+/** A line never breaks between the number and its unit. */
 function optional(format: (value: number) => string): Format {
-  return (value) => (value === null || value === undefined ? "–" : format(value));
+  return (value) => (value === null || value === undefined ? "–" : format(value).replace(" ", "\u00a0"));
 }
 
 export const count = optional(whole.format);
@@ -18,6 +19,9 @@ export const short = optional((value) => {
   if (value < 10) return tenths.format(value);
   return value < 10_000 ? whole.format(value) : compact.format(value);
 });
+
+/** An estimated number of things. */
+export const about = (value: number, noun: string) => `≈\u00a0${short(value)}\u00a0${noun}${value === 1 ? "" : "s"}`;
 
 export const bytes = optional((value) => {
   const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];

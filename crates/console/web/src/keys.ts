@@ -82,6 +82,6 @@ function includes(values: Value[], { written_at, value, value_base64 }: Value): 
 }
 
 function explain(error: unknown): never {
-  if (!(error instanceof ApiError && error.status === 412)) throw error;
+  if (!(error instanceof ApiError && (error.status === 412 || error.code === "stale-context"))) throw error;
   throw new Error("The key has changed since it was read, so nothing was written. Cancel, refresh, and try again.");
 }

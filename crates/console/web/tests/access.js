@@ -1,12 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { visit } from "../scripts/lib/browser.js";
-import { asVisitor, button, card, cluster, go, inspect, settled, shop } from "./fixture.js";
-
-async function logIn(page, password) {
-  await page.getByLabel("client password").fill(password);
-  await button(page, "Log in").click();
-}
+import { asVisitor, button, card, cluster, go, inspect, logIn, request, settled, shop } from "./fixture.js";
 
 export function access() {
   it("shows nothing without a login, and accepts a link once", () =>
@@ -23,6 +18,36 @@ export function access() {
       assert.doesNotMatch(page.url(), /login/);
       await page.goto(link);
       await page.getByText("This link was already used").waitFor();
+    }, /status of 401/));
+
+  it("says that a revoked password may have ended the session", () =>
+    asVisitor(async (page) => {
+      const { password } = JSON.parse(await cluster.atoll("password", "create", "leaver", "-o", "json"));
+      await logIn(page, password);
+      await card(page, "Requests").waitFor();
+      await cluster.atoll("password", "revoke", "leaver");
+      await page.getByText("its password or certificate was revoked").waitFor();
+      await logIn(page, password);
+      await page.getByText("This password is wrong or was revoked").waitFor();
+    }, /status of 401/));
+
+  it("shows no data or draft after the node has ended the session", () =>
+    asVisitor(async (page) => {
+      const draft = { keyspace: "shop", key: "abandoned" };
+      await page.goto(await cluster.loginLink());
+      await card(page, "Requests").waitFor();
+      await go(page, "data", draft);
+      await button(page, "Create").click();
+      await page.getByLabel("New value").fill("secret");
+      // The node treats a session that was closed like one that has expired.
+      assert.ok((await request(page, "DELETE", "/v1/console/session")).ok());
+      await page.getByText("12 hours have passed").waitFor();
+      assert.doesNotMatch(await page.content(), /secret|shop|<nav/);
+      assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+      await page.goto(await cluster.loginLink());
+      await card(page, "Requests").waitFor();
+      await go(page, "data", draft);
+      await page.getByText("This key has no value").waitFor();
     }, /status of 401/));
 
   it("changes nothing with a read grant", () =>

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { before, it } from "node:test";
-import { asAdmin, button, card, cluster, go, inspect, MARKUP } from "./fixture.js";
+import { asAdmin, button, card, cluster, go, inspect, MARKUP, withReply } from "./fixture.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
@@ -49,6 +49,22 @@ export function clients() {
       });
       await Promise.all([shown, load()]);
       await inspect(page, "busy");
+      await page.getByRole("link", { name: "<script>" }).click();
+      await card(page, MARKUP).locator("pre", { hasText: MARKUP }).waitFor();
+    }));
+
+  it("says where the keys of a resident keyspace are counted", () =>
+    asAdmin(async (page) => {
+      const keyspaces = [{ name: "people", reads_per_second: 1, writes_per_second: 0, keys_counted_in: ["eu"] }];
+      await withReply(
+        page,
+        "/v1/admin/top",
+        (top) => ({ ...top, keyspaces }),
+        async () => {
+          await go(page, "activity");
+          await page.getByText("Keys of people are counted only in eu").waitFor();
+        },
+      );
     }));
 
   it("filters the audit log, and keeps the filter in the URL", () =>
@@ -61,12 +77,19 @@ export function clients() {
       await page.waitForResponse("**/overview");
       await button(page, "Search").click();
       await page.getByText("1 record", { exact: true }).waitFor();
+      await button(page, "Search").and(page.locator(":focus")).waitFor();
       await page.reload();
       await row(page, "Audit log", /keyspace.create payroll.*\(admin\).*127\.0\.0\.1.* ok$/).waitFor();
       assert.equal(await page.getByLabel("Outcome").inputValue(), "ok");
       await page.getByLabel("Before").fill("2020-01-01T00:00");
       await button(page, "Search").click();
       await page.getByText("No records match").waitFor();
+    }));
+
+  it("finds the grants of a client in the audit log", () =>
+    asAdmin(async (page) => {
+      await go(page, "audit", { object: "hr" });
+      await row(page, "Audit log", /keyspace.grant payroll/).waitFor();
     }));
 
   it("loads older records once each, even if their times are equal", () =>

@@ -11,6 +11,7 @@ import { start, stop } from "./fixture.js";
 import { indexes } from "./indexes.js";
 import { operations } from "./operations.js";
 import { pages } from "./pages.js";
+import { tls } from "./tls.js";
 import { values } from "./values.js";
 
 describe("console", { skip: !executablePath && "browser tests skipped: chromium is not on PATH" }, () => {
@@ -24,5 +25,6 @@ describe("console", { skip: !executablePath && "browser tests skipped: chromium 
   describe("drafts", drafts);
   describe("access", access);
   describe("clients", clients);
+  describe("tls", tls);
   describe("operations", operations);
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { before, it } from "node:test";
-import { asAdmin, button, card, cluster, go } from "./fixture.js";
+import { asAdmin, button, card, cluster, go, request } from "./fixture.js";
 
 const KINDS = ["siblings", "lww", "merged", "serial"];
 const HOUR_MS = 3_600_000;
@@ -13,10 +13,7 @@ const run = (kind, ...words) => cluster.atoll(...words, "--keyspace", scopeOf(ki
 /** Sends one operation of a batch with the page's session. */
 async function send(page, kind, operation) {
   const path = `/v1/keyspaces/${scopeOf(kind).keyspace}/batch?level=ALL&timeout=60s`;
-  const response = await page.request.post(new URL(path, page.url()).href, {
-    headers: { Authorization: `Bearer ${await page.evaluate(() => sessionStorage.getItem("atoll-session"))}` },
-    data: { operations: [operation] },
-  });
+  const response = await request(page, "POST", path, { operations: [operation] });
   const [result] = (await response.json()).results;
   assert.equal(result.error, undefined);
   return result;

@@ -35,9 +35,9 @@ export async function stop() {
 }
 
 /** Opens the login page, and records console errors, alerts and requests to other origins. */
-async function openTab() {
-  const page = await newPage(browser);
-  const link = await cluster.loginLink();
+async function openTab(linkOptions = []) {
+  const page = await newPage(browser, { ignoreHTTPSErrors: true });
+  const link = await cluster.loginLink(...linkOptions);
   const faults = [];
   page.on("console", (message) => {
     if (message.type() === "error") faults.push(`${message.text()} ${message.location().url}`);
@@ -79,9 +79,9 @@ export async function asAdmin(steps, expected) {
   await check(admin, steps, expected);
 }
 
-/** Starts on the login page of a new tab. */
-export async function asVisitor(steps, expected) {
-  const tab = await openTab();
+/** Starts on the login page of a new tab, at the address that `atoll console` prints with `linkOptions`. */
+export async function asVisitor(steps, expected, linkOptions) {
+  const tab = await openTab(linkOptions);
   await check(tab, steps, expected).finally(() => tab.page.close());
 }
 
@@ -90,6 +90,28 @@ export const card = (page, name) => page.getByRole("region", { name, exact: true
 export const go = (page, name, params) =>
   page.goto(new URL(`#/${name}?${new URLSearchParams(params)}`, page.url()).href);
 export const settled = (page) => page.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
+
+export async function logIn(page, password) {
+  await page.getByLabel("client password").fill(password);
+  await button(page, "Log in").click();
+}
+
+/** Sends a request with the page's session. */
+export async function request(page, method, path, data) {
+  const token = await page.evaluate(() => sessionStorage.getItem("atoll-session"));
+  return page.request.fetch(new URL(path, page.url()).href, {
+    method,
+    headers: { Authorization: `Bearer ${token}` },
+    data,
+  });
+}
+
+/** Runs `steps` while the page gets `change` of the real reply to `path`. */
+export async function withReply(page, path, change, steps) {
+  const json = change(await (await request(page, "GET", path)).json());
+  await page.route(`**${path}`, (route) => route.fulfill({ json }));
+  await steps().finally(() => page.unroute(`**${path}`));
+}
 
 /** Answers the open dialog, which must refuse another name. */
 export async function confirm(page, verb, name) {
@@ -106,7 +128,7 @@ export async function inspect(page, name) {
   const folder = process.env.ATOLL_CONSOLE_PICTURES;
   if (folder) await page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
   const overflowing = await page
-    .locator("html, .card, .scroll")
+    .locator("html, .card, .scroll, td")
     .evaluateAll((all) =>
       all
         .filter((element) => element.scrollWidth > element.clientWidth + 1)

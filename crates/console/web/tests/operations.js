@@ -22,6 +22,7 @@ export function operations() {
       const dialog = page.getByRole("dialog");
       await dialog.getByText("The copy of shop in us is deleted.").waitFor();
       await button(dialog, "Cancel").click();
+      await button(page, "Discard").click();
     }));
 
   it("shows a plan before it applies it", () =>
@@ -32,6 +33,8 @@ export function operations() {
       const apply = button(page, "Apply the plan to demo");
       assert.equal(await apply.count(), 0);
       await button(page, "Add to plan").click();
+      await visit(page, "Map");
+      await visit(page, "Topology");
       await page.getByText("Replicas to move").waitFor();
       await inspect(page, "plan");
       assert.equal(await weightOf("us-1"), 1);
@@ -41,11 +44,16 @@ export function operations() {
       await card(page, "Ring").getByRole("row", { name: "us-1 a 2" }).waitFor();
     }));
 
-  it("pauses and starts repair", () =>
+  it("pauses and resumes repair", () =>
     asAdmin(async (page) => {
       await visit(page, "Maintenance");
       await button(page, "Pause").click();
       await page.getByRole("cell", { name: "paused" }).first().waitFor();
+      await visit(page, "Overview");
+      await page.locator(".note", { hasText: "Repair is paused" }).getByRole("link").click();
+      await button(page, "Resume").click();
+      await page.getByText("Resumed on").waitFor();
+      await button(page, "Pause").waitFor();
       await button(page, "Repair now").click();
       await page.getByText("Started on").waitFor();
     }));
@@ -56,8 +64,17 @@ export function operations() {
       await page.getByLabel("Between").selectOption((await servingNode(page)).split("-")[0]);
       await button(page, "Cut").click();
       await page.getByText("a link is probably broken").waitFor();
+      const faults = page.getByRole("list", { name: "Active faults" }).getByRole("listitem");
+      await faults.getByText("ap → eu: blocked").waitFor();
       await inspect(page, "cut");
+      await visit(page, "Overview");
+      await page.getByRole("row", { name: /^ALL .* No unknown from here unknown from here$/ }).waitFor();
+      await page.getByRole("row", { name: /^LOCAL_QUORUM .* Yes unknown from here Yes$/ }).waitFor();
+      await visit(page, "Map");
+      await button(page, "Delay 200 ms").click();
+      await faults.getByText("eu → us: delay 200ms").waitFor();
       await button(page, "Heal all").click();
+      await faults.first().waitFor({ state: "detached" });
       await page.getByText("Healthy").waitFor();
       await settled(page);
     }));
@@ -76,6 +93,8 @@ export function operations() {
       await visit(page, "Overview");
       await card(page, "Problems").getByText("dc-down").waitFor();
       await page.locator(".health code").getByText(dc, { exact: true }).waitFor();
+      await page.locator("header .badge.bad", { hasText: "Degraded" }).waitFor();
+      await card(page, "Consistency levels").getByText("--deadline 10s").waitFor();
       await inspect(page, "outage-Overview");
       for (const name of ["Activity", "Audit"]) {
         await visit(page, name);
@@ -102,11 +121,31 @@ export function operations() {
       await visit(page, "Map");
       await button(page, "Add a node").click();
       await card(page, "Nodes").getByRole("cell", { name: /-4$/ }).waitFor();
-      await settled(page);
-      await visit(page, "Topology");
+      await page.getByRole("link", { name: "Follow the move" }).click();
       await page.getByRole("progressbar").waitFor();
       await page.getByText(/Not listed: \d+ partitions/).waitFor();
       await inspect(page, "moves");
+    }));
+
+  it("warns before it removes its own node, or one that is down", () =>
+    asAdmin(async (page) => {
+      const own = await servingNode(page);
+      async function planRemoval(node) {
+        await page.getByLabel("Node", { exact: true }).selectOption(node);
+        await button(page, "Add to plan").click();
+      }
+      await visit(page, "Topology");
+      await page.getByLabel("Change", { exact: true }).selectOption("Remove a node");
+      assert.notEqual(await page.getByLabel("Node", { exact: true }).inputValue(), own);
+      await planRemoval(own);
+      await page.locator("p.note", { hasText: `${own} serves this console` }).waitFor();
+      await button(page, "Discard").click();
+      await cluster.atoll("dev", "kill", "ap-3");
+      await planRemoval("ap-3");
+      await page.getByText("atoll topology remove ap-3 --lost").waitFor();
+      await page.locator(".stat", { hasText: /Estimated time.*Blocked/ }).waitFor();
+      await cluster.atoll("dev", "start", "ap-3");
+      await button(page, "Discard").click();
     }));
 
   it("says when it has lost its node, and asks for a login after the restart", () =>

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { visit } from "../scripts/lib/browser.js";
-import { asAdmin, asVisitor, button, card, cluster, go, inspect, settled } from "./fixture.js";
+import { asAdmin, asVisitor, button, card, cluster, go, inspect, settled, withReply } from "./fixture.js";
 
 const LOOKS = {
   light: { colorScheme: "light" },
@@ -82,17 +82,52 @@ export function pages() {
         { keyspace: "default", datacenters: ["eu", "us"], state: "holds", unclean_nodes: [] },
         { keyspace: "shop", datacenters: ["eu"], state: "adopting", unclean_nodes: nodes },
       ];
-      const overview = await (await page.waitForResponse("**/v1/admin/overview")).json();
-      const dcs = overview.dcs.map((dc) => ({ ...dc, serial_share: dc.dc === "us" ? 0 : 1 }));
-      const json = { ...overview, dcs, residency, serial_failures: "serial keyspace `locks` fails" };
-      await page.route("**/v1/admin/overview", (route) => route.fulfill({ json }));
-      await page.getByText("serial keyspace locks fails in us").waitFor();
-      await go(page, "data");
-      const keyspaces = card(page, "Keyspaces");
-      await keyspaces.getByText("eu, us holds").waitFor();
-      await keyspaces.getByText(/^eu adopting not yet removed from ap-1, .* us-3 and 1 more$/).waitFor();
-      await inspect(page, "residency");
-      await page.unroute("**/v1/admin/overview");
+      const change = (overview) => ({
+        ...overview,
+        dcs: overview.dcs.map((dc) => ({ ...dc, serial_share: dc.dc === "us" ? 0 : 1 })),
+        residency,
+        serial_failures: "serial keyspace `locks` fails",
+      });
+      await withReply(page, "/v1/admin/overview", change, async () => {
+        await page.getByText("serial keyspace locks fails in us").waitFor();
+        await go(page, "data");
+        const keyspaces = card(page, "Keyspaces");
+        await keyspaces.getByText("eu, us holds").waitFor();
+        await keyspaces.getByText(/^eu adopting not yet removed from ap-1, .* us-3 and 1 more$/).waitFor();
+        await inspect(page, "residency");
+      });
+    }));
+
+  it("shows the highest lag of the links that are down", () =>
+    asAdmin(async (page) => {
+      const link = (to, lag_ms) => ({ from: "eu", to, state: "down", lag_ms });
+      const links = [link("us", 9_800), link("ap", 50_000)];
+      await withReply(
+        page,
+        "/v1/admin/overview",
+        (overview) => ({ ...overview, links }),
+        () => page.locator(".stat", { hasText: /50\ss.*eu cannot reach ap/ }).waitFor(),
+      );
+    }));
+
+  it("shows only the summary of a node that was removed", () =>
+    asAdmin(async (page) => {
+      const removed = (overview) => ({ ...overview, health: "unknown", summary: "Node eu-1 was removed." });
+      await withReply(page, "/v1/admin/overview", removed, async () => {
+        await page.getByText("eu-1 was removed").waitFor();
+        assert.equal(await page.locator(".card, .stat").count(), 0);
+      });
+    }));
+
+  it("covers no number with a badge on a phone", () =>
+    asAdmin(async (page) => {
+      const comparing = (rows) => rows.map((row) => ({ ...row, pending: 1_234 }));
+      await withReply(page, "/v1/admin/repair", comparing, async () => {
+        await page.setViewportSize(LOOKS.narrow.viewport);
+        await visit(page, "Maintenance");
+        await page.getByRole("cell", { name: "comparing" }).first().waitFor();
+        await inspect(page, "narrow-comparing");
+      });
     }));
 
   it("works by keyboard, and remembers the theme", () =>

@@ -28,7 +28,8 @@ export async function newPage(browser, options = {}) {
   const page = await browser.newPage({ viewport: DESKTOP, ...options });
   page.setDefaultTimeout(PATIENCE_MS);
   if (process.env.ATOLL_CONSOLE_FRESH) {
-    await page.route(/\/console\/(app\.js|app\.css)?$/, async (route) => {
+    // Only the browser resolves the host names of proxies, so pages behind one keep the embedded files.
+    await page.route(/\/\/127\.0\.0\.1:\d+\/console\/(app\.js|app\.css)?$/, async (route) => {
       const name = route.request().url().split("/").at(-1) || "index.html";
       const path = join(import.meta.dirname, "../../../dist", name);
       const policy = (await route.fetch()).headers()["content-security-policy"] ?? "";

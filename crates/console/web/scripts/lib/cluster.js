@@ -37,7 +37,7 @@ export async function startCluster(path, ...options) {
 
   /** @param {string[]} words */
   async function atoll(...words) {
-    const patience = words[0] === "dev" ? [] : ["--deadline", "30s"];
+    const patience = ["dev", "cert"].includes(words[0] ?? "") ? [] : ["--deadline", "30s"];
     return (await promisify(execFile)(binary, [...words, ...patience], { cwd, env })).stdout.trim();
   }
 
@@ -49,7 +49,8 @@ export async function startCluster(path, ...options) {
     pids: new Map(
       [...output.matchAll(/^(\S+) +\S+ +\S+ +(\d+) +\S+:\d+/gm)].map(([, node, pid]) => [node, Number(pid)]),
     ),
-    loginLink: () => atoll("console", "--print-url"),
+    /** @param {string[]} options for `atoll console` */
+    loginLink: (...options) => atoll("console", "--print-url", ...options),
     stop() {
       child.kill();
       return ended;

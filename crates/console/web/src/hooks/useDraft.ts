@@ -1,13 +1,12 @@
 // Unsaved edits. They outlive their components, so that no other level, key or page discards one.
 
 import { useState } from "preact/hooks";
-import { type Key, keyId } from "../bytes";
 
 const drafts = new Map<string, unknown>();
 
-/** The draft that `page` has for a key. Setting it to undefined discards it. */
-export function useDraft<T>(page: string, keyspace: string, key: Key): [T | undefined, (draft?: T) => void] {
-  const id = JSON.stringify([page, keyspace, keyId(key)]);
+/** The draft that `page` has for an object. Setting it to undefined discards it. */
+export function useDraft<T>(page: string, ...object: string[]): [T | undefined, (draft?: T) => void] {
+  const id = JSON.stringify([page, ...object]);
   const [, setChanges] = useState(0);
   function set(draft?: T) {
     if (draft === undefined) drafts.delete(id);

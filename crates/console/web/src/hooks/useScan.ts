@@ -1,8 +1,10 @@
 import type { Page } from "../api";
+import { keyBytes, keyNamed } from "../bytes";
 import { call, type Scope } from "../client";
 import type { Body, Query } from "../routes";
 import { useResource } from "./useResource";
 
+/** The prefix is the start of a key's name, as lists show it. */
 type ScanQuery = Query<"GET /v1/keyspaces/{keyspace}/scan">;
 
 /** Selects keys by a secondary index. */
@@ -27,7 +29,16 @@ export function useScan({ keyspace, level }: Scope, query: ScanQuery | IndexQuer
           query: { level, reverse: query.reverse, keys_only: true, limit: wanted, timeout: TIMEOUT },
           body: { ...query.bounds, cursor },
         })
-      : call("GET /v1/keyspaces/{keyspace}/scan", { keyspace, query: { ...query, level, cursor, timeout: TIMEOUT } });
+      : call("GET /v1/keyspaces/{keyspace}/scan", {
+          keyspace,
+          query: {
+            ...query,
+            prefix: query.prefix && keyBytes(keyNamed(query.prefix)),
+            level,
+            cursor,
+            timeout: TIMEOUT,
+          },
+        });
   return useResource<Page>(async (last) => {
     const items = [...(last?.items ?? [])];
     const goal = items.length + wanted;

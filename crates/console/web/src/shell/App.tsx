@@ -6,7 +6,8 @@ import { ApiError, call, messageOf, SESSION_ENDED, token } from "../client";
 import { Console } from "./Console";
 import { Login } from "./Login";
 
-const ENDED = "Your session has expired, or the node has restarted. Log in again.";
+const ENDED =
+  "Your session has ended: its password or certificate was revoked, 12 hours have passed, or its node has restarted. Log in again.";
 const LINK_REFUSED = "This link was already used or has expired. Run `atoll console` for a new one.";
 
 async function logIn(secret: string): Promise<ConsoleSession> {

@@ -17,7 +17,7 @@ import { OverviewPage } from "../pages/overview/OverviewPage";
 import { TopologyPage } from "../pages/topology/TopologyPage";
 import { Button } from "../ui/controls";
 import { Loading } from "../ui/feedback";
-import { Badge, HEALTH, healthOf } from "../ui/status";
+import { Badge, HEALTH, Health, healthOf } from "../ui/status";
 import { Brand } from "./Brand";
 import { switchTheme } from "./theme";
 
@@ -42,6 +42,7 @@ export function Console({ session, onLogOut }: { session: ConsoleSession; onLogO
   const pages = session.admin ? [...PAGES, ...ADMIN_PAGES] : PAGES;
   const current = pages.find(({ id }) => id === page) ?? PAGES[0];
   const health = HEALTH[data && !error ? healthOf(data.overview) : "unknown"];
+  const isRemoved = data?.overview.health === "unknown";
 
   useEffect(() => {
     document.title = `${current.title} · ${session.cluster} · Atoll`;
@@ -96,7 +97,8 @@ export function Console({ session, onLogOut }: { session: ConsoleSession; onLogO
             The {page} page is for administrators. Log in with <code>atoll console</code> to see it.
           </p>
         )}
-        {data ? <current.Page {...data} session={session} /> : <Loading />}
+        {!data && <Loading />}
+        {data && (isRemoved ? <Health overview={data.overview} /> : <current.Page {...data} session={session} />)}
       </main>
       <footer>
         As seen from {session.node} · Logged in as {session.name} ({session.admin ? "administrator" : "client"}) ·{" "}

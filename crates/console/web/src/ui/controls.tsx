@@ -1,4 +1,5 @@
 import type { ComponentChildren } from "preact";
+import { useUrlField } from "../hooks/useUrlField";
 
 interface ButtonProps {
   kind?: "primary" | "danger" | "quiet" | "link";
@@ -40,6 +41,23 @@ export function Select<T extends string>({ label, options, name, value, onChange
           </option>
         ))}
       </select>
+    </label>
+  );
+}
+
+interface FilterProps {
+  label: string;
+  name: string;
+  /** The parameter of the URL. */
+  value?: string;
+  placeholder?: string;
+}
+
+export function TextFilter({ label, value, ...rest }: FilterProps) {
+  return (
+    <label>
+      {label}
+      <input ref={useUrlField<HTMLInputElement>(value)} autocapitalize="off" spellcheck={false} {...rest} />
     </label>
   );
 }

@@ -13,7 +13,8 @@ export const HEALTH = {
   ok: { tone: "good", label: "Healthy" },
   full: { tone: "warn", label: "Keyspace full" },
   degraded: { tone: "warn", label: "Degraded" },
-  unavailable: { tone: "bad", label: "Outage" },
+  // The word of `atoll status`. The summary says what fails.
+  unavailable: { tone: "bad", label: "Degraded" },
   unknown: { tone: "neutral", label: "Unknown" },
 } as const;
 

@@ -1,6 +1,7 @@
-import type { TopDocument, TopKeyspace } from "../../api";
+import type { TopDocument, TopKey, TopKeyspace } from "../../api";
+import { keyName } from "../../bytes";
 import { call } from "../../client";
-import { rateLimit, short } from "../../format";
+import { code, rateLimit, short } from "../../format";
 import type { PageProps } from "../../hooks/useCluster";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
@@ -87,15 +88,32 @@ function Keyspaces({ keyspaces }: TopDocument) {
   );
 }
 
-function Keys({ keys }: TopDocument) {
+/** The node escapes or shortens some keys. Their link lists the keys that begin in the same way. */
+function keyLink({ keyspace, key }: TopKey) {
+  const [start = ""] = key.split(/\\|…$/);
+  const name = keyName({ key: start });
   return (
-    <Card title="Busiest keys" hint="Estimated from a sample of the requests.">
+    <a href={href("data", start === key ? { keyspace, key } : { keyspace, prefix: name })}>
+      <code>{start === key ? name : key}</code>
+    </a>
+  );
+}
+
+function Keys({ keys, keyspaces }: TopDocument) {
+  const limits = keyspaces.flatMap(({ name, keys_counted_in: dcs }) =>
+    dcs ? `Keys of ${code(name)} are counted only in ${dcs.map(code).join(", ")}, because of its residency rule.` : [],
+  );
+  return (
+    <Card
+      title="Busiest keys"
+      hint={<Prose text={["Estimated from a sample of the requests.", ...limits].join(" ")} />}
+    >
       <Table
         rows={keys.slice(0, KEYS_SHOWN)}
         id={(row) => `${row.keyspace} ${row.key}`}
         empty="No key stands out"
         columns={[
-          { title: "Key", cell: (row) => <code>{row.key}</code> },
+          { title: "Key", cell: keyLink },
           { title: "Keyspace", cell: ({ keyspace }) => <a href={href("data", { keyspace })}>{keyspace}</a> },
           { title: "Requests/s", measure: (row) => row.requests_per_second, format: short },
         ]}

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { BatchResult, Page, Value } from "../../api";
-import { contentOf, type EditableText, editableText, keyName, keyOnly } from "../../bytes";
+import { contentOf, type EditableText, editableText, keyId, keyName, keyOnly } from "../../bytes";
 import type { Scope } from "../../client";
 import { useAction } from "../../hooks/useAction";
 import { useDraft } from "../../hooks/useDraft";
@@ -29,7 +29,7 @@ interface MergeDraft {
 export function Conflict({ scope, item, writable }: Props) {
   const key = keyOnly(item);
   const [latest, setLatest] = useState<BatchResult>(item);
-  const [edited, setEdited] = useDraft<MergeDraft>("conflicts", scope.keyspace, key);
+  const [edited, setEdited] = useDraft<MergeDraft>("conflicts", scope.keyspace, keyId(key));
   const [choice, setChoice] = useState<Value | "merge" | null>(edited ? "merge" : null);
   const action = useAction();
   const read = edited?.read ?? latest;
@@ -61,6 +61,7 @@ export function Conflict({ scope, item, writable }: Props) {
   return (
     <Card
       title={keyName(key)}
+      step={choice !== null}
       actions={
         <>
           <a href={href("data", { ...scope, ...key })}>Replicas</a>

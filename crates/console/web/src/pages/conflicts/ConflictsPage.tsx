@@ -5,7 +5,7 @@ import type { PageProps } from "../../hooks/useCluster";
 import { useRoute } from "../../hooks/useRoute";
 import { useScan } from "../../hooks/useScan";
 import { Card } from "../../ui/Card";
-import { Button, Form } from "../../ui/controls";
+import { Button, Form, TextFilter } from "../../ui/controls";
 import { Loaded } from "../../ui/feedback";
 import { conflictMode, KeyspaceSelect, LevelSelect, WithKeyspace } from "../../ui/keyspaces";
 import { Conflict } from "./Conflict";
@@ -29,10 +29,7 @@ export function ConflictsPage({ session }: PageProps) {
             <Form onSubmit={(fields) => (fields.prefix === prefix ? setSearches(searches + 1) : change(fields))}>
               <KeyspaceSelect {...choice} />
               <LevelSelect {...choice.scope} />
-              <label>
-                Prefix
-                <input key={choice.chosen.name} name="prefix" defaultValue={prefix} autocapitalize="off" />
-              </label>
+              <TextFilter key={choice.chosen.name} label="Prefix" name="prefix" value={prefix} />
               <button type="submit">Search</button>
             </Form>
           </Card>

@@ -1,12 +1,12 @@
 import { useState } from "preact/hooks";
 import type { IndexReport } from "../../api";
-import { type Key, keyId, keyName, keyOnly } from "../../bytes";
+import { type Key, keyId, keyName, keyNamed, keyOnly } from "../../bytes";
 import type { Scope } from "../../client";
 import { plural } from "../../format";
 import { useRoute } from "../../hooks/useRoute";
 import { type IndexQuery, useScan } from "../../hooks/useScan";
 import { Card } from "../../ui/Card";
-import { Button, type Fields, Form, Select } from "../../ui/controls";
+import { Button, type Fields, Form, Select, TextFilter } from "../../ui/controls";
 import { Loaded } from "../../ui/feedback";
 import { type Choice, KeyspaceSelect, LevelSelect } from "../../ui/keyspaces";
 import { QueryForm } from "./QueryForm";
@@ -37,8 +37,8 @@ export function KeyBrowser({ choice, indexes, selected, version, onRescan }: Pro
   } = useRoute();
   const index = indexes.find((known) => known.name === name);
   const listKey = `${version} ${scope.keyspace} ${scope.level}`;
-  function submit({ text, open }: Fields) {
-    if (open) change({ key: text, key_base64: undefined });
+  function submit({ text = "", open }: Fields) {
+    if (open) change(keyOnly(keyNamed(text)));
     else if (text === prefix) onRescan();
     else change({ prefix: text });
   }
@@ -64,10 +64,7 @@ export function KeyBrowser({ choice, indexes, selected, version, onRescan }: Pro
       ) : (
         <>
           <Form key={scope.keyspace} onSubmit={submit}>
-            <label>
-              Prefix or key
-              <input name="text" defaultValue={prefix} autocapitalize="off" />
-            </label>
+            <TextFilter label="Prefix or key" name="text" value={prefix} />
             <button type="submit">List</button>
             <button type="submit" name="open" value="yes">
               Open

@@ -1,6 +1,6 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Keyspace } from "../../api";
-import { contentOf, type Key, keyBytes, keyName } from "../../bytes";
+import { contentOf, type Key, keyBytes, keyId, keyName } from "../../bytes";
 import { call, type Scope } from "../../client";
 import { useAction } from "../../hooks/useAction";
 import { useDraft } from "../../hooks/useDraft";
@@ -36,7 +36,7 @@ interface Props {
 export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
   const { writable } = keyspace;
   const newerWrites = NEWER_WRITES[conflictMode(keyspace)] ?? "";
-  const [edit, setEdit] = useDraft<Edit>("data", scope.keyspace, item);
+  const [edit, setEdit] = useDraft<Edit>("data", scope.keyspace, keyId(item));
   // Not in the editor, which can be closed while its write is in flight.
   const saving = useAction();
   const [refreshes, setRefreshes] = useState(0);
@@ -86,6 +86,7 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
     <div ref={panel} class="fill">
       <Card
         title={name}
+        step={edit !== undefined}
         actions={
           <>
             <Button onClick={refresh}>Refresh</Button>
@@ -114,7 +115,7 @@ export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
               {values && values.length > 1 && (
                 <p class="note warn">
                   This key has {values.length} concurrent values.{" "}
-                  <a href={href("conflicts", { ...scope, prefix: item.key })}>
+                  <a href={href("conflicts", { ...scope, prefix: name })}>
                     {writable ? "Resolve the conflict" : "Compare them"}
                   </a>
                 </p>

@@ -1,6 +1,6 @@
 import type { IndexReport, Keyspace, ResidencyOverview } from "../../api";
 import { call } from "../../client";
-import { bytes, percent, plural, seconds } from "../../format";
+import { about, bytes, percent, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
 import { Card } from "../../ui/Card";
@@ -44,7 +44,7 @@ export function Keyspaces({ all, chosen, admin, rules }: Props) {
     cell: ({ name }: Keyspace) => describeResidency(rules.find(({ keyspace }) => keyspace === name)),
   };
   return (
-    <Card title="Keyspaces">
+    <Card title="Keyspaces" hint="Sizes are estimates for one copy.">
       <Table
         rows={all}
         id={(row) => row.name}
@@ -128,12 +128,12 @@ function describeResidency(rule: ResidencyOverview | undefined) {
 }
 
 function describeSize({ size }: Keyspace) {
-  return size ? `${plural(size.keys, "key")}, ${bytes(size.bytes)}` : "–";
+  return size ? `${about(size.keys, "key")}, ${bytes(size.bytes)}` : "–";
 }
 
 function describeDead({ size }: Keyspace) {
   if (!size) return "–";
-  return size.dead_bytes > 0 ? `${plural(size.dead_keys, "key")}, ${bytes(size.dead_bytes)}` : "none";
+  return size.dead_bytes > 0 ? `${about(size.dead_keys, "key")}, ${bytes(size.dead_bytes)}` : "none";
 }
 
 function describeQuota({ quota_bytes, size }: Keyspace) {

@@ -13,6 +13,7 @@ import { Report, reached, type TopicProps } from "./Report";
 
 export function Repair({ admin, everyMs }: TopicProps) {
   const report = useResource(() => call("GET /v1/admin/repair"), { everyMs });
+  const paused = report.data?.some((row) => row.paused);
   const action = useAction();
   const send = (command: "start" | "pause", done: string) =>
     action.run(async () => reached(done, await call(`POST /v1/admin/repair/${command}`).finally(report.reload)));
@@ -23,7 +24,9 @@ export function Repair({ admin, everyMs }: TopicProps) {
       actions={
         admin && (
           <>
-            <Button onClick={() => send("pause", "Paused")}>Pause</Button>
+            <Button onClick={() => (paused ? send("start", "Resumed") : send("pause", "Paused"))}>
+              {paused ? "Resume" : "Pause"}
+            </Button>
             <Button kind="primary" onClick={() => send("start", "Started")}>
               Repair now
             </Button>

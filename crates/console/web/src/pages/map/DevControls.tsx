@@ -5,10 +5,12 @@ import type { Done } from "../../api";
 import { call } from "../../client";
 import { useAction } from "../../hooks/useAction";
 import type { PageProps } from "../../hooks/useCluster";
+import { href } from "../../hooks/useRoute";
 import { Card } from "../../ui/Card";
 import { Confirm } from "../../ui/Confirm";
 import { Button, Select } from "../../ui/controls";
 import { Outcome } from "../../ui/feedback";
+import { Faults } from "./Faults";
 import { LoadButton } from "./LoadButton";
 
 const ALL_OTHERS = "all others";
@@ -22,7 +24,15 @@ interface Props {
 
 export function DevControls({ overview, session }: PageProps) {
   const action = useAction();
-  const run: Props["run"] = (request) => action.run(async () => (await request()).message);
+  const [finished, setFinished] = useState(0);
+  const [added, setAdded] = useState<string>();
+  const run: Props["run"] = (request) =>
+    action.run(async () => (await request().finally(() => setFinished((count) => count + 1))).message);
+  async function add() {
+    const done = await call("POST /v1/dev/add", { body: {} });
+    setAdded(done.message);
+    return done;
+  }
   const targets = [...overview.dcs.map(({ dc }) => dc), ...overview.nodes.map(({ node }) => node)];
   // A cut between two other datacenters is the clearer default, because both stay visible from here.
   const ownLast = [...targets.filter((target) => target !== session.dc), session.dc];
@@ -44,15 +54,17 @@ export function DevControls({ overview, session }: PageProps) {
       <fieldset aria-busy={action.busy}>
         <legend>Network</legend>
         <Network targets={ownLast} run={run} />
+        <Faults nodes={overview.nodes} version={finished} />
       </fieldset>
       <fieldset aria-busy={action.busy}>
         <legend>Cluster</legend>
         <div class="row">
           <LoadButton />
-          <Button onClick={() => run(() => call("POST /v1/dev/add", { body: {} }))}>Add a node</Button>
+          <Button onClick={() => run(add)}>Add a node</Button>
         </div>
       </fieldset>
       <Outcome action={action} />
+      {added && action.message === added && <a href={href("topology")}>Follow the move</a>}
     </Card>
   );
 }

@@ -4,6 +4,7 @@ import type { Overview } from "../../api";
 import { bytes, code, micros, millis, plural } from "../../format";
 import { highest, sum } from "../../lists";
 import { Stat, toneOfShare } from "../../ui/status";
+import { isUnknown } from "./visibility";
 
 export function Answers({ overview }: { overview: Overview }) {
   const { nodes } = overview;
@@ -28,23 +29,30 @@ export function Answers({ overview }: { overview: Overview }) {
   );
 }
 
-function Writable({ dcs, quotas, serial_failures = "some serial keyspaces fail" }: Overview) {
+function Writable(overview: Overview) {
+  const { dcs, quotas, serial_failures = "some serial keyspaces fail" } = overview;
   const shares = dcs.flatMap(({ levels }) => levels.find(({ level }) => level === "LOCAL_QUORUM")?.share ?? []);
   const able = shares.filter((share) => share === 1).length;
-  const failing = dcs.filter(({ up, serial_share }) => up > 0 && (serial_share ?? 1) < 1).map(({ dc }) => code(dc));
+  const failing = dcs
+    .filter((dc) => dc.up > 0 && (dc.serial_share ?? 1) < 1 && !isUnknown(overview, dc, "QUORUM"))
+    .map(({ dc }) => code(dc));
+  const unknown = dcs.filter((dc) => isUnknown(overview, dc, "LOCAL_QUORUM")).map(({ dc }) => code(dc));
   if (able > 0 && failing.length > 0)
     return <Stat label="Writable" value="Partly" note={`${serial_failures} in ${failing.join(", ")}`} tone="bad" />;
   if (able > 0 && able === shares.length && quotas === "full")
     return <Stat label="Writable" value="Partly" note="a keyspace is at its quota" tone="warn" />;
   const value = able === dcs.length ? "Everywhere" : `${able} of ${shares.length}`;
   const note = able === dcs.length ? "at LOCAL_QUORUM" : "datacenters, at LOCAL_QUORUM";
+  if (able < shares.length && unknown.length > 0)
+    return <Stat label="Writable" value={`At least ${value}`} note={`unknown in ${unknown.join(", ")}`} tone="warn" />;
   return <Stat label="Writable" value={value} note={note} tone={toneOfShare(able / shares.length)} />;
 }
 
 function Lag({ links, dcs, replication }: Overview) {
   const label = "Worst replication lag";
-  const broken = links.find(({ state }) => state === "down");
-  if (broken)
+  const worst = highest(links, (link) => link.lag_ms);
+  const broken = highest(links, (link) => (link.state === "down" ? (link.lag_ms ?? 0) : null));
+  if (broken && (!broken.lag_ms || broken.lag_ms === worst?.lag_ms))
     return (
       <Stat
         label={label}
@@ -53,9 +61,10 @@ function Lag({ links, dcs, replication }: Overview) {
         note={`${code(broken.from)} cannot reach ${code(broken.to)}`}
       />
     );
-  const worst = highest(links, (link) => link.lag_ms);
   if (!worst) return <Stat label={label} value="–" note={plural(dcs.length, "datacenter")} />;
   const report = replication.find(({ from, to }) => from === worst.from && to === worst.to);
   const value = `${report?.lag_is_upper_bound ? "≤ " : ""}${millis(worst.lag_ms)}`;
-  return <Stat label={label} value={value} note={`${code(worst.to)} behind ${code(worst.from)}`} />;
+  return (
+    <Stat label={label} value={value} tone={broken && "bad"} note={`${code(worst.to)} behind ${code(worst.from)}`} />
+  );
 }

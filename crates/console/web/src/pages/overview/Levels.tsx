@@ -1,9 +1,10 @@
-import type { DcOverview, LevelShare } from "../../api";
+import type { DcOverview, LevelShare, Overview } from "../../api";
 import { percent } from "../../format";
 import type { Level } from "../../routes";
 import { Card } from "../../ui/Card";
 import { Badge, toneOfShare } from "../../ui/status";
 import { Table } from "../../ui/Table";
+import { isUnknown } from "./visibility";
 
 type Availability = Omit<LevelShare, "level">;
 type Row = { level: Level | "Serial keyspaces"; needs: string };
@@ -21,7 +22,8 @@ const LEVELS: Row[] = [
 /** With more datacenters, each gets a row instead of a column. */
 const COLUMNS_MAX = 6;
 
-export function Levels({ dcs }: { dcs: DcOverview[] }) {
+export function Levels({ overview }: { overview: Overview }) {
+  const { dcs } = overview;
   const levels = dcs.some((dc) => dc.serial_share !== null) ? [...LEVELS, SERIAL] : LEVELS;
   return (
     <Card
@@ -29,7 +31,7 @@ export function Levels({ dcs }: { dcs: DcOverview[] }) {
       hint="Can clients in each datacenter read and write at this level? LOCAL_QUORUM counts only the keyspaces stored there."
     >
       {dcs.length > COLUMNS_MAX ? (
-        <ByDatacenter dcs={dcs} levels={levels} />
+        <ByDatacenter overview={overview} levels={levels} />
       ) : (
         <Table
           rows={levels}
@@ -45,25 +47,31 @@ export function Levels({ dcs }: { dcs: DcOverview[] }) {
             },
             ...dcs.map((dc) => ({
               title: dc.dc,
-              cell: (row: Row) => <Share down={dc.up === 0} {...availability(dc, row)} />,
+              cell: (row: Row) => <Share {...{ overview, dc, row }} />,
             })),
           ]}
         />
+      )}
+      {dcs.some(({ up, cut_off }) => up === 0 && !cut_off) && (
+        <p class="muted">
+          A client that starts in a datacenter that is down needs a few seconds to reach another one. For commands, add{" "}
+          <code>--deadline 10s</code>, or choose a running datacenter with <code>--dc</code>.
+        </p>
       )}
     </Card>
   );
 }
 
-function ByDatacenter({ dcs, levels }: { dcs: DcOverview[]; levels: Row[] }) {
+function ByDatacenter({ overview, levels }: { overview: Overview; levels: Row[] }) {
   return (
     <Table
-      rows={dcs.toSorted((a, b) => a.up / a.nodes - b.up / b.nodes)}
+      rows={overview.dcs.toSorted((a, b) => a.up / a.nodes - b.up / b.nodes)}
       id={({ dc }) => dc}
       columns={[
         { title: "Datacenter", cell: ({ dc }) => dc },
         ...levels.map((row) => ({
           title: row.level,
-          cell: (dc: DcOverview) => <Share down={dc.up === 0} {...availability(dc, row)} />,
+          cell: (dc: DcOverview) => <Share {...{ overview, dc, row }} />,
         })),
       ]}
     />
@@ -75,8 +83,11 @@ function availability({ levels, serial_share }: DcOverview, row: Row): Availabil
   return levels.find(({ level }) => level === row.level) ?? { share: null };
 }
 
-function Share({ share, keyspaces, down }: Availability & { down: boolean }) {
+function Share({ overview, dc, row }: { overview: Overview; dc: DcOverview; row: Row }) {
+  const { share, keyspaces } = availability(dc, row);
+  const down = dc.up === 0;
   if (share === null) return <span class="muted">too few replicas</span>;
+  if ((share < 1 || down) && isUnknown(overview, dc, row.level)) return <small>unknown from here</small>;
   const { working, failing } = keyspaces ?? { working: 0, failing: 0 };
   if (failing > 0) return <Badge tone="warn">{`${working} of ${working + failing} keyspaces`}</Badge>;
   // A failure in a keyspace that the caller cannot see does not affect the caller.

@@ -2,6 +2,7 @@ import type { PageProps } from "../../hooks/useCluster";
 import { Health, healthOf } from "../../ui/status";
 import { Answers } from "./Answers";
 import { Levels } from "./Levels";
+import { PausedRepair } from "./PausedRepair";
 import { Problems } from "./Problems";
 import { Traffic } from "./Traffic";
 
@@ -12,12 +13,13 @@ export function OverviewPage(props: PageProps) {
   const details = (
     <>
       {(overview.problems.length > 0 || overview.moving > 0) && <Problems overview={overview} />}
-      <Levels dcs={overview.dcs} />
+      <Levels overview={overview} />
     </>
   );
   return (
     <>
       <Health overview={overview} />
+      <PausedRepair intervalMs={overview.interval_ms} />
       <Answers overview={overview} />
       {!healthy && details}
       <Traffic {...props} />

@@ -4,7 +4,7 @@ import { bytes, count, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { Confirm } from "../../ui/Confirm";
 import { Button } from "../../ui/controls";
-import { Loaded } from "../../ui/feedback";
+import { Loaded, Prose } from "../../ui/feedback";
 import { Stat } from "../../ui/status";
 import { Table } from "../../ui/Table";
 import { type Change, combine } from "./changes";
@@ -12,20 +12,26 @@ import { type Change, combine } from "./changes";
 interface Props {
   staged: Change[];
   topology: TopologyDocument;
+  /** The node that serves the console. */
+  own: string;
   onApplied: () => void;
 }
 
 /** The plan is never refreshed by itself, so what is applied is what was reviewed. */
-export function PlanView({ staged, topology, onApplied }: Props) {
+export function PlanView({ staged, topology, own, onApplied }: Props) {
   const changes = combine(staged);
-  const losses = staged.flatMap(({ loss }) => loss ?? []).join(" ");
+  const leaving = changes.remove?.includes(own) ? [`${own} serves this console, so you will need another node's.`] : [];
+  const warnings = [...staged.flatMap(({ loss }) => loss ?? []), ...leaving].join(" ");
   const plan = useResource(() => call("POST /v1/admin/topology/plan", { body: changes }));
   return (
     <Loaded from={plan}>
       {(data) => (
         <>
           <Effects plan={data} />
-          {losses && <p class="note warn">{losses}</p>}
+          {data.down_nodes.map((node) => (
+            <DownNode key={node} node={node} />
+          ))}
+          {warnings && <p class="note warn">{warnings}</p>}
           <div class="row end">
             {data.epoch < topology.epoch && (
               <>
@@ -38,7 +44,7 @@ export function PlanView({ staged, topology, onApplied }: Props) {
               title={`Apply the plan to ${topology.cluster}`}
               name={topology.cluster}
               disabled={data.epoch < topology.epoch}
-              consequence={`${staged.map(({ text }) => text).join(". ")}. ${losses} This moves about ${bytes(data.bytes)}.`}
+              consequence={`${staged.map(({ text }) => text).join(". ")}. ${warnings} This moves about ${bytes(data.bytes)}.`}
               onConfirm={(confirm) =>
                 call("POST /v1/admin/topology/apply", { body: { changes, epoch: data.epoch, confirm } }).then(onApplied)
               }
@@ -47,6 +53,16 @@ export function PlanView({ staged, topology, onApplied }: Props) {
         </>
       )}
     </Loaded>
+  );
+}
+
+function DownNode({ node }: { node: string }) {
+  return (
+    <p class="note bad">
+      <Prose
+        text={`${node} is down, and the move waits for it. Start it, or if its machine is permanently gone, run \`atoll topology remove ${node} --lost\`.`}
+      />
+    </p>
   );
 }
 
@@ -69,11 +85,20 @@ function Effects({ plan }: { plan: Proposal }) {
           value={bytes(plan.bytes)}
           note={`${bytes(plan.bytes_between_dcs)} between datacenters`}
         />
-        <Stat
-          label="Estimated time"
-          value={seconds(plan.seconds)}
-          note={plan.speed_is_known ? "at the speed of earlier moves" : "at an assumed speed"}
-        />
+        {plan.down_nodes.length > 0 ? (
+          <Stat
+            label="Estimated time"
+            value="Blocked"
+            note={`by ${plural(plan.down_nodes.length, "node")}`}
+            tone="bad"
+          />
+        ) : (
+          <Stat
+            label="Estimated time"
+            value={seconds(plan.seconds)}
+            note={plan.speed_is_known ? "at the speed of earlier moves" : "at an assumed speed"}
+          />
+        )}
       </div>
       {[...alike].map(([key, rows]) => (
         <Tolerance key={key} rows={rows} />

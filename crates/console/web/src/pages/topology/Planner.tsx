@@ -1,12 +1,15 @@
 import { useState } from "preact/hooks";
 import type { TopologyDocument } from "../../api";
+import { useDraft } from "../../hooks/useDraft";
 import { Card } from "../../ui/Card";
 import { Button, Form, Select } from "../../ui/controls";
 import { type Change, KINDS, stage } from "./changes";
 import { PlanView } from "./PlanView";
 
-export function Planner({ topology }: { topology: TopologyDocument }) {
-  const [staged, setStaged] = useState<Change[]>([]);
+/** `own` is the node that serves the console. */
+export function Planner({ topology, own }: { topology: TopologyDocument; own: string }) {
+  const [staged = [], setStaged] = useDraft<Change[]>("topology");
+  const ownLast = topology.nodes.toSorted((a, b) => Number(a.node === own) - Number(b.node === own));
   const [applied, setApplied] = useState(false);
   const voters = topology.nodes.filter(({ voter }) => voter).map(({ node }) => node);
   function add(change: Change) {
@@ -20,9 +23,10 @@ export function Planner({ topology }: { topology: TopologyDocument }) {
   return (
     <Card
       title="Plan a change"
+      step={staged.length}
       hint={`Nothing changes until you apply the plan. That needs ${topology.votes_needed} of the voters ${voters.join(", ")}.`}
     >
-      <ChangeForm topology={topology} onAdd={add} />
+      <ChangeForm topology={{ ...topology, nodes: ownLast }} onAdd={add} />
       {applied && (
         <p class="note good" role="status">
           The plan was applied.
@@ -37,7 +41,7 @@ export function Planner({ topology }: { topology: TopologyDocument }) {
         </div>
       ))}
       {staged.length > 0 && (
-        <PlanView key={JSON.stringify(staged)} staged={staged} topology={topology} onApplied={finish} />
+        <PlanView key={JSON.stringify(staged)} staged={staged} topology={topology} own={own} onApplied={finish} />
       )}
     </Card>
   );

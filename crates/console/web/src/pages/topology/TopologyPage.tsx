@@ -15,7 +15,7 @@ export function TopologyPage(props: PageProps) {
     <>
       <WithKeyspace dc={session.dc}>{(choice) => <Ownership choice={choice} epoch={overview.epoch} />}</WithKeyspace>
       <Moves {...props} />
-      {session.admin && <Loaded from={topology}>{(data) => <Planner topology={data} />}</Loaded>}
+      {session.admin && <Loaded from={topology}>{(data) => <Planner topology={data} own={session.node} />}</Loaded>}
       <Scaling />
     </>
   );
