@@ -98,6 +98,14 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
     assert_eq!(results[0]["error"]["code"], "condition-failed");
     assert_eq!(results[1]["sum"], "4");
     assert_eq!(cli.ok(&["batch"]).await.text(), "", "stdin is empty");
+
+    let array = format!("\u{feff}[\r\n  {edit},\r\n  {}\r\n]", add.replace(", ", ",\r\n"));
+    let utf16: Vec<u8> = array.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(file.path(), &utf16[..utf16.len() - 1]).unwrap();
+    cli.run(&words).await.expect_code(2).expect_words(&["not valid UTF-16LE"]);
+    std::fs::write(file.path(), utf16).unwrap();
+    let results: Vec<Value> = parse(cli.ok(&words).await.text());
+    assert_eq!((&results[1]["line"], &results[1]["sum"]), (&3.into(), &"6".into()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

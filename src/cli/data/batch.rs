@@ -13,6 +13,7 @@ use std::pin::pin;
 use atoll_client::{Level, RequestId};
 use atoll_gateway::{LineBatch, LineResult};
 use clap::Args;
+use encoding_rs::Encoding;
 
 use crate::cli::common::{ConnectArgs, KeyspaceArg};
 use crate::cli::context::connect_for_all;
@@ -114,7 +115,10 @@ fn read_input(path: &Path, console: &mut Console) -> Result<Vec<u8>, Error> {
         let what = format!("a batch has at most {} bytes; split it", LineBatch::BYTES_MAX);
         return Err(Error::usage(what, NOTHING_WRITTEN));
     }
-    Ok(input)
+    let Some((encoding, mark)) = Encoding::for_bom(&input) else { return Ok(input) };
+    let text = encoding.decode_without_bom_handling_and_without_replacement(input.split_at(mark).1);
+    let what = format!("the input is not valid {}; save it again as UTF-8", encoding.name());
+    text.map(|text| text.into_owned().into()).ok_or_else(|| Error::usage(what, NOTHING_WRITTEN))
 }
 
 /// Fails with the first unknown outcome, or else with the first failure.

@@ -8,6 +8,7 @@ use atoll_client::{Batch, BatchRequest, Error, Keyspace, Level, RequestId};
 use atoll_protocol::ids::Name;
 use atoll_protocol::types::{EditAction, KeyEdit};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::batch::{BatchOperation, BatchResult, OPERATIONS_MAX, Step};
 use super::edit::EditRequest;
@@ -57,7 +58,7 @@ impl LineBatch {
         lines_of(input).filter_map(|(number, text)| Some((number, named(text)?.keyspace))).collect()
     }
 
-    /// Reads one operation from each line that is not blank. `keyspace` is for those that name none.
+    /// Reads one operation from each line that is not blank, or from each element of an array. `keyspace` is for those that name none.
     ///
     /// # Errors
     /// Describes the first invalid line, with its number.
@@ -137,17 +138,26 @@ impl Line {
     }
 }
 
-/// The lines that are not blank, with their numbers.
+/// The elements of a JSON array, or else the lines that are not blank. Each has the number of its first line.
 fn lines_of(input: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let lines = input.split(|byte| *byte == b'\n');
+    let elements = serde_json::from_slice::<Vec<&RawValue>>(input).ok();
+    let lines = elements.is_none().then(|| input.split(|byte| *byte == b'\n'));
+    let lines = lines.into_iter().flatten();
     let lines = lines.map(|text| text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
-    (1..).zip(lines).filter(|(_, text)| !text.trim_ascii().is_empty())
+    let elements = elements.into_iter().flatten().scan((1, 0), move |(line, seen), element| {
+        let text = element.get().as_bytes();
+        let start = text.as_ptr().addr() - input.as_ptr().addr();
+        *line += input.get(*seen..start)?.iter().filter(|byte| **byte == b'\n').count();
+        *seen = start;
+        Some((*line, text))
+    });
+    (1..).zip(lines).filter(|(_, text)| !text.trim_ascii().is_empty()).chain(elements)
 }
 
 fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Problem> {
     if !text.trim_ascii_start().starts_with(b"{") {
         return Err(Problem::invalid(
-            r#"expected a JSON object in UTF-8, such as {"op": "add", "key": "a", "by": 2}"#,
+            r#"expected a JSON object, such as {"op": "add", "key": "a", "by": 2}, or a valid array of them"#,
         ));
     }
     let operation: BatchOperation = serde_json::from_slice(text).map_err(|error| {
