@@ -19,7 +19,9 @@ impl IntoLua for ForScript {
             Reply::Error(text) => tagged("err", text.as_bytes()),
             Reply::Integer(number) => number.into_lua(lua),
             Reply::Bulk(bytes) | Reply::Double(bytes) => Fuel::string(lua, &bytes),
-            Reply::Null | Reply::NullArray | Reply::Item(_) => Ok(Value::Boolean(false)),
+            Reply::Null | Reply::NullArray | Reply::Item(_) | Reply::Publishing(_) => {
+                Ok(Value::Boolean(false))
+            }
             Reply::Array(items) | Reply::Set(items) | Reply::Map(items) | Reply::Pairs(items) => {
                 lua.create_sequence_from(items.into_iter().map(Self)).map(Value::Table)
             }

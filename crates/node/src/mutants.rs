@@ -730,6 +730,11 @@ atoll_seeded_bug::mutants! {
     EditIgnoresSession = "edit-ignores-session", "Atoll 2027-01", "P4", Tests("atoll_node", "an_edit_includes_the_writes"),
         "a sum omits the session's own additions";
 
+    /// A replica confirms that a checked put has seen all its writes, without comparing them (`store/replica/stripe`).
+    /// Circumstance: the node that runs a `SET` has missed the previous write.
+    CheckedPutAlwaysCovers = "checked-put-always-covers", "Atoll 2027-01", "P1", Tests("scenarios", "a_set_replaces"),
+        "a `SET` loses to an earlier write";
+
     /// A write looks up how far a counter may be compacted only after reading the record, which may be outdated by then
     /// (`request/changes/non_serial`).
     /// Circumstance: a late write is fetched while the get of another write waits for a replica.

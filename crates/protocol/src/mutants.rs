@@ -584,6 +584,11 @@ TouchHidesWrite = "touch-hides-write", "Atoll 2027-01", "P2", Tests("atoll_proto
     TransactionHalfApplied = "transaction-half-applied", "Atoll 2026-12", "P1", Tests("atoll_protocol", "types::"),
         "a set is deleted and not written again";
 
+    /// A script that is stopped at a limit keeps its messages (`protocol::redis`).
+    /// Circumstance: it has called `PUBLISH` before.
+    StoppedScriptPublishes = "stopped-script-publishes", "Atoll 2027-01", "P1", Tests("atoll_protocol", "types::"),
+        "waiters are told of a lock that was not released";
+
     /// Extending a TTL stores the value as a new write, instead of changing only its expiry (`protocol::types`).
     /// Circumstance: a concurrent deletion.
     LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "types::"),

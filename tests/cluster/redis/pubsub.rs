@@ -12,6 +12,11 @@ const DIALOGUE: &str = "UNSUBSCRIBE; PUNSUBSCRIBE; UNSUBSCRIBE a b; SUBSCRIBE; >
     > MULTI; > PUBLISH a first; > INCR n; > PUBLISH b second; > PUBSUB NUMPAT; > EXEC
     > MULTI; > PUBLISH a discarded; > DISCARD; > MULTI; > PUBLISH a aborted; > GET; > EXEC
     > WATCH n; > INCR n; > MULTI; > PUBLISH a conflict; > EXEC
+    > EVAL `return redis.call('publish','a',ARGV[1])` 0 keyless
+    > EVAL `redis.call('incr',KEYS[1]) return {redis.call('publish','a',1),redis.call('publish','z',2)}` 1 n
+    > EVAL `redis.call('publish',KEYS[2],redis.call('incr',KEYS[1])) return redis.error_reply('OWN failure')` 2 n b
+    > MULTI; > INCR n; > INCR m; > EVAL `return redis.call('publish','b','queued')` 1 n; > EXEC
+    > WATCH n; > INCR n; > MULTI; > EVAL `return redis.call('publish','a','conflict')` 1 n; > EXEC
     UNSUBSCRIBE a x; > PUBSUB CHANNELS; > PUBLISH a two; UNSUBSCRIBE; UNSUBSCRIBE
     PUNSUBSCRIBE a*; PUNSUBSCRIBE; PING; GET k; SUBSCRIBE ``; > PUBLISH `` empty
     RESET; > PUBLISH `` gone; GET k; SUBSCRIBE last";
@@ -81,6 +86,40 @@ async fn messages_reach_another_region_in_order_and_after_their_writes() {
     }
     drop(subscriber);
     eu.database(0).await.becomes("PUBLISH news late", ":0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn contended_scripts_publish_once_and_stopped_ones_never() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
+    let eu = Gateways::enable(&mut cluster, 0, OPEN).await;
+    let us = Gateways::enable(&mut cluster, 1, OPEN).await;
+    atoll(&cluster.cli(), "redis create 0 app").await;
+    let mut subscriber = subscribed(us.database(0).await).await;
+    let count = "EVAL `return redis.call('publish','news',redis.call('incr',KEYS[1]))`";
+    let mut writers = [eu.database(0).await, us.database(0).await];
+    for writer in &mut writers {
+        writer.becomes("PUBSUB NUMSUB news", "*[$news :1]").await;
+        let stopped = "EVAL `redis.call('publish','news',0) redis.call('get','other')` 1 n";
+        writer.check(&format!("{stopped} => -ERR…undeclared key…")).await;
+    }
+    let write = async |writer: &mut Connection| {
+        for _ in 0..10 {
+            writer.check(&format!("{count} 1 n => :1\n{count} 2 n m => :1")).await;
+        }
+        writer.check("PUBLISH news end => :1").await;
+    };
+    let [first, second] = &mut writers;
+    tokio::join!(write(first), write(second));
+    let mut received = Vec::new();
+    for _ in 0..42 {
+        received.push(subscriber.reply().await.to_string());
+    }
+    let payloads = (1..=40).map(|n| n.to_string()).chain(["end", "end"].map(String::from));
+    let mut expected: Vec<_> = payloads.map(|text| format!("*[$message $news ${text}]")).collect();
+    received.sort();
+    expected.sort();
+    assert_eq!(received, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

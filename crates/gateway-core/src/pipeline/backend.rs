@@ -133,6 +133,6 @@ fn first_bytes(reply: &mut Reply) -> Option<&mut Bytes> {
         Reply::Array(items) | Reply::Set(items) | Reply::Map(items) | Reply::Pairs(items) => {
             items.iter_mut().find_map(first_bytes)
         }
-        Reply::Error(_) | Reply::Integer(_) | Reply::Null | Reply::NullArray => None,
+        _ => None,
     }
 }

@@ -57,6 +57,7 @@ fn encode(version: Version, reply: &Reply, out: &mut BytesMut) {
         }
         (Reply::Null | Reply::NullArray | Reply::Item(_), Resp3) => out.put_slice(b"_\r\n"),
         (Reply::Null | Reply::Item(_), Resp2) => out.put_slice(b"$-1\r\n"),
+        (Reply::Publishing(_), _) => unreachable!("the node takes the messages of scripts"),
         (Reply::NullArray, Resp2) => out.put_slice(b"*-1\r\n"),
         (Reply::Set(items), Resp3) => aggregate(b'~', items.len(), items, out),
         (Reply::Map(items), Resp3) => aggregate(b'%', items.len() / 2, items, out),

@@ -79,7 +79,7 @@ pub(super) fn script(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
             Plan::barrier(async move {
                 let source = service
                     .scripts()
-                    .with_engine(database.deadline(), |engine| {
+                    .with_engine(database.open.keyspace.id, database.deadline(), |engine| {
                         engine.compile(&source).map(|()| source)
                     })
                     .await?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::cache::{CacheAction, CacheCommand};
+use super::cache::{CacheAction, CacheCommand, StoreMode};
 use crate::mutants::{Mutant, seeded_bug};
 
 use super::{Command, Script, ScriptEngine};
@@ -183,6 +183,11 @@ impl Operation {
             || is_excess(count) && is_excess(steps.filter(|step| step.walks_value()).count())
     }
 
+    /// Whether it replaces the key's value and expiry whatever they are, so that running it twice is like running it once.
+    pub fn overwrites(&self) -> bool {
+        !matches!(self, Self::Transaction(Some(_), _)) && self.steps().iter().all(Step::overwrites)
+    }
+
     /// Whether it runs a script.
     pub fn has_script(&self) -> bool {
         self.steps().iter().any(|step| matches!(step, Step::Script(_)))
@@ -285,6 +290,20 @@ impl Step {
     /// Whether the step works on a key. This is false only for a script that declares none.
     pub fn needs_key(&self) -> bool {
         !matches!(self, Self::Script(script) if script.key.is_none())
+    }
+
+    fn overwrites(&self) -> bool {
+        let is_conditional = |word: &Bytes| {
+            ["nx", "xx", "get", "keepttl"].iter().any(|it| word.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        match (self, self.command().map(|command| command.name)) {
+            (Self::Command(words), Some("set")) => !words.iter().skip(3).any(is_conditional),
+            (Self::Cache(cache), _) => {
+                cache.cas.is_none()
+                    && matches!(cache.action, CacheAction::Store(StoreMode::Set, ..))
+            }
+            (_, name) => matches!(name, Some("setex" | "psetex" | "mset")),
+        }
     }
 
     fn walks_value(&self) -> bool {

@@ -1,16 +1,25 @@
 //! Lua scripts on their declared keys. The interpreter is outside this crate, behind [`ScriptEngine`].
 //!
-//! Invariant: a script that Atoll stops has no effect. One that fails by itself keeps its earlier writes, as in Redis.
+//! Invariants
+//! - A script that Atoll stops has no effect. One that fails by itself keeps its earlier writes and messages, as in Redis.
+//! - A script may run several times, so its messages only travel in its reply. The client's node publishes those of the final one.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::accepts_count;
 use super::across::{Keys, arity_of, keys_of};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 use crate::topology::Right;
 use crate::types::reply::Outcome;
-use crate::types::{Key, Reply};
+use crate::types::{Key, Publishing, Reply};
+
+/// The limit on the messages of one script, each counted with [`MESSAGE_OVERHEAD_BYTES`].
+const MESSAGES_BYTES_MAX: usize = 1 << 20;
+
+/// The memory of a message beside its channel and payload.
+const MESSAGE_OVERHEAD_BYTES: usize = 64;
 
 /// One call of a script.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,11 +59,26 @@ pub trait ScriptEngine: Send + Sync {
         }
     }
 
+    /// The subscriptions that a message on `channel` would reach.
+    ///
+    /// # Errors
+    /// The reply if scripts cannot publish there.
+    fn subscribers(&self, _channel: &[u8]) -> Result<u64, Reply> {
+        Err(Reply::error("scripts cannot call PUBLISH until `atoll upgrade finalize` has run"))
+    }
+
     /// Checks the syntax of a script.
     ///
     /// # Errors
     /// The reply if it cannot be run.
     fn compile(&self, source: &[u8]) -> Result<(), Reply>;
+}
+
+/// The messages of a running script.
+#[derive(Default)]
+struct Outbox {
+    messages: Vec<[Bytes; 2]>,
+    bytes: usize,
 }
 
 /// The engine of a node that runs no scripts.
@@ -152,14 +176,57 @@ impl Script {
             Ok(flagged) => flagged.unwrap_or(self.right),
             Err(error) => return Ok(error),
         };
-        let mut refusal = None;
+        let (mut refusal, mut outbox) = (None, Outbox::default());
         let reply = engine.run_with_keys(self, declared, &mut |words| {
-            call(keys, declared, words, right, now)
-                .unwrap_or_else(|refused| refusal.get_or_insert(refused).clone())
-        })?;
+            let reply = match words {
+                [name, args @ ..] if name.eq_ignore_ascii_case(b"publish") => {
+                    outbox.publish(args, right, engine)
+                }
+                _ => call(keys, declared, words, right, now),
+            };
+            reply.unwrap_or_else(|refused| refusal.get_or_insert(refused).clone())
+        });
+        if seeded_bug(Mutant::StoppedScriptPublishes) && reply.is_err() {
+            return Err(outbox.attach_to(reply.unwrap_or_else(|stopped| stopped)));
+        }
         // If Atoll refused a command that Redis would have run, discard all of the script's writes instead of applying only some.
-        refusal.map_or(Ok(reply), Err)
+        let reply = reply?;
+        refusal.map_or_else(|| Ok(outbox.attach_to(reply)), Err)
     }
+}
+
+impl Outbox {
+    /// Runs `PUBLISH`. The error is a refusal by Atoll.
+    fn publish(&mut self, args: &[Bytes], right: Right, engine: &dyn ScriptEngine) -> Outcome {
+        let [channel, payload] = args else { return Ok(wrong_arity()) };
+        if right == Right::Read {
+            return Ok(read_only());
+        }
+        self.bytes += MESSAGE_OVERHEAD_BYTES + channel.len() + payload.len();
+        if self.bytes > MESSAGES_BYTES_MAX {
+            return Err(Reply::error(
+                "the script publishes more than 1 MiB, and had no effect; publish less, or outside the script",
+            ));
+        }
+        let subscribers = engine.subscribers(channel)?;
+        self.messages.push([channel.clone(), payload.clone()]);
+        Ok(Reply::Integer(subscribers.cast_signed()))
+    }
+
+    fn attach_to(self, reply: Reply) -> Reply {
+        if self.messages.is_empty() {
+            return reply;
+        }
+        Reply::Publishing(Box::new(Publishing { reply, messages: self.messages }))
+    }
+}
+
+fn wrong_arity() -> Reply {
+    Reply::error("Wrong number of args calling Redis command from script")
+}
+
+fn read_only() -> Reply {
+    Reply::error("Write commands are not allowed from read-only scripts.")
 }
 
 /// Runs one command of a script. The error is a refusal by Atoll.
@@ -179,16 +246,16 @@ fn call(
             (b"ping", []) => Ok(Reply::status("PONG")),
             (b"ping" | b"echo", [text]) => Ok(Reply::Bulk(text.clone())),
             _ => Err(Reply::error(format_args!(
-                "Unknown Redis command called from script: '{:.64}'; scripts can call the supported commands on their keys, and TIME",
+                "Unknown Redis command called from script: '{:.64}'; scripts can call the supported commands on their keys, PUBLISH and TIME",
                 String::from_utf8_lossy(name)
             ))),
         };
     };
     if !accepts_count(arity, words.len()) {
-        return Ok(Reply::error("Wrong number of args calling Redis command from script"));
+        return Ok(wrong_arity());
     }
     if needed > right {
-        return Ok(Reply::error("Write commands are not allowed from read-only scripts."));
+        return Ok(read_only());
     }
     if !names.iter().all(|name| declared.contains(name)) {
         return Err(Reply::error(

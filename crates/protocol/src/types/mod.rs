@@ -34,7 +34,7 @@ pub use edit::{EditAction, Edited, FieldEdit, KeyEdit};
 pub use key::{Key, Stamp};
 pub use merge::{Merged, Update, portable};
 pub use part::{Part, RankOrder};
-pub use reply::{Item, ItemStatus, Reply, encode_replies};
+pub use reply::{Item, ItemStatus, Publishing, Reply, encode_replies};
 pub use request_id::{RequestHorizon, RequestId, RequestIdError};
 pub use round::{Round, replacement};
 pub use rules::{Kind, Requirement, Rules};

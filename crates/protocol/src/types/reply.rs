@@ -39,6 +39,16 @@ pub enum Reply {
     Pairs(Vec<Reply>),
     /// The result of a memcached command, a watch or a dump.
     Item(Box<Item>),
+    /// The reply of a script that has called `PUBLISH`. It travels only to the client's node, which [takes the messages](Self::take_messages).
+    Publishing(Box<Publishing>),
+}
+
+/// A script's reply, and the messages to publish once its writes have committed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publishing {
+    pub(crate) reply: Reply,
+    /// Each has a channel and a payload.
+    pub(crate) messages: Vec<[Bytes; 2]>,
 }
 
 /// A key after an operation.
@@ -141,7 +151,23 @@ impl Reply {
                     items.iter().map(Self::size).sum()
                 }
                 Self::Item(item) => size_of::<Item>() + item.value.len(),
+                Self::Publishing(script) => {
+                    let size = |part: &Bytes| size_of::<Bytes>() + part.len();
+                    script.reply.size() + script.messages.iter().flatten().map(size).sum::<usize>()
+                }
             }
+    }
+
+    /// Passes each channel and payload of this script, or of the scripts of this transaction, to `publish`, and leaves their replies.
+    pub fn take_messages(&mut self, publish: &mut impl FnMut([Bytes; 2])) {
+        match self {
+            Self::Array(replies) => replies.iter_mut().for_each(|it| it.take_messages(publish)),
+            Self::Publishing(script) => {
+                script.messages.drain(..).for_each(publish);
+                *self = std::mem::replace(&mut script.reply, Self::Null);
+            }
+            _ => {}
+        }
     }
 
     /// Stands for a reply that exceeds a memory limit.

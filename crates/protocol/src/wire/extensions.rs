@@ -52,6 +52,7 @@ const TRANSACTION_STEP: u16 = 42 | CRITICAL;
 const EXPIRY_AT_LEAST: u16 = 43;
 const CONTENDED: u16 = 47;
 const HOLDERS: u16 = 48;
+const CHECKED: u16 = 49;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -123,6 +124,8 @@ pub struct Extensions {
     pub expiry_bound: ExpiryBound,
     /// On a vote, and on the reply to a read or write-back: the [holders](crate::local_reads) that may answer gets of the key alone.
     pub holders: Option<Box<[NodeIndex]>>,
+    /// On a write: the replica is asked whether the record has seen all that it stores. On the acknowledgement: it has.
+    pub is_checked: bool,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -183,6 +186,7 @@ impl Extensions {
             contended_ms: None,
             expiry_bound: ExpiryBound::Exact,
             holders: None,
+            is_checked: false,
         }
     }
 
@@ -231,6 +235,7 @@ impl Extensions {
             contended_ms,
             expiry_bound,
             holders,
+            is_checked,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
@@ -261,6 +266,7 @@ impl Extensions {
         fields.put_flag(is_lookup.then_some(LOOKUP));
         fields.put_flag(is_transaction_step.then_some(TRANSACTION_STEP));
         fields.put_flag((*expiry_bound == ExpiryBound::AtLeast).then_some(EXPIRY_AT_LEAST));
+        fields.put_flag(is_checked.then_some(CHECKED));
         put_encoded(fields, CONTENDED, contended_ms.as_ref())?;
         put_encoded(fields, HOLDERS, holders.as_ref())
     }
@@ -294,6 +300,7 @@ impl Extensions {
                 EXPIRY_AT_LEAST => extensions.expiry_bound = ExpiryBound::AtLeast,
                 CONTENDED => extensions.contended_ms = NonZeroU16::new(codec::decode(value)?),
                 HOLDERS => extensions.holders = Some(codec::decode(value)?),
+                CHECKED => extensions.is_checked = true,
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SESSION => extensions.session = Some(value.into()),

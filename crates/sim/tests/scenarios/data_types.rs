@@ -114,6 +114,11 @@ fn concurrent_updates_in_one_datacenter_are_all_kept() {
 }
 
 #[test]
+fn a_set_replaces_a_write_that_its_node_has_missed() {
+    Scenario::nodes(3).seeds(1..=3).drill(Drill::SetAfterMissedPut);
+}
+
+#[test]
 #[ignore = "slow"]
 fn concurrent_puts_with_contexts_lose_no_write_of_a_serial_key() {
     Scenario::nodes(3).seeds(1..=3).drill(Drill::SerialContexts);

@@ -1,7 +1,7 @@
 //! Writes that depend on the current value: changes of serial keys, Redis commands, native edits and patches. They queue at one replica.
 //!
 //! ```text
-//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise non_serial.rs or patch.rs
+//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise rounds.rs or patch.rs
 //!               └─▶ forward.rs ─▶ another replica
 //! ```
 //!
@@ -19,8 +19,10 @@ mod waits;
 mod forward;
 mod rename;
 mod patch;
+mod rounds;
 mod non_serial;
 mod queue;
+mod threads;
 mod scripts;
 mod readers;
 #[cfg(test)]
@@ -58,10 +60,12 @@ pub(crate) use patch::refusal_of_patches;
 use queue::EditQueues;
 pub(crate) use readers::NoteReader;
 pub use redis::{RedisCall, RedisScan};
+pub(super) use scripts::Channels;
 pub use scripts::{ScriptId, Scripts};
 pub(crate) use serial::{
     Across, AskDriver, DriveTransaction, Driven, Forwarded, StorePart, TransactionRequest,
 };
+use threads::Cost;
 use waits::Waited;
 
 /// Routes changes, and runs their queues and transactions. Their gets, puts and offers are operations of the coordinator.

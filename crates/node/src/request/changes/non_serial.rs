@@ -1,4 +1,4 @@
-//! Rounds of a keyspace that is not serial: one get, all waiting operations on the merged siblings, and one put or touch.
+//! The steps of a round of a keyspace that is not serial: one get, all waiting operations on the merged siblings, and one put or touch.
 //!
 //! Invariants
 //! - Another round may run for the same key at the same time. The two writes become siblings.
@@ -7,32 +7,32 @@
 use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::record::Record;
-use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operations};
-use atoll_protocol::serial::{Action, Outcome, Version};
+use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::redis::{Operation, ScriptEngine, decode_operations};
+use atoll_protocol::serial::Action;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{Key, Kind, Merged, Reply, RequestHorizon, Round, Rules, Update};
 use atoll_protocol::version::{Context, Timestamp};
-use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
+use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 use bytes::Bytes;
 
-use super::{Decided, KeyChange, KeyChanges, Pending};
+use super::{Cost, KeyChange, KeyChanges};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Put, Target, answer_of};
 use crate::store::replica::Expiry;
 
 /// The replies to each request of a round, and the acknowledgement of its write.
-type Answers = (Vec<Vec<Reply>>, Acknowledged);
+pub(super) type Answers = (Vec<Vec<Reply>>, Acknowledged);
 
 /// The operations of one request.
-type Commands = (Rules, Vec<Operation>);
+pub(super) type Commands = (Rules, Vec<Operation>);
 
 /// A round whose operations have run, but whose result is not stored yet. Its write replaces only what it has read.
 pub(super) struct Draft {
     pub(super) replies: Vec<Vec<Reply>>,
-    update: Update,
-    context: Context,
+    pub(super) update: Update,
+    pub(super) context: Context,
     /// In a merged keyspace, the context to acknowledge if nothing is written.
     read: Option<Context>,
 }
@@ -46,38 +46,6 @@ pub(super) enum Deletion {
 }
 
 impl KeyChanges {
-    pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
-        let requests: Vec<_> = batch.iter().map(|pending| &pending.request).collect();
-        let fetched: Vec<_> =
-            batch.iter().filter_map(|pending| pending.fetched.as_deref()).collect();
-        match self.run_round(&requests, &fetched).await {
-            Ok((all, acknowledged)) => {
-                let reply = SerialReply { outcome: Outcome::Applied(Version(0)), acknowledged };
-                for (pending, replies) in batch.into_iter().zip(all) {
-                    (pending.answer)(Ok(Decided { reply: reply.clone(), record: None, replies }));
-                }
-            }
-            Err(failure) => {
-                batch.into_iter().for_each(|pending| self.pass_on(pending, failure.clone()))
-            }
-        }
-    }
-
-    /// Runs `requests` on the result of a get, joined with the records that were `fetched` for their sessions.
-    pub(super) async fn run_round(
-        &self,
-        requests: &[&KeyChange],
-        fetched: &[&Record],
-    ) -> Result<Answers, Failure> {
-        let Some(last) = requests.iter().max_by_key(|request| request.deadline) else {
-            return Ok((Vec::new(), unwritten(Bytes::new(), 0)));
-        };
-        let get = self.get_for(last)?;
-        let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
-        let draft = self.draft(&get, all, fetched, Deletion::Whole).await?;
-        self.commit(draft, &get).await
-    }
-
     /// A get with the key, level and deadline of `request`.
     pub(super) fn get_for(&self, request: &KeyChange) -> Result<Get, Failure> {
         let KeyChange { ref target, level, deadline, arrival, .. } = *request;
@@ -125,12 +93,12 @@ impl KeyChanges {
             return Ok(self.run_merged(all, record, settled, get, deletion).await);
         }
         let (now, context) = (self.env.wall(), record.context(target.stored.binding()));
-        let is_heavy = are_heavy(&all, &record);
-        let run = move || {
+        let cost = cost_of(&all, &record);
+        let run = move |engine: &dyn ScriptEngine| {
             let (merged, mut key, mut replies) = (Merged::new(&record, now), None, Vec::new());
             for (rules, operations) in all {
                 let key = key.get_or_insert_with(|| Key::new(&merged.cell, rules, now));
-                replies.push(key.run(&operations, rules, &NoScripts));
+                replies.push(key.run(&operations, rules, engine));
             }
             let update = key.map_or(Update::None, |key| merged.update(&key));
             let update = match (deletion, &update) {
@@ -141,8 +109,7 @@ impl KeyChanges {
             };
             (replies, update)
         };
-        let (replies, update) =
-            if is_heavy { Box::pin(self.env.blocking(run)).await } else { run() };
+        let (replies, update) = self.compute(cost, run).await;
         Ok(Draft { replies, update, context, read: None })
     }
 
@@ -166,7 +133,8 @@ impl KeyChanges {
         }
         let has_script =
             all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
-        let is_heavy = are_heavy(&all, &record);
+        let scripts = Cost::Scripts(target.keyspace.id, get.deadline);
+        let cost = if has_script { scripts } else { cost_of(&all, &record) };
         let run = move |engine: &dyn ScriptEngine| {
             let replies: Vec<_> = all
                 .into_iter()
@@ -176,13 +144,7 @@ impl KeyChanges {
                 .collect();
             (round, replies)
         };
-        let (round, replies) = if has_script {
-            Box::pin(self.scripts().with_engine(get.deadline, run)).await
-        } else if is_heavy {
-            Box::pin(self.env.blocking(move || run(&NoScripts))).await
-        } else {
-            run(&NoScripts)
-        };
+        let (round, replies) = self.compute(cost, run).await;
         let token = target.stored.binding();
         let context = round.context(token);
         let read = Some(record.context(token).into_read());
@@ -232,7 +194,7 @@ impl KeyChanges {
         context: Context,
         get: &Get,
     ) -> Result<Option<Acknowledged>, Failure> {
-        let Get { level, local, deadline, arrival, .. } = *get;
+        let level = get.level;
         match update {
             Update::None => Ok(None),
             Update::Touch(until) => {
@@ -248,33 +210,49 @@ impl KeyChanges {
                 Ok(None)
             }
             Update::Put(body, expires_at) => {
-                let (target, quorum, expiry) = (
-                    self.coordinator.retarget(&get.target)?,
-                    QuorumKind::Strict,
-                    expires_at.map(Expiry::At),
-                );
-                self.coordinator.has_room_until(&target, level, local, deadline)?;
-                let put = Put {
-                    target,
-                    level,
-                    local,
-                    quorum,
-                    body,
-                    context,
-                    at_least: None,
-                    expiry,
-                    deadline,
-                    arrival,
-                };
-                let written = answer_of(|answer| self.coordinator.put(put, answer)).await;
-                written.map_err(|_| Failure::nothing_acked(level))?.map(Some)
+                self.put(self.put_for(body, expires_at, context, get)?).await.map(Some)
             }
         }
     }
+
+    /// A put with the key, level and deadline of `get`.
+    pub(super) fn put_for(
+        &self,
+        body: CellBody,
+        expires_at: Option<WallTime>,
+        context: Context,
+        get: &Get,
+    ) -> Result<Put, Failure> {
+        let Get { level, local, deadline, arrival, .. } = *get;
+        let target = self.coordinator.retarget(&get.target)?;
+        self.coordinator.has_room_until(&target, level, local, deadline)?;
+        Ok(Put {
+            target,
+            level,
+            local,
+            quorum: QuorumKind::Strict,
+            body,
+            context,
+            at_least: None,
+            expiry: expires_at.map(Expiry::At),
+            is_checked: false,
+            deadline,
+            arrival,
+        })
+    }
+
+    pub(super) fn put(
+        &self,
+        put: Put,
+    ) -> impl Future<Output = Result<Acknowledged, Failure>> + use<> {
+        let (level, written) = (put.level, answer_of(|answer| self.coordinator.put(put, answer)));
+        async move { written.await.map_err(|_| Failure::nothing_acked(level))? }
+    }
 }
 
-fn are_heavy(all: &[Commands], record: &Record) -> bool {
-    Operation::are_heavy(all.iter().flat_map(|(_, operations)| operations), record.encoded_len())
+fn cost_of(all: &[Commands], record: &Record) -> Cost {
+    let operations = all.iter().flat_map(|(_, operations)| operations);
+    if Operation::are_heavy(operations, record.encoded_len()) { Cost::Heavy } else { Cost::Light }
 }
 
 pub(super) fn commands_of(request: &KeyChange) -> Commands {

@@ -12,7 +12,7 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid, SerialReply};
 
 use super::non_serial::unwritten;
-use super::{Decided, KeyChange, KeyChanges, Pending};
+use super::{Cost, Decided, KeyChange, KeyChanges, Pending};
 use crate::request::coordinator::{Target, answer_of};
 
 impl KeyChanges {
@@ -42,8 +42,9 @@ impl KeyChanges {
         let (token, now) = (get.target.stored.binding(), self.env.wall());
         let (context, text) = (record.context(token), request.value.clone());
         let bytes = text.len() + record.encoded_len();
-        let patched =
-            self.run_programs(None, bytes, move |_| options.apply_to_siblings(&text, &record, now));
+        let patched = self.compute(Cost::of_bytes(bytes), move |_| {
+            options.apply_to_siblings(&text, &record, now)
+        });
         let (body, expires_at) = match patched.await {
             Ok(patched) => patched,
             Err(rejection) => {

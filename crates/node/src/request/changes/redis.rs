@@ -250,7 +250,7 @@ impl KeyChanges {
             Key::new(&Merged::new(&Record::empty(target.keyspace.conflict), now).cell, rules, now);
         self.tasks.spawn_until_stopped("script", async move {
             let run = move |engine: &dyn ScriptEngine| key.run(&operations, rules, engine);
-            answer(Ok(node.scripts().with_engine(deadline, run).await));
+            answer(Ok(node.scripts().with_engine(target.keyspace.id, deadline, run).await));
             drop(slot);
         });
     }

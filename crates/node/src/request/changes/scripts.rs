@@ -3,11 +3,13 @@
 //! The cache is volatile, as in Redis: clients load a script again after `NOSCRIPT`.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
-use atoll_protocol::redis::{Script, ScriptEngine};
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::redis::{NoScripts, Script, ScriptEngine};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::Reply;
+use atoll_protocol::wire::Invalid;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, SetOnce};
@@ -32,6 +34,13 @@ pub struct Scripts {
     engine: SetOnce<Arc<dyn ScriptEngine>>,
     threads: Arc<Semaphore>,
     cache: RwLock<Cache>,
+    channels: OnceLock<Weak<dyn Channels>>,
+}
+
+/// The subscriptions that the node knows.
+pub(in crate::request) trait Channels: Send + Sync {
+    /// As [`ScriptEngine::subscribers`]; `None` while some nodes could not read a script's messages.
+    fn subscribers(&self, keyspace: KeyspaceId, channel: &[u8]) -> Option<Result<u64, Invalid>>;
 }
 
 #[derive(Default)]
@@ -47,6 +56,8 @@ struct Timed {
     engine: Option<Arc<dyn ScriptEngine>>,
     env: Env,
     deadline: MonoTime,
+    keyspace: KeyspaceId,
+    channels: Option<Arc<dyn Channels>>,
 }
 
 impl Scripts {
@@ -56,6 +67,7 @@ impl Scripts {
             engine: SetOnce::new(),
             threads: Arc::new(Semaphore::new(RUNNING_MAX)),
             cache: RwLock::default(),
+            channels: OnceLock::new(),
         }
     }
 
@@ -64,10 +76,15 @@ impl Scripts {
         drop(self.engine.set(engine));
     }
 
-    /// Runs `job` with the engine on a thread that may block. Scripts start only in the first half of the time until `deadline`, which
+    pub(in crate::request) fn set_channels(&self, channels: Weak<dyn Channels>) {
+        drop(self.channels.set(channels));
+    }
+
+    /// Runs `job` with the engine for `keyspace`, on a thread that may block. Scripts start only in the first half of the time until `deadline`, which
     /// leaves the rest for replication.
     pub async fn with_engine<T: Send + 'static>(
         &self,
+        keyspace: KeyspaceId,
         deadline: MonoTime,
         job: impl FnOnce(&dyn ScriptEngine) -> T + Send + 'static,
     ) -> T {
@@ -77,7 +94,8 @@ impl Scripts {
             (self.engine.wait().await.clone(), self.threads.clone().acquire_owned().await)
         };
         let (engine, permit) = self.env.until(deadline, ready).await.unzip();
-        let engine = Timed { engine, env: self.env.clone(), deadline };
+        let channels = self.channels.get().and_then(Weak::upgrade);
+        let engine = Timed { engine, env: self.env.clone(), deadline, keyspace, channels };
         self.env
             .blocking(move || {
                 let _permit = permit;
@@ -132,6 +150,11 @@ impl ScriptEngine for Timed {
         call: &mut dyn FnMut(&[Bytes]) -> Reply,
     ) -> Result<Reply, Reply> {
         self.engine()?.run_with_keys(script, keys, call)
+    }
+
+    fn subscribers(&self, channel: &[u8]) -> Result<u64, Reply> {
+        let count = self.channels.as_ref().and_then(|all| all.subscribers(self.keyspace, channel));
+        count.map_or_else(|| NoScripts.subscribers(channel), |count| count.map_err(Reply::error))
     }
 
     fn compile(&self, source: &[u8]) -> Result<(), Reply> {

@@ -50,6 +50,7 @@ impl RunningPut {
         };
         let mut notice = Extended::new(apply, Extensions::traced(trace));
         if !inner.peers.has_receipts(to) {
+            notice.extensions.is_checked = self.operation.checked_in.is_some();
             self.send(run, to, &notice, self.own_mint().bytes.clone(), Class::Request);
             return;
         }

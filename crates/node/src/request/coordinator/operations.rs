@@ -74,7 +74,15 @@ impl Operations {
         };
         let put = self.puts.lock(operation.0).get(&operation).cloned();
         if let Some(put) = put {
-            put.take(input);
+            put.take_unchecked(input);
+        }
+    }
+
+    /// Handles the acknowledgement of a [checked](super::Put::is_checked) put that has seen all writes of `from`.
+    pub(crate) fn on_covered(&self, from: NodeIndex, operation: OperationId) {
+        let put = self.puts.lock(operation.0).get(&operation).cloned();
+        if let Some(put) = put {
+            put.take(PutInput::Acked { from });
         }
     }
 

@@ -93,11 +93,13 @@ impl Coordinator {
             }
         };
         let begin = move |this: Self, put: Put, answer| {
-            let Put { target, body, context, expiry, deadline, .. } = put;
+            let Put { target, body, context, expiry, deadline, is_checked, .. } = put;
             let conflict = target.keyspace.conflict;
             let body = if keeps_context { CellBody::deletion_of(&context) } else { body };
             let id = this.inner.operations.next_id();
-            let operation = PutOperation::new(id, target, params, context.clone(), &body);
+            let checked_in = is_checked.then_some(params.local);
+            let operation =
+                PutOperation::new(id, target, params, context.clone(), &body, checked_in);
             let request = MintRequest { conflict, body, context, expiry, deadline };
             RunningPut::new(this, slot, operation, machine, answer).begin(request);
         };

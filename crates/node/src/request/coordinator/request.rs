@@ -34,6 +34,9 @@ pub struct Put {
     pub at_least: Option<Context>,
     /// When the value expires.
     pub expiry: Option<Expiry>,
+    /// Whether it also does the work of an earlier get (decision 0119). Its acknowledgement then counts no replicas unless the
+    /// put has seen every write of those in this datacenter that have acknowledged it.
+    pub is_checked: bool,
     /// When the client stops waiting.
     pub deadline: MonoTime,
     /// The arrival time and trace context.

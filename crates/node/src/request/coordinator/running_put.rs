@@ -15,6 +15,7 @@
 use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::dispatch::Access;
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::limits::Limit;
@@ -52,6 +53,8 @@ pub(super) struct PutOperation {
     /// The versions that the client had seen.
     context: Context,
     is_deletion: bool,
+    /// The datacenter whose replicas [check](super::Put::is_checked) it.
+    pub(super) checked_in: Option<DcIndex>,
     /// The record, once there is one. Set with the [`Run`] locked.
     minted: OnceLock<Minted>,
 }
@@ -61,6 +64,8 @@ pub(super) struct PutOperation {
 pub(super) struct PutState {
     /// The outcome of the local write, once known.
     pub(super) own: Option<WriteOutcome>,
+    /// Whether a replica that has acknowledged the put may have a write that the put has not seen.
+    may_be_outdated: bool,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
     /// The put's write time, assigned when it is minted. It is strictly increasing, and so also orders this node's writes.
@@ -93,9 +98,10 @@ impl PutOperation {
         params: PutParams,
         context: Context,
         body: &CellBody,
+        checked_in: Option<DcIndex>,
     ) -> Self {
         let (kind, is_deletion, minted) = (target.kind, body.is_deletion(), OnceLock::new());
-        Self { id, target, params, kind, context, is_deletion, minted }
+        Self { id, target, params, kind, context, is_deletion, checked_in, minted }
     }
 
     /// Copies this put for a retry with a new `id` and new owners.
@@ -159,7 +165,12 @@ impl Operation for PutOperation {
                 tracing::debug!(%owner, partition = target.partition.0, "replica missed a put");
             }
             PutEffect::WakeAt(at) => run.wake_at(at),
-            PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
+            PutEffect::Finish(Ok(mut outcome)) => {
+                if put.operation.checked_in.is_some() && run.state.may_be_outdated {
+                    outcome.acked = 0;
+                }
+                run.answer(Ok(put.acknowledged(outcome)));
+            }
             PutEffect::Finish(Err(error)) => {
                 let PutParams { level, deadline, .. } = put.operation.params;
                 let (failure, first) = (put_failure(error, target, level), put.clone());
@@ -211,6 +222,15 @@ impl RunningPut {
         }
     }
 
+    /// Handles the answer of a replica that has not confirmed that the put has seen all its writes.
+    pub(super) fn take_unchecked(self: &Arc<Self>, input: PutInput) {
+        let mut run = self.lock();
+        if let (Some(dc), PutInput::Acked { from }) = (self.operation.checked_in, input) {
+            run.state.may_be_outdated |= self.operation.target.replicas.nodes.contains(&(from, dc));
+        }
+        self.handle(&mut run, input);
+    }
+
     /// Retries the put under a newer topology, by sending the already minted record to the current owners, including this node.
     /// If the retry fails too, the client gets the original `failure`.
     fn resend(&self, Attempt { target, slot, answer }: Attempt<Acknowledged>, failure: Failure) {
@@ -221,6 +241,7 @@ impl RunningPut {
         let operation = self.operation.again(coordinator.inner.operations.next_id(), target);
         let answer = Box::new(|result: Result<_, _>| answer(result.map_err(|_| failure)));
         let put = Self::new(coordinator.clone(), slot, operation, machine, answer);
+        put.lock().state.may_be_outdated = true;
         put.clone().minted(Ok(self.own_mint().clone()));
         coordinator.inner.replica.apply_then(stored, self.own_mint().bytes.clone(), |applied| {
             put.settled(applied.map_or(WriteOutcome::Refused, |_| WriteOutcome::Durable));
@@ -320,6 +341,11 @@ impl Minter for RunningPut {
         if !self.coordinator.admits_own(&self.operation.target) {
             return self.fail_unminted(&mut run, self.nothing_acked());
         }
+        // A move needs a get of both sets of owners.
+        run.state.may_be_outdated |= self.operation.checked_in.is_some()
+            && (minted.record.sibling_count() > 1
+                || self.operation.target.replicas.next.is_some()
+                || self.coordinator.inner.replica.standing() != ServingState::Serving);
         self.operation.minted.get_or_init(|| minted);
         run.state.stamp = self.coordinator.inner.handoff.stamp();
         self.coordinator.inner.operations.register(self.operation.id, self.clone());

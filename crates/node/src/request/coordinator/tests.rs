@@ -64,6 +64,7 @@ pub(crate) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
         body: CellBody::Value(Bytes::from_static(b"v")),
         at_least: None,
         expiry: None,
+        is_checked: false,
         deadline,
         arrival,
     };
@@ -345,7 +346,7 @@ async fn check_hints_of_late_mint(overtake: impl FnOnce(&Deps, &RunningPut)) {
     let machine = coordinator.admit_put(&put.target, &params).unwrap();
     let Put { target, body, context, expiry, deadline, .. } = put;
     let (id, conflict) = (coordinator.inner.operations.next_id(), target.keyspace.conflict);
-    let operation = PutOperation::new(id, target, params, context.clone(), &body);
+    let operation = PutOperation::new(id, target, params, context.clone(), &body, None);
     let slot = coordinator.enter().unwrap();
     let put = RunningPut::new(coordinator.clone(), slot, operation, machine, Box::new(drop));
     overtake(&deps, &put);

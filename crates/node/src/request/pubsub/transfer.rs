@@ -17,7 +17,9 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::pubsub::{
     BATCHES_IN_FLIGHT_MAX, Origin, Outcome, Publication, Sender, Transmission, matching,
 };
-use atoll_protocol::wire::Failure;
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::types::Reply;
+use atoll_protocol::wire::{Failure, Invalid};
 use futures_util::FutureExt;
 
 use super::calls::RETRY_PAUSE;
@@ -26,6 +28,7 @@ use super::relay::transfer_time;
 use super::{PubSub, Route, State};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::changes::Channels;
 use crate::request::coordinator::overloaded;
 
 /// The limit on the outgoing bytes queued for one datacenter and keyspace. It equals the queue limit of a subscriber.
@@ -45,7 +48,32 @@ const RELAY_SILENCE_MAX: Duration = Duration::from_millis(500);
 /// How long a resend waits for a later topology. The fetch takes one round trip, and this allows for three between distant regions.
 const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
+impl Channels for PubSub {
+    fn subscribers(&self, keyspace: KeyspaceId, channel: &[u8]) -> Option<Result<u64, Invalid>> {
+        let count = |Publication { channel, .. }| {
+            let state = self.state.lock();
+            let local = matching(state.registry.topics(), keyspace, &channel);
+            let remote = matching(state.interest.topics(), keyspace, &channel)
+                .flat_map(|(_, nodes)| nodes)
+                .filter_map(|(node, count)| self.reaches(*node).then_some(count));
+            local.map(|(_, all)| all.len() as u64).sum::<u64>() + remote.sum::<u64>()
+        };
+        let version = self.deps.cluster.view().topology.cluster_version();
+        (version >= ClusterVersion::V8).then(|| Publication::new(channel, &[]).map(count))
+    }
+}
+
 impl PubSub {
+    /// Publishes the messages of the scripts that have given `reply`, and removes them from it.
+    pub(crate) fn publish_for_scripts(self: &Arc<Self>, keyspace: KeyspaceId, reply: &mut Reply) {
+        reply.take_messages(&mut |[channel, payload]| {
+            let publication = Publication::new(&channel, &payload).map_err(Failure::from);
+            if let Err(failure) = publication.and_then(|it| self.publish(keyspace, it)) {
+                tracing::warn!(%failure, "a script has committed, but its message was not published");
+            }
+        });
+    }
+
     /// Queues a message for all known subscriptions, and returns their number.
     pub(crate) fn publish(
         self: &Arc<Self>,

@@ -120,6 +120,7 @@ impl Service {
             keyspaces: Arc::new(KeyspaceSync::new(parts.clone())),
         });
         let pubsub = Arc::new(PubSub::new(parts.deps.clone(), boot));
+        parts.key_changes.scripts().set_channels(Arc::<PubSub>::downgrade(&pubsub));
         let clients = Arc::new(ClientService::new(admin.clone(), puts.clone(), pubsub.clone()));
         let peers = Arc::new(PeerService::new(&admin, puts, pubsub.clone()));
         Self { parts, reports, clients, peers, pubsub }

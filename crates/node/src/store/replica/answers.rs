@@ -28,6 +28,8 @@ pub(crate) struct Ticket {
     pub(crate) planned: Epoch,
     pub(crate) class: Class,
     pub(crate) span: Option<Box<OpenSpan>>,
+    /// Whether the coordinator wants to know if its record is [covering](Applied::Covering).
+    pub(crate) is_checked: bool,
 }
 
 /// The outcome of a peer's write.
@@ -40,6 +42,8 @@ pub(crate) struct PeerOutcome {
 /// The replica's answer to a peer's write.
 pub(crate) enum PeerAnswer {
     Stored,
+    /// It is stored, and [covering](Applied::Covering).
+    Covering,
     /// The vote on a serial key, and the replica's record if the proposer needs it.
     Voted(Vote, Bytes),
 }
@@ -109,8 +113,8 @@ impl<'a> Answers<'a> {
 }
 
 impl From<Applied> for PeerAnswer {
-    fn from(_: Applied) -> Self {
-        Self::Stored
+    fn from(applied: Applied) -> Self {
+        if applied == Applied::Covering { Self::Covering } else { Self::Stored }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::collections::VecMap;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -29,8 +30,10 @@ impl Replica {
             let then = Then::Peer { to, ticket, partition, since };
             self.submit_vote(key, VoteJob { record, sender: Sender::Proposer, then });
         } else {
-            let then = Then::Peer { to, ticket, partition, since };
-            self.submit((key, record), Admission::Frontier, then);
+            // A replica that answers no reads may lack writes that it has acknowledged.
+            let is_checked = ticket.is_checked && self.standing() == ServingState::Serving;
+            let admission = if is_checked { Admission::Checked } else { Admission::Frontier };
+            self.submit((key, record), admission, Then::Peer { to, ticket, partition, since });
         }
     }
 

@@ -26,6 +26,10 @@ impl ScriptEngine for Lines {
         })
     }
 
+    fn subscribers(&self, channel: &[u8]) -> Result<u64, Reply> {
+        Ok(channel.len() as u64)
+    }
+
     fn compile(&self, _: &[u8]) -> Result<(), Reply> {
         Ok(())
     }
@@ -171,7 +175,7 @@ fn a_script_is_undone_only_if_atoll_stops_it() {
         ("incr k; spin", Right::Write, "instructions", "string 1"),
         ("incr k; get other; incr k", Right::Write, "undeclared", "string 1"),
         ("incr k; del k other", Right::Write, "undeclared", "string 1"),
-        ("incr k; publish k v; incr k", Right::Write, "Unknown", "string 1"),
+        ("incr k; subscribe k; incr k", Right::Write, "Unknown", "string 1"),
         ("incr k", Right::Read, "read-only", "string 1"),
         ("incr k; hlen k", Right::Write, "WRONGTYPE", "string 2"),
     ] {
@@ -216,4 +220,48 @@ fn a_second_key_is_refused() {
         assert_eq!(run(SERIAL, &[command(&line.replace('j', "k"))]).0, "");
         assert!(run(SERIAL, &[script(line, Right::Write)]).0.contains("undeclared"), "{line}");
     }
+}
+
+/// The reply of `operations` on a missing key, and their messages.
+fn published(operations: &[Operation]) -> (Reply, Vec<[Bytes; 2]>) {
+    let mut key = Key::new(&Replicas::new().shown(0), SERIAL, at(0));
+    let (mut reply, mut messages) = (Reply::Array(key.run(operations, SERIAL, &Lines)), Vec::new());
+    reply.take_messages(&mut |message| messages.push(message));
+    (reply, messages)
+}
+
+#[test]
+fn a_script_publishes_only_if_it_takes_effect() {
+    let first = script("set k 1; publish a 1; PUBLISH abc 2", Right::Write);
+    let messages = vec![["a".into(), "1".into()], ["abc".into(), "2".into()]];
+    let replies = Reply::Array(vec![Reply::Integer(3)]);
+    assert_eq!(published(std::slice::from_ref(&first)), (replies.clone(), messages.clone()));
+    let together =
+        |last: &Operation| Operation::Transaction(None, [first.steps(), last.steps()].concat());
+    let empty = Operation::Transaction(None, Vec::new());
+    assert_eq!(published(&[together(&empty)]), (Reply::Array(vec![replies]), messages));
+
+    let stopped = script("publish a 1; spin", Right::Write);
+    let oversized = format!("publish a {}", "x".repeat(1 << 20)).leak();
+    for without_effect in [
+        together(&stopped),
+        stopped,
+        script("publish a 1; get undeclared", Right::Write),
+        script("publish a 1", Right::Read),
+        script("publish a", Right::Write),
+        script(oversized, Right::Write),
+    ] {
+        let (Reply::Array(replies), messages) = published(&[without_effect]) else { panic!() };
+        assert!(matches!(replies[..], [Reply::Error(_)]) && messages.is_empty(), "{replies:?}");
+    }
+}
+
+#[test]
+fn the_messages_of_a_script_keep_their_bytes() {
+    let mut key = Key::new(&Replicas::new().shown(0), SERIAL, at(0));
+    let replies = key.run(&[script("publish a b", Right::Write)], SERIAL, &Lines);
+    let one = &1_u64.to_le_bytes()[..];
+    let (publishing, integer) = (&[12, 0, 0, 0][..], &[2, 0, 0, 0][..]);
+    let expected = [one, publishing, integer, one, one, one, b"a", one, b"b"].concat();
+    assert_eq!(encode_replies(replies), expected);
 }

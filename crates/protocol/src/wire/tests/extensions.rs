@@ -52,6 +52,7 @@ const ALL: Extensions = Extensions {
     order: Order::Forward,
     expiry_bound: ExpiryBound::Exact,
     holders: None,
+    is_checked: false,
 };
 
 pub(super) fn call() -> Call {
@@ -194,6 +195,14 @@ fn named_holders_keep_their_bytes() {
     let meta = Request::Status.encode_meta(&extensions).unwrap();
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
     assert_eq!(meta[4..], [48, 0, 10, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0]);
+}
+
+#[test]
+fn the_mark_of_a_checked_put_keeps_its_bytes() {
+    let extensions = Extensions { is_checked: true, ..Extensions::NONE };
+    let meta = Request::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
+    assert_eq!(meta[4..], [49, 0, 0, 0, 0, 0]);
 }
 
 #[test]

@@ -91,6 +91,8 @@ pub enum Drill {
     EarlyDataTypes,
     /// Clients of all three nodes update one string in a merged keyspace.
     ConcurrentUpdates,
+    /// Each of three nodes in turn misses a put of a merged key, and a `SET` follows.
+    SetAfterMissedPut,
     /// A serial key is written at `ALL`, then at `QUORUM`. The plan's fault must hit the last of three nodes for 30 s.
     QuorumBehindAll,
     /// Clients in all datacenters increment serial counters, while the first node is drained and refilled. It needs a spare node.
@@ -179,6 +181,7 @@ impl Drill {
             Self::InterruptedSettling => &counters::write_while_settling,
             Self::CounterChurn => &counters::restart_and_move,
             Self::EarlyDataTypes => &counters::create_before_finalization,
+            Self::SetAfterMissedPut => &counters::set_after_missed_put,
             Self::ConcurrentUpdates => &counters::update_through_all_nodes,
             Self::QuorumBehindAll => &serial::write_behind_all,
             Self::BusySerialKeys => &serial::move_busy_keys,

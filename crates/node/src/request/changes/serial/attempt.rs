@@ -10,7 +10,7 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, Lock, RoundId, Verdict};
-use atoll_protocol::redis::{NoScripts, ScriptEngine};
+use atoll_protocol::redis::ScriptEngine;
 use atoll_protocol::serial::{Found, Proposal, Step, StepReply};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::transaction::{
@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::outcome::SharedDriver;
 use super::sending::{Member, TransactionRequest};
-use crate::request::changes::KeyChanges;
+use crate::request::changes::{Cost, KeyChanges};
 use crate::request::coordinator::{Get, PutParams, Target, answer_of, not_applied, overloaded};
 use crate::runtime::env::BoxFuture;
 use crate::runtime::join::join_all;
@@ -45,9 +45,6 @@ const RESOLVE_TIMEOUT_MAX: Duration = Duration::from_secs(64);
 
 /// The pauses before a step is sent again.
 const RESEND: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-
-/// The values above which programs are computed outside the request threads.
-const LIGHT_BYTES: usize = 16 << 10;
 
 /// How long the programs of a group may run before the remaining ones leave for the next group: less than a round between regions.
 const COMPUTE_SLICE: Duration = Duration::from_millis(50);
@@ -400,9 +397,10 @@ impl Attempt<'_> {
     }
 
     async fn compute(&self, job: Job) -> JobResults {
-        let OwnAttempt { members, deadline, .. } = self.own();
+        let OwnAttempt { members, deadline, decision_key, .. } = self.own();
         let (members, env) = (members.clone(), self.node.env.clone());
-        let (has_script, bytes) = (job.has_script(), job.bytes());
+        let scripts = Cost::Scripts(decision_key.keyspace.id, *deadline);
+        let cost = if job.has_script() { scripts } else { Cost::of_bytes(job.bytes()) };
         let run = move |engine: &dyn ScriptEngine| {
             let mut first = None;
             let mut begin = |index: usize| {
@@ -416,7 +414,7 @@ impl Attempt<'_> {
             };
             job.run(&mut begin, engine)
         };
-        self.node.run_programs(has_script.then_some(*deadline), bytes, run).await
+        self.node.compute(cost, run).await
     }
 
     /// Locates a key of the members, unless its keyspace has been dropped.
@@ -441,19 +439,5 @@ impl KeyChanges {
         let target = Target::locate(&self.cluster, &keyspace.name, key).ok();
         let dropped = || Invalid::UnknownKeyspace { name: keyspace.name.clone() }.into();
         target.filter(|target| target.keyspace.id == keyspace.id).ok_or_else(dropped)
-    }
-
-    /// Runs programs of this size on a thread that fits. Programs with scripts have the deadline for those.
-    pub(in crate::request::changes) async fn run_programs<T: Send + 'static>(
-        &self,
-        scripts_until: Option<MonoTime>,
-        bytes: usize,
-        run: impl FnOnce(&dyn ScriptEngine) -> T + Send + 'static,
-    ) -> T {
-        match scripts_until {
-            Some(deadline) => self.scripts.with_engine(deadline, run).await,
-            None if bytes > LIGHT_BYTES => self.env.blocking(move || run(&NoScripts)).await,
-            None => run(&NoScripts),
-        }
     }
 }

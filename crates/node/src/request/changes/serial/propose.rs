@@ -14,10 +14,7 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::{Level, Responder, Tally};
 use atoll_protocol::record::Holder;
-use atoll_protocol::redis::NoScripts;
-use atoll_protocol::serial::{
-    Computation, Decision, Ending, Next, Outcome, Proposal, Run, Step, Work, context_of,
-};
+use atoll_protocol::serial::{Decision, Ending, Next, Outcome, Proposal, Step, Work, context_of};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::{Reply, RequestHorizon};
 use atoll_protocol::version::Timestamp;
@@ -26,7 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::changes::{Blocked, Decided, Pending};
+use crate::request::changes::{Blocked, Cost, Decided, Pending};
 use crate::request::changes::{KeyChanges, Shared};
 use crate::request::coordinator::PutParams;
 use crate::request::coordinator::not_applied;
@@ -188,7 +185,10 @@ impl KeyChanges {
             };
             let computation = proposal.lock().take_computation();
             if let Some(computation) = computation {
-                let run = Box::pin(self.compute(computation, params.deadline)).await;
+                // A costly patch or a change of a large collection would delay the other writes of its stripe.
+                let scripts = Cost::Scripts(target.keyspace.id, params.deadline);
+                let cost = if computation.has_script() { scripts } else { Cost::Heavy };
+                let run = self.compute(cost, |engine| computation.run(engine)).await;
                 proposal.lock().on_computed(run);
                 continue;
             }
@@ -282,15 +282,6 @@ impl KeyChanges {
             && proposal
                 .offer_deadline(now, params.deadline)
                 .is_some_and(|deadline| deadline.since(now) < now.since(began))
-    }
-
-    /// Runs a script, a costly patch or a change of a large collection outside the stripe, where it would delay other writes.
-    async fn compute(&self, computation: Computation, deadline: MonoTime) -> Run {
-        if computation.has_script() {
-            self.scripts().with_engine(deadline, |engine| computation.run(engine)).await
-        } else {
-            self.env.blocking(|| computation.run(&NoScripts)).await
-        }
     }
 }
 

@@ -15,7 +15,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::sending::{TransactionRequest, spans_datacenters};
-use crate::request::changes::KeyChanges;
+use crate::request::changes::{Cost, KeyChanges};
 use crate::request::coordinator::{Get, GetAnswer};
 use crate::runtime::read_memory::ReadKind;
 
@@ -55,11 +55,12 @@ impl KeyChanges {
         let cells = first.into_iter().map(|cell| cell.unwrap_or_else(missing)).collect();
         let (transaction, limits, now) = (Arc::clone(transaction), limits.clone(), self.env.wall());
         let bytes = transaction.payload.len() + sizes.iter().sum::<usize>();
-        let scripts_until = transaction.program.has_script().then_some(*deadline);
+        let scripts = Cost::Scripts(keyspace.id, *deadline);
+        let cost = if transaction.program.has_script() { scripts } else { Cost::of_bytes(bytes) };
         let run = move |engine: &dyn ScriptEngine| {
             transaction.program.compute(cells, now, &limits, engine)
         };
-        Ok(Some(self.run_programs(scripts_until, bytes, run).await.results))
+        Ok(Some(self.compute(cost, run).await.results))
     }
 
     /// Gets all keys, and keeps no more of each than `kept`. It stops at the limit on values.

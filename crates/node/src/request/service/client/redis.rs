@@ -365,8 +365,13 @@ impl ClientService {
             Err(invalid) => return answer(Err(invalid.into())),
         };
         let (asked, parts) = (kind_of(right, call.level), self.parts.clone());
-        let answer = move |result: Result<_, _>| {
+        let has_script = call.operations.iter().any(Operation::has_script);
+        let channels = has_script.then(|| (self.pubsub.clone(), call.target.keyspace.id));
+        let answer = move |mut result: Result<Vec<Reply>, _>| {
             parts.record_latency(asked, params.arrival.at, result.as_ref().err());
+            if let (Some((pubsub, keyspace)), Ok(replies)) = (channels, &mut result) {
+                replies.iter_mut().for_each(|reply| pubsub.publish_for_scripts(keyspace, reply));
+            }
             answer(result);
         };
         match right {

@@ -220,7 +220,10 @@ impl RedisService {
         );
         self.release(slot, client, result.as_ref().err());
         match result?.1 {
-            Results::Replied(reply) => Ok(reply),
+            Results::Replied(mut reply) => {
+                service.pubsub.publish_for_scripts(open.keyspace.id, &mut reply);
+                Ok(reply)
+            }
             Results::Aborted(_, Cause::Refused(failure)) => Err(failure),
             _ => Err(Failure::Internal { detail: "the commands have no reply".to_owned() }),
         }

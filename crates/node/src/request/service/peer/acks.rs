@@ -35,6 +35,8 @@ struct Group {
     others: Vec<OperationId>,
     /// The holders of local reads that the votes name.
     holders: Option<Box<[NodeIndex]>>,
+    /// Whether the records have seen all that this replica stores.
+    are_covering: bool,
 }
 
 impl Acknowledger for PeerService {
@@ -52,6 +54,9 @@ impl Acknowledger for PeerService {
             };
             self.close_span(&ticket, None);
             let (route, holders) = (Route::of(&ticket), self.holders_in(keyspace, partition));
+            let are_covering = matches!(answer, PeerAnswer::Covering);
+            let is_alike =
+                |group: &Group| group.holders == holders && group.are_covering == are_covering;
             if let PeerAnswer::Voted(vote, record) = answer
                 && (vote != Vote::Granted || !record.is_empty())
             {
@@ -62,11 +67,17 @@ impl Acknowledger for PeerService {
                     self.send_ack(route, (&route.refusal(operation)).into(), Bytes::new());
                 }
             } else if let Some(group) =
-                groups.iter_mut().find(|group| group.accepts(route) && group.holders == holders)
+                groups.iter_mut().find(|group| group.accepts(route) && is_alike(group))
             {
                 group.others.push(operation);
             } else {
-                groups.push(Group { route, first: operation, others: Vec::new(), holders });
+                groups.push(Group {
+                    route,
+                    first: operation,
+                    others: Vec::new(),
+                    holders,
+                    are_covering,
+                });
             }
         }
         groups.into_iter().for_each(|group| self.send_group(group));
@@ -117,11 +128,12 @@ impl PeerService {
         sent.is_ok()
     }
 
-    fn send_group(&self, Group { route, first, others, holders }: Group) {
+    fn send_group(&self, Group { route, first, others, holders, are_covering }: Group) {
         let notice = route.success(first);
         let mut ack = Extended::from(&notice);
         ack.extensions.other_operations = (!others.is_empty()).then(|| others.into());
         ack.extensions.holders = holders;
+        ack.extensions.is_checked = are_covering;
         self.send_ack(route, ack, Bytes::new());
     }
 
@@ -170,14 +182,20 @@ mod tests {
     #[test]
     fn a_full_group_is_a_small_frame() {
         let route = Route { coordinator: NodeIndex(1), class: Class::Request, serial: None };
-        let mut group =
-            Group { route, first: OperationId(u64::MAX), others: Vec::new(), holders: None };
+        let mut group = Group {
+            route,
+            first: OperationId(u64::MAX),
+            others: Vec::new(),
+            holders: None,
+            are_covering: true,
+        };
         while group.accepts(route) {
             group.others.push(group.first);
         }
         let notice: PeerNotice = route.success(group.first);
         let mut ack = Extended::from(&notice);
         ack.extensions.other_operations = Some(group.others.into());
+        ack.extensions.is_checked = true;
         let envelope = Envelope { request: 1, epoch: Epoch(1), budget: None };
         let frame = ack.to_frame(Bytes::new(), envelope).unwrap();
         assert!(frame.encoded_len() <= atoll_quic::SMALL_FRAME_BYTES);

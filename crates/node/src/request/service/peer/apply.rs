@@ -35,6 +35,7 @@ pub(super) struct Incoming {
     pub(super) planned: Epoch,
     /// The traffic class, which depends on whether a client waits for this write.
     pub(super) class: Class,
+    pub(super) is_checked: bool,
 }
 
 /// The keyspace and partition of a request, and the epoch in which it was planned.
@@ -60,10 +61,12 @@ impl PeerService {
             let ack = PeerNotice::Applied { operation, outcome };
             let _ = self.peers.notify(incoming.coordinator, &ack, Bytes::new());
         }
-        let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } =
+        let Incoming { operation, coordinator, keyspace, planned, class, is_checked, .. } =
             incoming;
+        let Incoming { key, record, .. } = incoming;
         let write = |operation, key: &[u8], record, span| {
-            let ticket = Ticket { operation, coordinator, keyspace, planned, class, span };
+            let ticket =
+                Ticket { operation, coordinator, keyspace, planned, class, span, is_checked };
             match self.admitted_key(keyspace, key, planned) {
                 Ok((key, _)) => self.replica.write_for_peer(key, record, ticket, self.clone()),
                 Err(error) => self.refuse(&ticket, &error),

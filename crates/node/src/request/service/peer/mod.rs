@@ -253,6 +253,7 @@ impl PeerService {
                     trace: extensions.trace,
                     planned: epoch,
                     class,
+                    is_checked: extensions.is_checked,
                 };
                 if extensions.is_delta {
                     self.on_delta(incoming);
@@ -273,7 +274,12 @@ impl PeerService {
             }
             PeerNotice::Applied { operation, outcome } => {
                 for operation in extensions.operations(operation) {
-                    self.coordinator.operations().on_applied(from.peer, operation, outcome);
+                    let operations = self.coordinator.operations();
+                    if extensions.is_checked {
+                        operations.on_covered(from.peer, operation);
+                    } else {
+                        operations.on_applied(from.peer, operation, outcome);
+                    }
                 }
             }
             PeerNotice::Voted { operation, vote } => {

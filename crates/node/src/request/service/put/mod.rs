@@ -71,6 +71,7 @@ impl PutRouter {
             context,
             at_least,
             expiry,
+            is_checked: false,
             deadline,
             arrival,
         };

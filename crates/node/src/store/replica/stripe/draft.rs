@@ -57,6 +57,8 @@ pub(in crate::store::replica) enum Job {
 pub enum Applied {
     /// The record was merged, or contained nothing new.
     Joined,
+    /// The same, and the record has seen every write of this replica. It is reported only to a checked put.
+    Covering,
     /// These writes were omitted because this replica has already purged them.
     Stripped(Vec<Dot>),
 }
@@ -251,6 +253,8 @@ impl Draft {
 pub(in crate::store::replica) enum Admission {
     /// Writes that were already purged, according to the purge frontier, are removed from the record.
     Frontier,
+    /// Like `Frontier`, and finds out whether the record is [covering](Applied::Covering).
+    Checked,
     /// Like `Frontier`, but the whole record is refused once the local clock has reached this time.
     Before(WallTime),
     /// No checks. Used only on an operator's command.

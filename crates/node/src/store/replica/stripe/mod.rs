@@ -357,8 +357,8 @@ impl Stripe {
         let mut incoming = Record::decode(bytes.clone())
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
         let applied = match admission {
-            Admission::Frontier | Admission::Before(_) => self.strip(draft, key, &mut incoming)?,
             Admission::Unchecked => Applied::Joined,
+            _ => self.strip(draft, key, &mut incoming)?,
         };
         if applied != Applied::Joined && incoming.cells().next().is_none() && !incoming.is_serial()
         {
@@ -370,12 +370,18 @@ impl Stripe {
         }
         draft.note(key, purpose);
         let replaces_all = self.is_superseded(draft, key, &incoming);
-        if !replaces_all && (incoming.conflict() == Conflict::Lww || self.hot_keys.count(key)) {
+        let is_checked = admission == Admission::Checked && applied == Applied::Joined;
+        let needs_record = is_checked || incoming.conflict() == Conflict::Lww;
+        if !replaces_all && (needs_record || self.hot_keys.count(key)) {
             match self.current(draft, key, incoming.conflict()) {
                 Ok(mut record) => {
                     self.count_lww_loser(&record, &incoming);
+                    let is_covering = is_checked
+                        && (incoming.absorbs(&record)
+                            || seeded_bug(Mutant::CheckedPutAlwaysCovers));
                     record.join(&incoming);
                     if record.encoded_len() <= PAYLOAD_BYTES_MAX {
+                        let applied = if is_covering { Applied::Covering } else { applied };
                         return Ok((applied, Some(Write::Whole(Image::of(record)))));
                     }
                 }
@@ -390,8 +396,8 @@ impl Stripe {
             }
         }
         let incoming = match applied {
-            Applied::Joined => Image::encoded(&incoming, bytes.clone()),
             Applied::Stripped(_) => Image::of(incoming),
+            _ => Image::encoded(&incoming, bytes.clone()),
         };
         let write: Write = match draft.get(key) {
             Some(Write::Whole(image) | Write::Operand(image))
@@ -404,7 +410,7 @@ impl Stripe {
             }
             _ => Write::Operand(incoming),
         };
-        Ok((applied, Some(write)))
+        Ok((if is_checked && replaces_all { Applied::Covering } else { applied }, Some(write)))
     }
 
     /// The stored record, joined with the pending write and any record of `key` that is kept in memory after a failed write.

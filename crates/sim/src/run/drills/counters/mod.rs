@@ -4,6 +4,7 @@
 //! writers start new tallies. Tallies that are three eras old are *folded*: merged into one sum.
 
 mod eras;
+mod overwrites;
 mod regions;
 mod updates;
 
@@ -24,6 +25,7 @@ use crate::record::REVERSIBLE;
 use crate::run::merged::{Query, creation, keyspace, request_id, stored};
 use crate::world::World;
 pub(super) use eras::write_while_settling;
+pub(super) use overwrites::set_after_missed_put;
 use regions::{LEFT, NODES, RIGHT, Regions};
 pub(super) use updates::update_through_all_nodes;
 
