@@ -22,6 +22,7 @@ class Cell:
     is_default: bool = True
     # Set only for callers that reconnect: the scheme of their URL.
     scheme: str = ""
+    has_simple_pool: bool = False
 
     @property
     def name(self) -> str:

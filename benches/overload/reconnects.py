@@ -163,6 +163,7 @@ def _send(cluster: LimitedCluster, options: str) -> list[Counter[str]]:
     url = f"{scheme}://bench:{cluster.env['LOADGEN_PASSWORD']}@{cluster.nodes[0].address}"
     url += f"/v1/keyspaces/{KEYSPACE}/keys/" if scheme.startswith("http") else ""
     options += f" -url {url} -value {cluster.cell.value_bytes}"
+    options += " -simple-pool" if cluster.cell.has_simple_pool else ""
     command = [*cluster.on_client_cores, str(cluster.folder / "callers"), *options.split()]
     command += ["-ca", str(cluster.home / "certs/ca.crt")]
     if cluster.is_closed:

@@ -27,7 +27,7 @@ type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // newClient returns a function that writes value to a key. It calls opened for each connection attempt.
 // TLS sessions are not resumed, as in most clients.
-func newClient(address, ca, value string, opened func()) (func(context.Context, string) error, error) {
+func newClient(address, ca, value string, isSimple bool, opened func()) (func(context.Context, string) error, error) {
 	target, err := url.Parse(address)
 	if err != nil {
 		return nil, err
@@ -35,6 +35,9 @@ func newClient(address, ca, value string, opened func()) (func(context.Context, 
 	var config *tls.Config
 	if target.Scheme == "https" || target.Scheme == "rediss" {
 		config = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: target.Hostname()}
+		if isSimple {
+			config.CurvePreferences = []tls.CurveID{tls.X25519}
+		}
 		if pem, err := os.ReadFile(ca); err != nil || !config.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("cannot read a certificate from %q; name the cluster's ca.crt with -ca", ca)
 		}
@@ -48,9 +51,14 @@ func newClient(address, ca, value string, opened func()) (func(context.Context, 
 	switch target.Scheme {
 	case "http", "https":
 		target.User = nil
-		return httpClient(target.String(), password, value, config, dial), nil
+		if !isSimple {
+			return httpClient(target.String(), password, value, config, dial), nil
+		}
+		p.read = readHTTP
+		rest := fmt.Sprintf(" HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s", target.Host, password, len(value), value)
+		return func(ctx context.Context, key string) error { return p.call(ctx, "PUT "+target.Path+key+rest) }, nil
 	case "redis", "rediss":
-		p.success = "+OK"
+		p.read = lineReader("+OK")
 		if hasPassword {
 			p.greeting = append(p.greeting, resp("AUTH", target.User.Username(), password))
 		}
@@ -59,7 +67,7 @@ func newClient(address, ca, value string, opened func()) (func(context.Context, 
 		}
 		return func(ctx context.Context, key string) error { return p.call(ctx, resp("SET", key, value)) }, nil
 	case "memcached":
-		p.success = "STORED"
+		p.read = lineReader("STORED")
 		return func(ctx context.Context, key string) error {
 			return p.call(ctx, fmt.Sprintf("set %s 0 0 %d\r\n%s\r\n", key, len(value), value))
 		}, nil
@@ -81,15 +89,27 @@ func httpClient(prefix, password, value string, config *tls.Config, dial dialer)
 		if err != nil {
 			return err
 		}
-		defer response.Body.Close()
-		body, err := io.ReadAll(response.Body)
-		if err != nil || response.StatusCode == http.StatusNoContent {
-			return err
-		}
-		isBusy := response.StatusCode == http.StatusTooManyRequests || response.StatusCode == http.StatusServiceUnavailable
-		isRefusal := isBusy && !strings.Contains(string(body), `"may_have_applied":true`)
-		return &errorReply{fmt.Sprintf("%d %s", response.StatusCode, body), isRefusal}
+		return outcome(response)
 	}
+}
+
+func readHTTP(replies *bufio.Reader) error {
+	response, err := http.ReadResponse(replies, nil)
+	if err != nil {
+		return err
+	}
+	return outcome(response)
+}
+
+func outcome(response *http.Response) error {
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode == http.StatusNoContent {
+		return err
+	}
+	isBusy := response.StatusCode == http.StatusTooManyRequests || response.StatusCode == http.StatusServiceUnavailable
+	isRefusal := isBusy && !strings.Contains(string(body), `"may_have_applied":true`)
+	return &errorReply{fmt.Sprintf("%d %s", response.StatusCode, body), isRefusal}
 }
 
 func resp(words ...string) string {
@@ -100,13 +120,13 @@ func resp(words ...string) string {
 	return text
 }
 
-// A pool has connections for a protocol whose replies are single lines. It reuses the newest first.
+// A pool reuses its newest connection first. A request that finds none waits only for the one that it opens.
 type pool struct {
 	address  string
 	dial     dialer
 	tls      *tls.Config
 	greeting []string // commands that a new connection sends, each after the previous reply
-	success  string
+	read     func(*bufio.Reader) error
 	mutex    sync.Mutex
 	idle     []*connection
 }
@@ -169,9 +189,16 @@ func (p *pool) exchange(ctx context.Context, c *connection, request string) erro
 	if _, err := io.WriteString(c, request); err != nil {
 		return err
 	}
-	line, err := c.replies.ReadString('\n')
-	if line = strings.TrimSpace(line); err != nil || line == p.success {
-		return err
+	return p.read(c.replies)
+}
+
+// lineReader is for protocols whose replies are single lines.
+func lineReader(success string) func(*bufio.Reader) error {
+	return func(replies *bufio.Reader) error {
+		line, err := replies.ReadString('\n')
+		if line = strings.TrimSpace(line); err != nil || line == success {
+			return err
+		}
+		return &errorReply{line, strings.Contains(line, "TRYAGAIN") || strings.Contains(line, "NOTRUN") || strings.Contains(line, "max number of clients")}
 	}
-	return &errorReply{line, strings.Contains(line, "TRYAGAIN") || strings.Contains(line, "NOTRUN") || strings.Contains(line, "max number of clients")}
 }

@@ -68,6 +68,7 @@ func main() {
 	timeout := flag.Duration("timeout", time.Second, "of a request, including its connection attempt")
 	keys := flag.Int64("keys", 50_000, "number of keys")
 	size := flag.Int("value", 100, "bytes of a value")
+	isSimple := flag.Bool("simple-pool", false, "save CPU time: use the pool of the other protocols for HTTP, and no post-quantum key exchange")
 	flag.Parse()
 	phases, err := parsePhases(*open + *closed)
 	if err != nil || (*open == "") == (*closed == "") || *keys < 1 || *size < 0 {
@@ -75,7 +76,7 @@ func main() {
 	}
 	r := &run{timeout: *timeout, keys: *keys}
 	opened := func() { r.update(time.Now(), func(s *second) { s.Connections++ }) }
-	if r.put, err = newClient(*address, *ca, strings.Repeat("x", *size), opened); err != nil {
+	if r.put, err = newClient(*address, *ca, strings.Repeat("x", *size), *isSimple, opened); err != nil {
 		log.Fatal(err)
 	}
 	var total time.Duration

@@ -2,19 +2,19 @@
 //!
 //! A caller that times out connects again, so an overload brings a flood of connections. Each costs about as much CPU time as a request.
 //!
-//! 1. The kernel's queue is emptied in every round of the scheduler, into a queue that can be taken from both ends.
-//! 2. A few connections start in each round, so that established ones keep most of the CPU. The oldest start first.
+//! 1. The kernel's queue is emptied into one that can be taken from both ends. In a flood, that gets at most half of the time.
+//! 2. One connection starts in each round of the scheduler, so that established ones go first. The oldest start first.
 //! 3. Once callers have begun to give up, most turns go to the newest connections, whose callers still wait.
-//! 4. While the queue is full of old connections, the kernel's queue is short. What it drops was never received.
-//! 5. If HTTPS callers give up, and connections keep arriving faster than their handshakes end, the late ones are closed.
+//! 4. The rest of a flood is dropped as the protocol allows ([`Excess`]).
 //!
-//! Invariant: every connection that can have a request starts, even if its caller has closed it. Closed ones start in the order of their arrival.
+//! Invariant: a Redis or memcached connection that can have a command starts, even if its caller has closed it. Closed ones start in
+//! the order of their arrival.
 //!
 //! Source: `docs/internals/decisions/0100-gateways-under-overload.md`.
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -23,27 +23,22 @@ use atoll_node::runtime::tasks::Tasks;
 use atoll_platform::TcpInput;
 use atoll_protocol::limits::KEY_TIMEOUT_DEFAULT;
 use atoll_protocol::time::MonoTime;
-use futures_util::FutureExt;
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::coop::unconstrained;
+use tokio::net::TcpListener;
 
 /// Connections that the kernel queues; Linux allows no more by default.
 pub(crate) const BACKLOG: u16 = 4_096;
 
-/// The same while the gateway's own queue is full.
+/// The same while the kernel is to drop the excess.
 const SHORT_BACKLOG: u16 = 64;
 
 /// The maximum number of accepted connections that have not started.
 const QUEUED_MAX: usize = 4_096;
 
-/// The most connections that start in one round of the scheduler.
-const STARTS_PER_ROUND: usize = 4;
+/// Once callers give up, the oldest connection gets one start in so many.
+const OLDEST_TURN: usize = 4;
 
-/// After a longer round, only one starts: the established connections already have more requests than the CPU can answer.
-const LONG_ROUND: Duration = Duration::from_millis(70);
-
-/// A connection that is closed after waiting this long counts as abandoned.
+/// A connection that has waited this long is late. Its request would have three quarters of the default timeout left.
 const LATE: Duration = Duration::from_millis(250);
 
 /// So many arrivals within [`LATE`], behind a connection that has waited for a whole default timeout, are no pool that starts.
@@ -59,17 +54,22 @@ pub(crate) trait Server: Send + 'static {
     /// How many more connections fit below the limit.
     fn room(&self) -> usize;
 
-    /// Whether excess requests are refused at little cost. Otherwise, more connections only take CPU time from the others.
-    fn refuses_cheaply(&self) -> bool;
-
-    /// When a caller last gave up on a request; `None` without TLS, where a request can arrive before its connection has started.
-    fn left_tls_at(&self) -> Option<MonoTime>;
-
-    /// Reports how many connections wait after a round.
-    fn on_round(&self, waiting: usize);
-
     /// Reports that a connection was closed before it could start.
     fn on_abandoned(&self);
+}
+
+/// What happens to the connections of a flood that cannot start in time.
+///
+/// Go's HTTP pool gives each free connection to the request that has waited longest for one. That request times out and closes it,
+/// unless connection attempts end early. So the kernel's drops, which cost nothing, suit only the other protocols.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Excess {
+    /// The kernel drops attempts while the queue is full. A client may expect no reply, so all that it has sent must run.
+    Ignored,
+    /// A late connection is closed while the queue is full.
+    ClosedIfFull,
+    /// All late connections are closed, before their handshakes.
+    Closed,
 }
 
 struct Accepted {
@@ -78,29 +78,31 @@ struct Accepted {
     at: MonoTime,
 }
 
-impl Accepted {
-    fn is_late(&self, now: MonoTime) -> bool {
-        now.since(self.at) > LATE
-    }
-}
-
 struct Acceptor<S> {
     listener: TcpListener,
     server: S,
+    excess: Excess,
     env: Env,
     queue: VecDeque<Accepted>,
-    /// Whether the last of the oldest connections was abandoned. They then get one start in [`STARTS_PER_ROUND`].
+    /// Whether the last of the oldest connections was abandoned.
     is_abandoned: bool,
     starts: usize,
-    round_began: MonoTime,
-    /// When late handshakes were last closed.
+    /// When it last stopped accepting.
+    filled_at: MonoTime,
+    /// When a late connection was last closed.
     shed_at: Option<MonoTime>,
     backlog: u16,
 }
 
 /// Accepts connections until `listeners` stop, and then those that the kernel has queued.
-pub(crate) async fn accept(listener: TcpListener, server: impl Server, env: Env, listeners: Tasks) {
-    let mut acceptor = Acceptor::new(listener, server, env);
+pub(crate) async fn accept(
+    listener: TcpListener,
+    server: impl Server,
+    excess: Excess,
+    env: Env,
+    listeners: Tasks,
+) {
+    let mut acceptor = Acceptor::new(listener, server, excess, env);
     let mut stopped = pin!(listeners.cancelled());
     loop {
         let accepted = tokio::select! {
@@ -112,18 +114,25 @@ pub(crate) async fn accept(listener: TcpListener, server: impl Server, env: Env,
             tracing::warn!(%error, "the gateway cannot accept a connection");
             tokio::time::sleep(ACCEPT_RETRY).await;
         }
-        // Lets the new connections authenticate, and evicted ones close.
+        // Lets the established connections run, and evicted ones close.
         tokio::task::yield_now().await;
     }
     acceptor.finish();
 }
 
+impl Accepted {
+    fn is_late(&self, now: MonoTime) -> bool {
+        now.since(self.at) > LATE
+    }
+}
+
 impl<S: Server> Acceptor<S> {
-    fn new(listener: TcpListener, server: S, env: Env) -> Self {
+    fn new(listener: TcpListener, server: S, excess: Excess, env: Env) -> Self {
         Self {
             listener,
             server,
-            round_began: env.mono(),
+            excess,
+            filled_at: env.mono(),
             env,
             queue: VecDeque::new(),
             is_abandoned: false,
@@ -138,58 +147,77 @@ impl<S: Server> Acceptor<S> {
             // No round may follow for a long time, and the next burst needs the whole backlog.
             self.set_backlog(BACKLOG);
             let (stream, remote) = self.listener.accept().await?;
-            (self.round_began, self.is_abandoned) = (self.env.mono(), false);
-            self.queue.push_back(Accepted { stream, remote, at: self.round_began });
+            let stream = stream.into_std()?;
+            self.is_abandoned = false;
+            self.queue.push_back(Accepted { stream, remote, at: self.env.mono() });
         }
         // At the connection limit, each new connection replaces an old one, so they come one at a time.
         let capacity = self.server.room().clamp(1, QUEUED_MAX);
         let filled = self.fill(capacity);
-        self.shed_handshakes(self.env.mono());
         self.fit_backlog(capacity);
-        self.start_some();
+        self.start_one();
         filled
     }
 
+    /// Accepts and sheds connections, for at most as long as everything else has run since the last call.
     fn fill(&mut self, capacity: usize) -> io::Result<()> {
-        let at = self.env.mono();
-        while self.queue.len() < capacity
-            && let Some(accepted) = unconstrained(self.listener.accept()).now_or_never()
-        {
-            let (stream, remote) = accepted?;
-            self.queue.push_back(Accepted { stream, remote, at });
+        let mut now = self.env.mono();
+        let until = now.after(now.since(self.filled_at));
+        let mut result = Ok(true);
+        while now <= until && matches!(result, Ok(true)) {
+            result =
+                if self.shed(capacity, now) { Ok(true) } else { self.accept_one(capacity, now) };
+            now = self.env.mono();
         }
-        Ok(())
+        self.filled_at = now;
+        result.map(drop)
     }
 
-    /// A pool gives each new connection to the request that has waited longest. That times out and closes it, unless failed attempts end the waits.
-    fn shed_handshakes(&mut self, now: MonoTime) {
-        let Some((oldest, left_at)) = self.queue.front().zip(self.server.left_tls_at()) else {
-            return;
+    /// Returns whether there was a connection, and room for it.
+    fn accept_one(&mut self, capacity: usize, at: MonoTime) -> io::Result<bool> {
+        if self.queue.len() >= capacity {
+            return Ok(false);
+        }
+        match try_accept(&self.listener) {
+            Ok((stream, remote)) => self.queue.push_back(Accepted { stream, remote, at }),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    /// Closes the oldest connection if it is [excess](Excess). Returns whether it did.
+    fn shed(&mut self, capacity: usize, now: MonoTime) -> bool {
+        let Some(oldest) = self.queue.front().filter(|oldest| oldest.is_late(now)) else {
+            return false;
         };
-        let late = self.queue.partition_point(|accepted| accepted.is_late(now));
-        let begins = now.since(left_at) < KEY_TIMEOUT_DEFAULT
-            && now.since(oldest.at) > KEY_TIMEOUT_DEFAULT
-            && self.queue.len() - late >= FLOOD_ARRIVALS;
-
-        if late > 0 && (begins || self.is_shedding(now)) {
-            self.queue.drain(..late).for_each(|_| self.server.on_abandoned());
-            self.shed_at = Some(now);
+        let is_full = self.queue.len() >= capacity.max(FLOOD_ARRIVALS);
+        let is_flood = || {
+            let latest = self.queue.iter().nth_back(FLOOD_ARRIVALS - 1);
+            self.shed_at.is_some_and(|at| now.since(at) < KEY_TIMEOUT_DEFAULT)
+                || now.since(oldest.at) > KEY_TIMEOUT_DEFAULT
+                    && latest.is_some_and(|accepted| !accepted.is_late(now))
+        };
+        let is_excess = match self.excess {
+            Excess::Ignored => false,
+            Excess::ClosedIfFull => is_full,
+            Excess::Closed => is_full || is_flood(),
+        };
+        if is_excess {
+            self.queue.pop_front();
+            self.server.on_abandoned();
+            (self.shed_at, self.is_abandoned) = (Some(now), true);
         }
-    }
-
-    fn is_shedding(&self, now: MonoTime) -> bool {
-        self.shed_at.is_some_and(|at| now.since(at) < KEY_TIMEOUT_DEFAULT)
+        is_excess
     }
 
     /// A long queue in the kernel would hide the new connections behind thousands of abandoned ones.
     fn fit_backlog(&mut self, capacity: usize) {
-        let backlog = match self.queue.len() {
-            _ if self.is_shedding(self.env.mono()) => SHORT_BACKLOG,
-            length if length >= capacity && self.is_late() => SHORT_BACKLOG,
-            length if length <= capacity.div_ceil(2) => BACKLOG,
-            _ => return,
-        };
-        self.set_backlog(backlog);
+        if self.excess == Excess::Ignored && self.queue.len() >= capacity && self.is_late() {
+            self.set_backlog(SHORT_BACKLOG);
+        } else if self.queue.len() <= capacity.div_ceil(2) {
+            self.set_backlog(BACKLOG);
+        }
     }
 
     fn set_backlog(&mut self, backlog: u16) {
@@ -202,22 +230,15 @@ impl<S: Server> Acceptor<S> {
         self.queue.front().is_some_and(|oldest| oldest.is_late(self.env.mono()))
     }
 
-    fn start_some(&mut self) {
-        let now = self.env.mono();
-        let is_long = now.since(std::mem::replace(&mut self.round_began, now)) > LONG_ROUND;
-        let starts = if is_long || !self.server.refuses_cheaply() { 1 } else { STARTS_PER_ROUND };
-        for _ in 0..starts {
-            self.starts += 1;
-            let may_pass = self.is_abandoned && !self.starts.is_multiple_of(STARTS_PER_ROUND);
-            // A client that expects no reply closes each connection, and its writes must keep their order.
-            let newest = self
-                .queue
-                .pop_back_if(|newest| may_pass && !TcpInput::of(&newest.stream).has_ended);
-            let next = newest.or_else(|| self.take_oldest());
-            let Some(Accepted { stream, remote, .. }) = next else { break };
+    fn start_one(&mut self) {
+        self.starts += 1;
+        let may_pass = self.is_abandoned && !self.starts.is_multiple_of(OLDEST_TURN);
+        // A client that expects no reply closes each connection, and its writes must keep their order.
+        let newest =
+            self.queue.pop_back_if(|newest| may_pass && !TcpInput::of(&newest.stream).has_ended);
+        if let Some(Accepted { stream, remote, .. }) = newest.or_else(|| self.take_oldest()) {
             self.server.start(stream, remote);
         }
-        self.server.on_round(self.queue.len());
     }
 
     fn take_oldest(&mut self) -> Option<Accepted> {
@@ -232,20 +253,18 @@ impl<S: Server> Acceptor<S> {
 
     /// Closing a listener resets its queued connections, whose clients may have sent requests.
     fn finish(self) {
-        for Accepted { stream, remote, .. } in self.queue {
-            self.server.start(stream, remote);
-        }
-        let Ok(listener) = self.listener.into_std() else { return };
-        let queued: Vec<_> = (0..BACKLOG).map_while(|_| listener.accept().ok()).collect();
+        let Self { listener, server, queue, .. } = self;
+        let queued: Vec<_> = (0..BACKLOG).map_while(|_| try_accept(&listener).ok()).collect();
         drop(listener);
-        for (stream, remote) in queued {
-            if let Ok(stream) =
-                stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream))
-            {
-                self.server.start(stream, remote);
-            }
-        }
+        let accepted = queue.into_iter().map(|Accepted { stream, remote, .. }| (stream, remote));
+        accepted.chain(queued).for_each(|(stream, remote)| server.start(stream, remote));
     }
+}
+
+/// Accepts without registering the connection with the runtime, which one that is shed never needs.
+fn try_accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (socket, remote) = SockRef::from(listener).accept()?;
+    Ok((socket.into(), remote.as_socket().ok_or(io::ErrorKind::InvalidData)?))
 }
 
 #[cfg(test)]
@@ -255,9 +274,9 @@ mod tests {
 
     use super::*;
 
-    /// Records the ports of the connections that start, and has the time at which a caller gave up.
+    /// Records the ports of the connections that start.
     #[derive(Default)]
-    struct Started(Mutex<Vec<u16>>, Option<MonoTime>);
+    struct Started(Mutex<Vec<u16>>);
 
     impl Server for Started {
         fn start(&self, _: TcpStream, remote: SocketAddr) {
@@ -268,17 +287,22 @@ mod tests {
             QUEUED_MAX
         }
 
-        fn refuses_cheaply(&self) -> bool {
-            false
-        }
-
-        fn left_tls_at(&self) -> Option<MonoTime> {
-            self.1
-        }
-
-        fn on_round(&self, _: usize) {}
-
         fn on_abandoned(&self) {}
+    }
+
+    async fn acceptor(excess: Excess) -> Acceptor<Started> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        Acceptor::new(listener, Started::default(), excess, RealEnv::create())
+    }
+
+    /// Queues a connection, and returns its client.
+    async fn arrive(acceptor: &mut Acceptor<Started>, at: MonoTime) -> TcpStream {
+        let client = TcpStream::connect(acceptor.listener.local_addr().unwrap()).unwrap();
+        let (stream, remote) = acceptor.listener.accept().await.unwrap();
+        let stream = stream.into_std().unwrap();
+        stream.set_nonblocking(false).unwrap();
+        acceptor.queue.push_back(Accepted { stream, remote, at });
+        client
     }
 
     #[tokio::test]
@@ -286,49 +310,43 @@ mod tests {
         if !atoll_platform::USES_LINUX {
             return;
         }
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, env) = (listener.local_addr().unwrap(), RealEnv::create());
-        let mut acceptor = Acceptor::new(listener, Started::default(), env);
-        let (mut ports, mut open) = (Vec::new(), None);
+        let mut acceptor = acceptor(Excess::Ignored).await;
+        let (mut ports, mut open, now) = (Vec::new(), None, acceptor.env.mono());
         for _ in 0..6 {
-            let client = TcpStream::connect(address).await.unwrap();
+            let client = arrive(&mut acceptor, now).await;
             ports.push(client.local_addr().unwrap().port());
             // This closes the previous one.
             open = Some(client);
-            let (stream, remote) = acceptor.listener.accept().await.unwrap();
-            acceptor.queue.push_back(Accepted { stream, remote, at: acceptor.env.mono() });
         }
         for closed in acceptor.queue.iter().take(5) {
-            assert_eq!(closed.stream.peek(&mut [0]).await.unwrap(), 0);
+            assert_eq!(closed.stream.peek(&mut [0]).unwrap(), 0);
         }
         while !acceptor.queue.is_empty() {
             acceptor.is_abandoned = true;
-            acceptor.start_some();
+            acceptor.start_one();
         }
         ports.rotate_right(1);
         assert_eq!((acceptor.server.0.into_inner(), open.is_some()), (ports, true));
     }
 
     #[tokio::test]
-    async fn late_handshakes_are_closed_only_while_callers_give_up_and_more_arrive() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let mut acceptor = Acceptor::new(listener, Started::default(), RealEnv::create());
-        let now = MonoTime::ZERO.after(KEY_TIMEOUT_DEFAULT * 2);
-        let old = MonoTime::ZERO;
-        for (count, at, gave_up, left) in
-            [(40, old, now, 40), (1, now, now, 41), (31, now, old, 72), (0, now, now, 32)]
-        {
-            acceptor.server.1 = Some(gave_up);
-            for _ in 0..count {
-                let _client = TcpStream::connect(address).await.unwrap();
-                let (stream, remote) = acceptor.listener.accept().await.unwrap();
-                acceptor.queue.push_back(Accepted { stream, remote, at });
+    async fn late_connections_are_closed_only_in_a_flood() {
+        let (old, now) = (MonoTime::ZERO, MonoTime::ZERO.after(KEY_TIMEOUT_DEFAULT * 2));
+        // A pool of 40 has waited for long. Then 31 and one more arrive, and then the queue is full.
+        let steps = [(40, old, 100), (31, now, 100), (1, now, 100), (0, now, 50)];
+        for (excess, expected) in [
+            (Excess::Ignored, [40, 71, 72, 72]),
+            (Excess::ClosedIfFull, [40, 71, 72, 49]),
+            (Excess::Closed, [40, 71, 32, 32]),
+        ] {
+            let mut acceptor = acceptor(excess).await;
+            for ((count, at, capacity), left) in steps.into_iter().zip(expected) {
+                for _ in 0..count {
+                    arrive(&mut acceptor, at).await;
+                }
+                while acceptor.shed(capacity, now) {}
+                assert_eq!(acceptor.queue.len(), left);
             }
-            acceptor.shed_handshakes(now);
-            assert_eq!(acceptor.queue.len(), left);
         }
-        acceptor.shed_handshakes(now.after(LATE * 2));
-        assert!(acceptor.queue.is_empty());
     }
 }

@@ -7,7 +7,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,10 +24,6 @@ const RESOLUTION: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub(crate) struct Arrival {
     nanos: AtomicU64,
-    /// Set while the next request will be refused anyway, which saves a system call.
-    pub(crate) skip_measuring: AtomicBool,
-    /// Set if the caller had already closed the connection when some of its input was read.
-    pub(crate) was_left: AtomicBool,
 }
 
 /// A socket that updates an [`Arrival`].
@@ -45,7 +41,7 @@ impl Arrival {
         self.nanos.fetch_max(at.as_nanos(), Relaxed);
     }
 
-    pub(crate) fn time(&self) -> MonoTime {
+    fn time(&self) -> MonoTime {
         MonoTime::from_nanos(self.nanos.load(Relaxed))
     }
 
@@ -81,12 +77,7 @@ impl AsyncRead for Timed<'_> {
             // A busy connection saves the system call.
             let is_busy =
                 self.last_read.replace(now).is_some_and(|last| now.since(last) < RESOLUTION);
-            let is_skipped = is_busy || self.arrival.skip_measuring.load(Relaxed);
-            let input = (!is_skipped).then(|| TcpInput::of(self.tcp));
-            if input.as_ref().is_some_and(|input| input.has_ended) {
-                self.arrival.was_left.store(true, Relaxed);
-            }
-            let age = input.map_or(Duration::ZERO, |input| input.age);
+            let age = if is_busy { Duration::ZERO } else { TcpInput::of(self.tcp).age };
             self.arrival.note(MonoTime::ZERO.after(now.since(MonoTime::ZERO).saturating_sub(age)));
         }
         Poll::Ready(Ok(()))

@@ -12,7 +12,7 @@ use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::{GatewayConfig, GatewayProtocol};
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{
     HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER,
     REDIS_LISTENER, REDIS_TLS_LISTENER,
@@ -20,7 +20,7 @@ use atoll_protocol::wire::{
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::accept::{self, BACKLOG, accept};
+use crate::accept::{self, BACKLOG, Excess, accept};
 use crate::connections::{Connections, Slot};
 use crate::console::WebConsole;
 use crate::http::HttpServer;
@@ -33,17 +33,20 @@ type Serve = Box<dyn Fn(TcpStream, SocketAddr, Slot) -> BoxFuture<'static, ()> +
 /// The server of one listener.
 struct Listening {
     serve: Serve,
-    /// Set for HTTP, which refuses sooner once callers give up.
-    http: Option<Arc<HttpServer>>,
     connections: Arc<Connections>,
     host: GatewayHost,
     tasks: Tasks,
 }
 
 impl accept::Server for Listening {
-    fn start(&self, stream: TcpStream, remote: SocketAddr) {
-        self.tasks
-            .spawn("gateway-connection", (self.serve)(stream, remote, self.connections.admit()));
+    fn start(&self, stream: std::net::TcpStream, remote: SocketAddr) {
+        match stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream)) {
+            Ok(stream) => {
+                let serving = (self.serve)(stream, remote, self.connections.admit());
+                self.tasks.spawn("gateway-connection", serving);
+            }
+            Err(error) => tracing::warn!(%error, "the gateway cannot start a connection"),
+        }
     }
 
     fn room(&self) -> usize {
@@ -53,19 +56,6 @@ impl accept::Server for Listening {
 
     fn on_abandoned(&self) {
         self.host.count_abandoned();
-        self.http.iter().for_each(|http| http.queue().on_abandoned());
-    }
-
-    fn refuses_cheaply(&self) -> bool {
-        self.http.is_some()
-    }
-
-    fn left_tls_at(&self) -> Option<MonoTime> {
-        self.http.as_ref()?.left_at()
-    }
-
-    fn on_round(&self, waiting: usize) {
-        self.http.iter().for_each(|http| http.queue().note_connections(waiting));
     }
 }
 
@@ -190,11 +180,15 @@ impl BoundGateway {
                 if protocol == GatewayProtocol::Http { config.idle_timeout } else { Duration::MAX };
             let connections =
                 Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
-            let (serve, http) =
+            let excess = match (protocol, &tls) {
+                (GatewayProtocol::Http, Some(_)) => Excess::Closed,
+                (GatewayProtocol::Http, None) => Excess::ClosedIfFull,
+                _ => Excess::Ignored,
+            };
+            let serve =
                 server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
-            let server =
-                Listening { serve, http, connections, host: host.clone(), tasks: tasks.clone() };
-            let accepting = accept(listener, server, host.env().clone(), listeners.clone());
+            let server = Listening { serve, connections, host: host.clone(), tasks: tasks.clone() };
+            let accepting = accept(listener, server, excess, host.env().clone(), listeners.clone());
             listeners.spawn("gateway-accept", accepting);
             tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");
         }
@@ -219,13 +213,11 @@ fn server_for(
     meter: Arc<GatewayMeter>,
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
-) -> (Serve, Option<Arc<HttpServer>>) {
+) -> Serve {
     let config = Arc::new(config.clone());
-    let mut http = None;
-    let serve: Serve = match protocol {
+    match protocol {
         GatewayProtocol::Http => {
             let server = Arc::new(HttpServer::new(&config, console, host, meter, tls, tasks));
-            http = Some(server.clone());
             Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
         }
         GatewayProtocol::Redis | GatewayProtocol::Memcached => {
@@ -233,8 +225,7 @@ fn server_for(
             let server = Arc::new(SocketServer { frontend, tls, tasks });
             Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
         }
-    };
-    (serve, http)
+    }
 }
 
 /// `wanted`, but all listeners together get at most half of the file descriptors: the storage engine must never run out.

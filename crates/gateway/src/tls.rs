@@ -209,11 +209,14 @@ fn configure(
         let suites = aws_lc_rs::DEFAULT_CIPHER_SUITES.iter();
         provider.cipher_suites.extend(suites.filter(|suite| suite.tls13().is_none()));
     }
-    ServerConfig::builder_with_provider(provider.into())
+    let mut config = ServerConfig::builder_with_provider(provider.into())
         .with_protocol_versions(&versions)
         .expect("the provider has suites for these versions")
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key.clone())))
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key.clone())));
+    // The default cache has 256 tickets, each for one use. A new configuration has a new key, so no session outlives a change of trust.
+    config.ticketer = aws_lc_rs::Ticketer::new().expect("the system has random numbers");
+    config
 }
 
 impl ClientCertVerifier for Optional {

@@ -10,7 +10,7 @@ use rustls_pki_types::pem::PemObject;
 use tokio_rustls::TlsConnector;
 
 use super::{Gateway, TLS, atoll};
-use crate::harness::{CLUSTER, Cluster, admin_port, http, name, now, tls, until};
+use crate::harness::{CLUSTER, Cluster, admin_port, http, is_available, name, now, tls, until};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -90,4 +90,30 @@ async fn an_expired_certificate_is_reported_and_blocks_neither_start_nor_renewal
     atoll(&cli, "cert renew certs/gateway.crt --days 3").await;
     remains("gateway_certificate", 2.5..3.5).await;
     tls(&cluster, &gateway.address, "db.test", None).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_whole_pool_resumes_one_session() {
+    if !is_available("openssl version", "the test of TLS resumption") {
+        return;
+    }
+    let mut cluster = Cluster::single().await;
+    atoll(&cluster.cli(), "cert gateway db.test").await;
+    let gateway = Gateway::enable(&mut cluster, TLS).await;
+    let (session, request) = (cluster.path("session.pem"), cluster.path("request"));
+    std::fs::write(&request, "GET / HTTP/1.1\r\nHost: db.test\r\nConnection: close\r\n\r\n")
+        .unwrap();
+    for version in ["-tls1_2", "-tls1_3"] {
+        for (option, expected) in
+            [("-sess_out", "New,"), ("-sess_in", "Reused,"), ("-sess_in", "Reused,")]
+        {
+            let mut openssl = tokio::process::Command::new("openssl");
+            openssl.args(["s_client", "-ign_eof", "-connect", &gateway.address, version, option]);
+            openssl.arg(&session).stdin(std::fs::File::open(&request).unwrap());
+            let output = openssl.output().await.unwrap();
+            let text = String::from_utf8_lossy(&output.stdout);
+            assert!(text.contains(expected) && text.contains("HTTP/1.1 404"), "{version}: {text}");
+        }
+    }
 }

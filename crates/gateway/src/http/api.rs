@@ -20,7 +20,6 @@ use super::body;
 use super::hang_up::HangUp;
 use super::origin::Origins;
 use super::problem::{Code, Problem};
-use super::queue::RequestQueue;
 use super::reply::Reply;
 use super::session_tokens::SessionTokens;
 use super::sessions::{self, SESSION_PREFIX};
@@ -72,7 +71,6 @@ pub(super) struct Api {
     buffers: Budget,
     public_buffers: Budget,
     pub(super) meter: Arc<GatewayMeter>,
-    pub(super) queue: RequestQueue,
 }
 
 impl Api {
@@ -89,7 +87,6 @@ impl Api {
             buffers: Budget::new(BUFFER_BYTES),
             closes_at: OnceLock::new(),
             public_buffers: Budget::new(PUBLIC_BUFFER_BYTES),
-            queue: RequestQueue::new(host.env().clone()),
             host,
             meter,
         }

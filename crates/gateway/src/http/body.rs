@@ -23,10 +23,9 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits for the end of an unwanted body. An earlier response resets an HTTP/2 stream, and some clients then lose the response.
-/// Returns whether it has ended.
-pub(super) async fn discard(body: &mut Body) -> bool {
+pub(super) async fn discard(body: &mut Body) {
     let ended = async { while let Some(Ok(_)) = body.frame().await {} };
-    tokio::time::timeout(DISCARD_TIMEOUT, ended).await.is_ok()
+    let _ = tokio::time::timeout(DISCARD_TIMEOUT, ended).await;
 }
 
 /// Refuses headers that would change the meaning of a write if they were honoured.

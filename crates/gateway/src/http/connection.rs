@@ -5,7 +5,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use atoll_gateway_core::Stream;
@@ -25,19 +24,15 @@ use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
-use super::admission::EarlyRefusals;
 use super::api::{Api, Peer};
 use super::corked::Corked;
 use super::hang_up::{HangUp, ReadAhead};
-use super::queue::RequestQueue;
 use super::router::router;
-use super::screen::Screen;
 use crate::arrival::{Arrival, Timed};
 use crate::connections::Slot;
 use crate::console::WebConsole;
@@ -73,8 +68,6 @@ pub(crate) struct HttpServer {
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
     env: Env,
-    /// When a request was last read from a TLS connection that its caller had already closed.
-    left_at: Mutex<Option<MonoTime>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,23 +88,7 @@ impl HttpServer {
         let env = host.env().clone();
         let api = Arc::new(Api::new(config, host, meter, tls.clone()));
         let router = router(api.clone(), console, &tasks);
-        let (counted, stopping) = (api.clone(), tasks.clone());
-        tasks.spawn("gateway-queue", async move {
-            tokio::select! {
-                () = counted.queue.run() => {}
-                () = stopping.cancelled() => counted.queue.open(),
-            }
-        });
-        Self { router, api, tls, tasks, env, left_at: Mutex::default() }
-    }
-
-    pub(crate) fn queue(&self) -> &RequestQueue {
-        &self.api.queue
-    }
-
-    /// When a caller was last found to have given up on a TLS connection.
-    pub(crate) fn left_at(&self) -> Option<MonoTime> {
-        *self.left_at.lock()
+        Self { router, api, tls, tasks, env }
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -199,8 +176,7 @@ impl HttpServer {
         let closing = pin!(self.closing_of(&peer, version));
         match version {
             Version::Http1 => {
-                let stream =
-                    ReadAhead::new(Screen::new(stream, EarlyRefusals::new(&self.api, &peer)));
+                let stream = ReadAhead::new(stream);
                 let connection = http1::Builder::new()
                     .half_close(true)
                     .header_read_timeout(None)
@@ -233,21 +209,8 @@ impl HttpServer {
         version: Version,
         mut request: Request<Body>,
     ) -> Response {
-        if self.tls.is_some() && peer.arrival.was_left.load(Relaxed) {
-            *self.left_at.lock() = Some(self.env.mono());
-        }
-        let admitted = if self.api.queue.try_start() {
-            Ok(())
-        } else {
-            Box::pin(self.api.await_turn(&peer, &mut request)).await
-        };
-        let Ok(mut response) = match admitted {
-            Ok(()) => {
-                request.extensions_mut().insert(peer);
-                self.router.clone().call(request).await
-            }
-            Err(refusal) => Ok(refusal),
-        };
+        request.extensions_mut().insert(peer);
+        let Ok(mut response) = self.router.clone().call(request).await;
         if version == Version::Http1 && self.api.closes_at.get().is_some() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }

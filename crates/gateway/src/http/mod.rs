@@ -12,8 +12,6 @@ mod admin;
 mod console;
 mod admission;
 mod api;
-mod queue;
-mod screen;
 mod sessions;
 mod origin;
 mod batch_lines;

@@ -24,7 +24,6 @@ pub(super) const TYPE: HeaderName = HeaderName::from_static("atoll-type");
 pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("atoll-expires-at");
 
 /// A response whose body is complete.
-#[derive(Clone)]
 pub(super) struct Reply {
     status: StatusCode,
     headers: HeaderMap,
@@ -65,16 +64,6 @@ impl Reply {
     /// Adds the version of a serial key as its entity tag.
     pub(super) fn tagged(self, version: Option<impl std::fmt::Display>) -> Self {
         self.with(header::ETAG, version.map(|version| format!("\"{version}\"")))
-    }
-
-    /// The bytes of this response in HTTP/1.1.
-    pub(super) fn encode(&self) -> Bytes {
-        let (status, length) = (self.status, self.body.len());
-        let mut bytes = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n").into_bytes();
-        for (name, value) in &self.headers {
-            bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
-        }
-        [&bytes[..], b"\r\n", &self.body].concat().into()
     }
 
     pub(super) fn into_response(self) -> Response {
