@@ -42,6 +42,13 @@ impl Engine {
         write_pause(&self.store.options, tables_l0, bytes).max(backlog_pause(backlog, bytes))
     }
 
+    /// The same for a writer that can wait, such as a load. It slows down before all others do, so that they need not.
+    pub fn bulk_pause(&self, bytes: u64) -> Duration {
+        let tables_l0 = self.store.tree.load().version.level(0).len();
+        let backlog = self.compactor.backlog_percent.load(Ordering::Relaxed);
+        bulk_pause(&self.store.options, tables_l0, backlog, bytes)
+    }
+
     /// Whether so many values wait to be rewritten that writers will soon be slowed down.
     pub fn is_rewrite_overdue(&self) -> bool {
         self.compactor.backlog_percent.load(Ordering::Relaxed) >= OVERDUE_PERCENT
@@ -54,6 +61,13 @@ fn backlog_pause(percent: u64, bytes: u64) -> Duration {
     let Some(excess) = percent.checked_sub(100) else { return Duration::ZERO };
     let step = (excess / 10).min(PAUSE_STEPS as u64 - 1);
     Duration::from_nanos(bytes.saturating_mul(PAUSE_NANOS_PER_BYTE << step))
+}
+
+/// The pause of an ordinary writer at a larger backlog. It is at its longest before that writer's begins.
+fn bulk_pause(options: &Options, tables_l0: usize, backlog_percent: u64, bytes: u64) -> Duration {
+    let tables_l0 = (tables_l0 * 3 / 2).min(options.tables_l0_max - 1);
+    let backlog_percent = backlog_percent.saturating_mul(100) / OVERDUE_PERCENT;
+    write_pause(options, tables_l0, bytes).max(backlog_pause(backlog_percent, bytes))
 }
 
 fn write_pause(options: &Options, tables_l0: usize, bytes: u64) -> Duration {
@@ -81,5 +95,14 @@ mod tests {
         assert_eq!(pauses, [0, 0, 4, 4, 8, 16, 128, 256, 0, 0]);
         let late = Options { tables_l0_trigger: 20, ..Options::default() };
         assert_eq!([19, 20].map(|tables| millis(&late, tables)), [0, 4], "no compaction is due");
+    }
+
+    #[test]
+    fn a_load_is_slowest_before_other_writers_slow_down() {
+        let shipped = Options::default();
+        let millis = |tables, percent| bulk_pause(&shipped, tables, percent, 1_000_000).as_millis();
+        assert_eq!([10, 11, 15, 16].map(|tables| millis(tables, 0)), [0, 4, 128, 256]);
+        assert_eq!([49, 50, 80, 99].map(|percent| millis(0, percent)), [0, 4, 256, 256]);
+        assert_eq!(write_pause(&shipped, 15, 1).max(backlog_pause(99, 1)), Duration::ZERO);
     }
 }

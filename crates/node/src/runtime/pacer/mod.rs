@@ -28,7 +28,7 @@ use latency::{Latency, PRESSURE_MAX};
 pub(crate) use work::Work;
 
 /// The resolution of the runtime's timers. Shorter pauses accumulate.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// The amount that each client request adds to a leaky bucket, which drains in real time. The bucket therefore fills when there
 /// are more than 50 requests per second.

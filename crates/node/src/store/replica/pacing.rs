@@ -35,6 +35,11 @@ impl Replica {
         self.pacer().note_latency(self.inner.env.mono(), Duration::from_secs(1));
     }
 
+    /// How long a bulk command should wait after it has written `bytes`, so that compaction keeps up.
+    pub(crate) fn bulk_pause(&self, bytes: usize) -> Duration {
+        self.inner.engine.bulk_pause(bytes as u64)
+    }
+
     /// The node's pacer.
     pub fn pacer(&self) -> &Arc<Pacer> {
         &self.inner.pacer
