@@ -1,5 +1,7 @@
 //! One Redis command that works on a key: its description, its checks and its execution.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 
 use super::{COMMANDS, sorted_sets, strings};
@@ -81,7 +83,14 @@ impl KeyArguments {
 impl Command {
     /// The command with this name, in any case.
     pub fn named(name: &[u8]) -> Option<&'static Self> {
-        COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+        /// A request looks up each of its commands about ten times, mostly on a request thread.
+        static BUCKETS: LazyLock<Vec<Vec<&Command>>> = LazyLock::new(|| {
+            let has = |bucket, command: &Command| bucket_of(command.name.as_bytes()) == bucket;
+            let all_in = |bucket| COMMANDS.iter().filter(|command| has(bucket, command)).collect();
+            (0..=u8::MAX).map(all_in).collect()
+        });
+        let mut candidates = BUCKETS.get(usize::from(bucket_of(name)))?.iter().copied();
+        candidates.find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
     }
 
     /// Which arguments are keys.
@@ -165,4 +174,11 @@ impl Command {
         debug_assert!(outcome.is_ok() || key.stamp() == before, "a failed command writes nothing");
         outcome
     }
+}
+
+/// A hash of a command's name that ignores case.
+fn bucket_of(name: &[u8]) -> u8 {
+    let [length, ..] = name.len().to_le_bytes();
+    let ends = name.first().into_iter().chain(name.last());
+    ends.fold(length, |hash, byte| hash.wrapping_mul(31) ^ byte.to_ascii_lowercase())
 }
