@@ -105,7 +105,8 @@ async fn the_batch_command_validates_every_line_and_reports_each_result() {
     cli.run(&words).await.expect_code(2).expect_words(&["not valid UTF-16LE"]);
     std::fs::write(file.path(), utf16).unwrap();
     let results: Vec<Value> = parse(cli.ok(&words).await.text());
-    assert_eq!((&results[1]["line"], &results[1]["sum"]), (&3.into(), &"6".into()));
+    assert_eq!((&results[1]["line"], &results[1]["sum"]), (&2.into(), &"6".into()));
+    run(&["[", add, edit, "]"]).await.expect_code(2).expect_words(&["JSON array", "at line 3"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,7 +25,7 @@ const NOTHING_WRITTEN: &str = "nothing was written";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct BatchArgs {
-    /// File with up to 1000 operations and 4 MiB, or - for stdin
+    /// File with up to 1000 operations and 4 MiB, or - for stdin. The elements of a JSON array count as lines
     #[arg(value_name = "FILE", default_value = "-")]
     file: PathBuf,
     #[command(flatten)]

@@ -55,10 +55,11 @@ impl LineBatch {
     /// The lines that name a keyspace, by their numbers. It skips invalid ones, which [`parse`](Self::parse) reports.
     pub fn named_keyspaces(input: &[u8]) -> Vec<(usize, Name)> {
         let named = |text| serde_json::from_slice::<Named>(text).ok();
-        lines_of(input).filter_map(|(number, text)| Some((number, named(text)?.keyspace))).collect()
+        let lines = lines_of(input).unwrap_or_default().into_iter();
+        lines.filter_map(|(number, text)| Some((number, named(text)?.keyspace))).collect()
     }
 
-    /// Reads one operation from each line that is not blank, or from each element of an array. `keyspace` is for those that name none.
+    /// Reads one operation from each line that is not blank, or from each element of an array, which then counts as a line. `keyspace` is for those that name none.
     ///
     /// # Errors
     /// Describes the first invalid line, with its number.
@@ -67,7 +68,7 @@ impl LineBatch {
         let mut batch: Batch = keyspace.batch();
         let mut lines: Vec<Line> = Vec::new();
         let mut keys = BTreeMap::new();
-        for (number, text) in lines_of(input) {
+        for (number, text) in lines_of(input)? {
             if lines.len() == OPERATIONS_MAX {
                 return Err(format!(
                     "line {number}: a batch has at most {OPERATIONS_MAX} operations; split it"
@@ -138,30 +139,27 @@ impl Line {
     }
 }
 
-/// The elements of a JSON array, or else the lines that are not blank. Each has the number of its first line.
-fn lines_of(input: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let elements = serde_json::from_slice::<Vec<&RawValue>>(input).ok();
-    let lines = elements.is_none().then(|| input.split(|byte| *byte == b'\n'));
-    let lines = lines.into_iter().flatten();
+/// The elements of a JSON array, or else the lines that are not blank, with their numbers.
+fn lines_of(input: &[u8]) -> Result<Vec<(usize, &[u8])>, String> {
+    if input.trim_ascii_start().starts_with(b"[") {
+        let elements: Vec<&RawValue> = serde_json::from_slice(input)
+            .map_err(|error| format!("the input is not a valid JSON array: {error}"))?;
+        return Ok((1..).zip(elements.iter().map(|element| element.get().as_bytes())).collect());
+    }
+    let lines = input.split(|byte| *byte == b'\n');
     let lines = lines.map(|text| text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
-    let elements = elements.into_iter().flatten().scan((1, 0), move |(line, seen), element| {
-        let text = element.get().as_bytes();
-        let start = text.as_ptr().addr() - input.as_ptr().addr();
-        *line += input.get(*seen..start)?.iter().filter(|byte| **byte == b'\n').count();
-        *seen = start;
-        Some((*line, text))
-    });
-    (1..).zip(lines).filter(|(_, text)| !text.trim_ascii().is_empty()).chain(elements)
+    Ok((1..).zip(lines).filter(|(_, text)| !text.trim_ascii().is_empty()).collect())
 }
 
 fn parse_line(text: &[u8], index: usize, options: Options) -> Result<Step, Problem> {
     if !text.trim_ascii_start().starts_with(b"{") {
         return Err(Problem::invalid(
-            r#"expected a JSON object, such as {"op": "add", "key": "a", "by": 2}, or a valid array of them"#,
+            r#"expected a JSON object, such as {"op": "add", "key": "a", "by": 2}"#,
         ));
     }
     let operation: BatchOperation = serde_json::from_slice(text).map_err(|error| {
         let cause = error.to_string().replace(" at line 1 column ", " at column ");
+        let cause = cause.replace(" at line ", " at its line ");
         let fix = if error.is_data() { "" } else { "; write one JSON object per line, in UTF-8" };
         Problem::invalid(format!("{cause}{fix}"))
     })?;
