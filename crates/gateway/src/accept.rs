@@ -44,6 +44,9 @@ const LATE: Duration = Duration::from_millis(250);
 /// So many arrivals within [`LATE`], behind a connection that has waited for a whole default timeout, are no pool that starts.
 const FLOOD_ARRIVALS: usize = 32;
 
+/// A flood ends this long after a caller last gave up, because callers that retry at once would keep it going.
+const FLOOD_MAX: Duration = Duration::from_secs(30);
+
 /// Pause after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
@@ -53,6 +56,9 @@ pub(crate) trait Server: Send + 'static {
 
     /// How many more connections fit below the limit.
     fn room(&self) -> usize;
+
+    /// When a caller last gave up on a connection that had started.
+    fn gave_up_at(&self) -> Option<MonoTime>;
 
     /// Reports that a connection was closed before it could start.
     fn on_abandoned(&self);
@@ -68,7 +74,7 @@ pub(crate) enum Excess {
     Ignored,
     /// A late connection is closed while the queue is full.
     ClosedIfFull,
-    /// All late connections are closed, before their handshakes.
+    /// Once callers give up, all late connections are closed, before their handshakes.
     Closed,
 }
 
@@ -89,6 +95,8 @@ struct Acceptor<S> {
     starts: usize,
     /// When it last stopped accepting.
     filled_at: MonoTime,
+    /// When an abandoned connection was last found in the queue.
+    abandoned_at: Option<MonoTime>,
     /// When a late connection was last closed.
     shed_at: Option<MonoTime>,
     backlog: u16,
@@ -137,6 +145,7 @@ impl<S: Server> Acceptor<S> {
             queue: VecDeque::new(),
             is_abandoned: false,
             starts: 0,
+            abandoned_at: None,
             shed_at: None,
             backlog: BACKLOG,
         }
@@ -194,8 +203,11 @@ impl<S: Server> Acceptor<S> {
         let is_full = self.queue.len() >= capacity.max(FLOOD_ARRIVALS);
         let is_flood = || {
             let latest = self.queue.iter().nth_back(FLOOD_ARRIVALS - 1);
-            self.shed_at.is_some_and(|at| now.since(at) < KEY_TIMEOUT_DEFAULT)
-                || now.since(oldest.at) > KEY_TIMEOUT_DEFAULT
+            let is_within = |at: Option<MonoTime>, span| at.is_some_and(|at| now.since(at) < span);
+            let gave_up_at = self.server.gave_up_at().max(self.abandoned_at);
+            is_within(self.shed_at, KEY_TIMEOUT_DEFAULT) && is_within(gave_up_at, FLOOD_MAX)
+                || is_within(gave_up_at, KEY_TIMEOUT_DEFAULT)
+                    && now.since(oldest.at) > KEY_TIMEOUT_DEFAULT
                     && latest.is_some_and(|accepted| !accepted.is_late(now))
         };
         let is_excess = match self.excess {
@@ -246,6 +258,7 @@ impl<S: Server> Acceptor<S> {
         let oldest = self.queue.pop_front()?;
         self.is_abandoned = is_late && TcpInput::of(&oldest.stream).has_ended;
         if self.is_abandoned {
+            self.abandoned_at = Some(self.env.mono());
             self.server.on_abandoned();
         }
         Some(oldest)
@@ -274,9 +287,9 @@ mod tests {
 
     use super::*;
 
-    /// Records the ports of the connections that start.
+    /// Records the ports of the connections that start, and has the time at which a caller gave up.
     #[derive(Default)]
-    struct Started(Mutex<Vec<u16>>);
+    struct Started(Mutex<Vec<u16>>, Option<MonoTime>);
 
     impl Server for Started {
         fn start(&self, _: TcpStream, remote: SocketAddr) {
@@ -285,6 +298,10 @@ mod tests {
 
         fn room(&self) -> usize {
             QUEUED_MAX
+        }
+
+        fn gave_up_at(&self) -> Option<MonoTime> {
+            self.1
         }
 
         fn on_abandoned(&self) {}
@@ -334,12 +351,14 @@ mod tests {
         let (old, now) = (MonoTime::ZERO, MonoTime::ZERO.after(KEY_TIMEOUT_DEFAULT * 2));
         // A pool of 40 has waited for long. Then 31 and one more arrive, and then the queue is full.
         let steps = [(40, old, 100), (31, now, 100), (1, now, 100), (0, now, 50)];
-        for (excess, expected) in [
-            (Excess::Ignored, [40, 71, 72, 72]),
-            (Excess::ClosedIfFull, [40, 71, 72, 49]),
-            (Excess::Closed, [40, 71, 32, 32]),
+        for (excess, gave_up_at, expected) in [
+            (Excess::Ignored, now, [40, 71, 72, 72]),
+            (Excess::ClosedIfFull, now, [40, 71, 72, 49]),
+            (Excess::Closed, old, [40, 71, 72, 32]),
+            (Excess::Closed, now, [40, 71, 32, 32]),
         ] {
             let mut acceptor = acceptor(excess).await;
+            acceptor.server.1 = Some(gave_up_at);
             for ((count, at, capacity), left) in steps.into_iter().zip(expected) {
                 for _ in 0..count {
                     arrive(&mut acceptor, at).await;

@@ -7,13 +7,14 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
 use atoll_platform::TcpInput;
 use atoll_protocol::time::MonoTime;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -24,7 +25,12 @@ const RESOLUTION: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub(crate) struct Arrival {
     nanos: AtomicU64,
+    /// Set once the connection has a response to send.
+    pub(crate) has_response: AtomicBool,
 }
+
+/// When a caller was last found to have closed its connection before the first response.
+pub(crate) type GaveUp = Arc<Mutex<Option<MonoTime>>>;
 
 /// A socket that updates an [`Arrival`].
 pub(crate) struct Timed<'a> {
@@ -33,6 +39,8 @@ pub(crate) struct Timed<'a> {
     arrival: Arc<Arrival>,
     last_read: Option<MonoTime>,
     is_blocked: bool,
+    /// `None` after the first response.
+    gave_up: Option<&'a GaveUp>,
 }
 
 impl Arrival {
@@ -51,8 +59,22 @@ impl Arrival {
 }
 
 impl<'a> Timed<'a> {
-    pub(crate) fn new(tcp: &'a mut TcpStream, env: &'a Env, arrival: Arc<Arrival>) -> Self {
-        Self { tcp, env, arrival, last_read: None, is_blocked: false }
+    pub(crate) fn new(
+        tcp: &'a mut TcpStream,
+        env: &'a Env,
+        arrival: Arc<Arrival>,
+        gave_up: Option<&'a GaveUp>,
+    ) -> Self {
+        Self { tcp, env, arrival, last_read: None, is_blocked: false, gave_up }
+    }
+
+    /// Called before each write.
+    fn check_caller(&mut self) {
+        if let Some(gave_up) = self.gave_up.take_if(|_| self.arrival.has_response.load(Relaxed))
+            && TcpInput::of(self.tcp).has_ended
+        {
+            *gave_up.lock() = Some(self.env.mono());
+        }
     }
 
     /// A client that does not read its responses delays its own requests.
@@ -90,6 +112,7 @@ impl AsyncWrite for Timed<'_> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_caller();
         let written = Pin::new(&mut *self.tcp).poll_write(context, bytes);
         self.note_write(written)
     }
@@ -99,6 +122,7 @@ impl AsyncWrite for Timed<'_> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_caller();
         let written = Pin::new(&mut *self.tcp).poll_write_vectored(context, slices);
         self.note_write(written)
     }

@@ -11,8 +11,7 @@ use atoll_node::runtime::env::BoxFuture;
 use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::{GatewayConfig, GatewayProtocol};
 use atoll_node::server::node::GatewayHost;
-use atoll_node::telemetry::protocols::GatewayMeter;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{
     HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER,
     REDIS_LISTENER, REDIS_TLS_LISTENER,
@@ -21,6 +20,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::accept::{self, BACKLOG, Excess, accept};
+use crate::arrival::GaveUp;
 use crate::connections::{Connections, Slot};
 use crate::console::WebConsole;
 use crate::http::HttpServer;
@@ -33,6 +33,7 @@ type Serve = Box<dyn Fn(TcpStream, SocketAddr, Slot) -> BoxFuture<'static, ()> +
 /// The server of one listener.
 struct Listening {
     serve: Serve,
+    gave_up: GaveUp,
     connections: Arc<Connections>,
     host: GatewayHost,
     tasks: Tasks,
@@ -52,6 +53,10 @@ impl accept::Server for Listening {
     fn room(&self) -> usize {
         let counts = self.connections.counts();
         counts.limit.saturating_sub(counts.open)
+    }
+
+    fn gave_up_at(&self) -> Option<MonoTime> {
+        *self.gave_up.lock()
     }
 
     fn on_abandoned(&self) {
@@ -163,14 +168,7 @@ impl BoundGateway {
                 .listen(BACKLOG.into())
                 .map_err(|source| GatewayError::Listen { address, source })?;
             let tls = tls.clone().filter(|_| !config.plaintext.contains(&protocol));
-            let (title, plain, secure) = match protocol {
-                GatewayProtocol::Http => ("HTTP", HTTP_LISTENER, HTTPS_LISTENER),
-                GatewayProtocol::Redis => ("Redis", REDIS_LISTENER, REDIS_TLS_LISTENER),
-                GatewayProtocol::Memcached => {
-                    ("memcached", MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER)
-                }
-            };
-            let scheme = if tls.is_some() { secure } else { plain };
+            let (title, scheme) = names_of(protocol, tls.as_deref());
             let meter = host.register(
                 protocol.name(),
                 ListenerStatus { name: scheme.to_owned(), address: address.to_string() },
@@ -185,9 +183,21 @@ impl BoundGateway {
                 (GatewayProtocol::Http, None) => Excess::ClosedIfFull,
                 _ => Excess::Ignored,
             };
-            let serve =
-                server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
-            let server = Listening { serve, connections, host: host.clone(), tasks: tasks.clone() };
+            let gave_up = GaveUp::default();
+            let serve: Serve = if protocol == GatewayProtocol::Http {
+                let (host, tasks) = (host.clone(), tasks.clone());
+                let server =
+                    HttpServer::new(&config, &console, host, meter, tls, tasks, gave_up.clone());
+                let server = Arc::new(server);
+                Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
+            } else {
+                let config = Arc::new(config.clone());
+                let frontend = Frontend::new(protocol, config, host.clone(), meter, tasks.clone());
+                let server = Arc::new(SocketServer { frontend, tls, tasks: tasks.clone() });
+                Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
+            };
+            let server =
+                Listening { serve, gave_up, connections, host: host.clone(), tasks: tasks.clone() };
             let accepting = accept(listener, server, excess, host.env().clone(), listeners.clone());
             listeners.spawn("gateway-accept", accepting);
             tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");
@@ -205,27 +215,14 @@ impl Gateway {
     }
 }
 
-fn server_for(
-    protocol: GatewayProtocol,
-    config: &GatewayConfig,
-    console: &WebConsole,
-    host: GatewayHost,
-    meter: Arc<GatewayMeter>,
-    tls: Option<Arc<Tls>>,
-    tasks: Tasks,
-) -> Serve {
-    let config = Arc::new(config.clone());
-    match protocol {
-        GatewayProtocol::Http => {
-            let server = Arc::new(HttpServer::new(&config, console, host, meter, tls, tasks));
-            Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
-        }
-        GatewayProtocol::Redis | GatewayProtocol::Memcached => {
-            let frontend = Frontend::new(protocol, config, host, meter, tasks.clone());
-            let server = Arc::new(SocketServer { frontend, tls, tasks });
-            Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
-        }
-    }
+/// The title of a gateway, and the scheme of its URL.
+fn names_of(protocol: GatewayProtocol, tls: Option<&Tls>) -> (&'static str, &'static str) {
+    let (title, plain, secure) = match protocol {
+        GatewayProtocol::Http => ("HTTP", HTTP_LISTENER, HTTPS_LISTENER),
+        GatewayProtocol::Redis => ("Redis", REDIS_LISTENER, REDIS_TLS_LISTENER),
+        GatewayProtocol::Memcached => ("memcached", MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER),
+    };
+    (title, if tls.is_some() { secure } else { plain })
 }
 
 /// `wanted`, but all listeners together get at most half of the file descriptors: the storage engine must never run out.

@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use atoll_gateway_core::Stream;
@@ -33,7 +34,7 @@ use super::api::{Api, Peer};
 use super::corked::Corked;
 use super::hang_up::{HangUp, ReadAhead};
 use super::router::router;
-use crate::arrival::{Arrival, Timed};
+use crate::arrival::{Arrival, GaveUp, Timed};
 use crate::connections::Slot;
 use crate::console::WebConsole;
 use crate::login::Caller;
@@ -68,6 +69,7 @@ pub(crate) struct HttpServer {
     tls: Option<Arc<Tls>>,
     tasks: Tasks,
     env: Env,
+    gave_up: GaveUp,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,11 +86,12 @@ impl HttpServer {
         meter: Arc<GatewayMeter>,
         tls: Option<Arc<Tls>>,
         tasks: Tasks,
+        gave_up: GaveUp,
     ) -> Self {
         let env = host.env().clone();
         let api = Arc::new(Api::new(config, host, meter, tls.clone()));
         let router = router(api.clone(), console, &tasks);
-        Self { router, api, tls, tasks, env }
+        Self { router, api, tls, tasks, env, gave_up }
     }
 
     /// Serves a connection until it ends, times out or is evicted.
@@ -138,7 +141,7 @@ impl HttpServer {
             let version = if first == *b"PRI" { Version::Http2 } else { Version::Http1 };
             return self
                 .exchange(
-                    &mut Timed::new(tcp, &self.env, arrival.clone()),
+                    &mut Timed::new(tcp, &self.env, arrival.clone(), None),
                     version,
                     peer(Vec::new()),
                 )
@@ -148,7 +151,7 @@ impl HttpServer {
             return tcp.write_all(USE_TLS).await;
         }
         crate::tls::check_open(tcp)?;
-        let tcp = Timed::new(tcp, &self.env, arrival.clone());
+        let tcp = Timed::new(tcp, &self.env, arrival.clone(), Some(&self.gave_up));
         let mut stream = self
             .unless_closing(slot, Box::pin(tls.acceptor(ALPN).accept(tcp)))
             .await
@@ -209,8 +212,9 @@ impl HttpServer {
         version: Version,
         mut request: Request<Body>,
     ) -> Response {
-        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(peer.clone());
         let Ok(mut response) = self.router.clone().call(request).await;
+        peer.arrival.has_response.store(true, Relaxed);
         if version == Version::Http1 && self.api.closes_at.get().is_some() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
