@@ -65,7 +65,7 @@ fn backlog_pause(percent: u64, bytes: u64) -> Duration {
 
 /// The pause of an ordinary writer at a larger backlog. It is at its longest before that writer's begins.
 fn bulk_pause(options: &Options, tables_l0: usize, backlog_percent: u64, bytes: u64) -> Duration {
-    let tables_l0 = (tables_l0 * 3 / 2).min(options.tables_l0_max - 1);
+    let tables_l0 = (tables_l0 * 3 / 2).min(options.tables_l0_max - 1).max(tables_l0);
     let backlog_percent = backlog_percent.saturating_mul(100) / OVERDUE_PERCENT;
     write_pause(options, tables_l0, bytes).max(backlog_pause(backlog_percent, bytes))
 }
@@ -101,7 +101,7 @@ mod tests {
     fn a_load_is_slowest_before_other_writers_slow_down() {
         let shipped = Options::default();
         let millis = |tables, percent| bulk_pause(&shipped, tables, percent, 1_000_000).as_millis();
-        assert_eq!([10, 11, 15, 16].map(|tables| millis(tables, 0)), [0, 4, 128, 256]);
+        assert_eq!([10, 11, 15, 16, 24].map(|tables| millis(tables, 0)), [0, 4, 128, 256, 0]);
         assert_eq!([49, 50, 80, 99].map(|percent| millis(0, percent)), [0, 4, 256, 256]);
         assert_eq!(write_pause(&shipped, 15, 1).max(backlog_pause(99, 1)), Duration::ZERO);
     }
