@@ -11,7 +11,7 @@ from pathlib import Path
 
 from clusters import Failure, note
 from limited import KEYSPACE, LimitedCluster
-from outcomes import BASE_LOAD, CPU_LOAD_CHECKED_MAX, OFFERED_SHARE_MIN, SUCCESSES_MIN
+from outcomes import BASE_LOAD, CPU_LOAD_CHECKED_MAX, OFFERED_SHARE_MIN
 from senders import DEADLINE_SECONDS, set_up
 from spikes import CLOSED_DEADLINE_SECONDS, ONSET_SECONDS, RECOVERY_SECONDS, wait_for_backlog
 
@@ -19,6 +19,10 @@ CLOSED_CALLERS = (32, 128)
 CLOSED_SECONDS = 7
 # The members of a second of `callers`. All but the last are outcomes of requests.
 COUNTS = ("ok", "refused", "timeouts", "broken", "failed", "unsent", "connections")
+# By cell and load, over the capacity.
+LATE_SUCCESSES_MIN = {("cpu-http", 2.0): 0.7, ("cpu-https", 2.0): 0.5} | {
+    (f"cpu-{scheme}", 2.0): 0.6 for scheme in ("redis", "rediss", "memcached")
+}
 RECOVERED_SHARE_MIN = 0.95
 # The target above CPU_LOAD_CHECKED_MAX. Up to that load, it is RECOVERY_SECONDS.
 LONG_RECOVERY_SECONDS = 10
@@ -100,7 +104,7 @@ def missed_targets(gateway: Gateway) -> Iterator[str]:
     if gateway.failure:
         yield f"{gateway.name}: {gateway.failure}"
     for spike in gateway.spikes:
-        if missed := list(_missed(spike, gateway.capacity)):
+        if missed := list(_missed(gateway.name, spike, gateway.capacity)):
             yield f"{gateway.name} at {spike.load:g}: {'; '.join(missed)}"
 
 
@@ -128,10 +132,10 @@ def print_timelines(gateway: Gateway) -> None:
         print()
 
 
-def _missed(spike: Spike, capacity: float) -> Iterator[str]:
+def _missed(name: str, spike: Spike, capacity: float) -> Iterator[str]:
     if 1 - spike.share("unsent") < OFFERED_SHARE_MIN:
         yield f"the callers did not send {spike.share('unsent'):.0%} of the requests"
-    successes, least = spike.late_rate / capacity, SUCCESSES_MIN["cpu"].get(spike.load, 0)
+    successes, least = spike.late_rate / capacity, LATE_SUCCESSES_MIN.get((name, spike.load), 0)
     if successes < least:
         yield f"late successes {successes:.2f}, below {least}"
     is_mild = spike.load <= CPU_LOAD_CHECKED_MAX
