@@ -2,7 +2,7 @@
 //!
 //! A caller that times out connects again, so an overload brings a flood of connections. Each costs about as much CPU time as a request.
 //!
-//! 1. The kernel's queue is emptied into one that can be taken from both ends. In a flood, that gets at most half of the time.
+//! 1. The kernel's queue is emptied into one that can be taken from both ends. In a flood, that gets a bounded share of the time.
 //! 2. One connection starts in each round of the scheduler, so that established ones go first. The oldest start first.
 //! 3. Once callers have begun to give up, most turns go to the newest connections, whose callers still wait.
 //! 4. The rest of a flood is dropped as the protocol allows ([`Excess`]).
@@ -168,10 +168,11 @@ impl<S: Server> Acceptor<S> {
         filled
     }
 
-    /// Accepts and sheds connections, for at most as long as everything else has run since the last call.
+    /// Accepts and sheds connections, for at most half of the time. Where every attempt must end early, it is three quarters.
     fn fill(&mut self, capacity: usize) -> io::Result<()> {
         let mut now = self.env.mono();
-        let until = now.after(now.since(self.filled_at));
+        let factor = if self.excess == Excess::Closed { 3 } else { 1 };
+        let until = now.after(now.since(self.filled_at) * factor);
         let mut result = Ok(true);
         while now <= until && matches!(result, Ok(true)) {
             result =
