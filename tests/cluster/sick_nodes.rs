@@ -1,6 +1,8 @@
 //! One of three nodes is sick. The simulator checks how soon requests avoid it; these tests check the real SDK, disk and probes.
 
-use atoll_client::{Client, Level};
+use std::time::Duration;
+
+use atoll_client::{Client, Level, Role};
 use rustix::process::Signal;
 
 use crate::grants::run;
@@ -83,4 +85,17 @@ async fn a_removed_node_fails_both_probes() {
     cluster.node(0).signal(Signal::CONT);
     wait_for_probe(&admin, "/readyz", 503, "removed").await;
     wait_for_probe(&admin, "/trafficz", 503, "removed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_new_client_leaves_its_dead_datacenter_after_one_dial() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("us", 3), ("eu", 1)], &[]).await;
+    (0..3).for_each(|index| cluster.kill(index));
+    let builder = Client::from_profile(&cluster.profile(), Role::Client).unwrap();
+    // The deadline is too short for three dials.
+    let builder = builder.attempt_timeout(Duration::from_millis(1_500));
+    let client = builder.deadline(Duration::from_millis(4_400)).connect().await.unwrap();
+    client.keyspace("default").put("k", "v").level(Level::One).await.unwrap();
+    client.close().await;
 }

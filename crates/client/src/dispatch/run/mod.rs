@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::admission;
 use atoll_protocol::dispatch::{
-    Access, AttemptError, Dispatch, Feedback, NodeHealth, Reach, shows_old_view,
+    Access, AttemptError, Condition, Dispatch, Feedback, NodeHealth, Reach, shows_old_view,
 };
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
@@ -323,7 +323,9 @@ impl<'a> Run<'a> {
         peer: &Arc<Peer>,
     ) -> Result<Arc<Link>, Error> {
         let name = peer.target().node.as_str();
-        let dialed = timeout_at(self.dial_deadline(), peer.link(&self.dispatcher.dialer)).await;
+        let deadline =
+            if self.may_go_abroad(snapshot) { runtime::now().into() } else { self.dial_deadline() };
+        let dialed = timeout_at(deadline, peer.link(&self.dispatcher.dialer)).await;
         let link = dialed
             .map_err(|_| Error::unreachable(name, &"still connecting when time ran out"))??;
         let Ok(verdict) = timeout_at(self.dial_deadline(), link.verify(snapshot.claim())).await
@@ -343,6 +345,20 @@ impl<'a> Run<'a> {
         let error = Error::unreachable(name, &mismatch);
         peer.reject(&link, error.clone());
         Err(error)
+    }
+
+    /// Whether a dial has failed, and a connected node of another datacenter can take the request. Waiting for each node of a
+    /// datacenter that is down would use up the deadline.
+    fn may_go_abroad(&self, snapshot: &Snapshot) -> bool {
+        let now = runtime::now();
+        let is_up = |peer: &Arc<Peer>| matches!(peer.condition(now), Condition::Up { .. });
+        let is_abroad = |node: &NodeIndex| {
+            snapshot.topology().node(*node).is_some_and(|node| Some(node.dc) != snapshot.own_dc())
+        };
+        !self.dials.is_empty()
+            && self.dispatch.attempts() == 0
+            && self.job.aim.reach() == Reach::AllDcs
+            && snapshot.nodes().filter(is_abroad).filter_map(|node| snapshot.peer(node)).any(is_up)
     }
 
     /// The deadline of one step of connecting.
