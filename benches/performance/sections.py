@@ -38,8 +38,7 @@ from harness import (
     wait_for_others,
 )
 from store_atoll import Atoll, Overloaded, Workload
-from store_caches import RedisClient, durable_redis, memcached_gets, redis_gets
-from store_cassandra import Cassandra
+from store_caches import RedisClient, memcached_gets, redis_gets
 from store_etcd import Etcd
 from tables import (
     ATOLL,
@@ -78,11 +77,9 @@ class Bench:
     builds: dict[str, Path]
     # The name and version of each selected store, such as "etcd": "etcd 3.7".
     rivals: dict[str, str]
-    jars: Path
     rounds: int
     seconds: float
     records: int
-    jvm_warmup: float
     index_sizes: indexing.Sizes
     results: dict[str, Rounds] = field(default_factory=dict)
 
@@ -156,51 +153,6 @@ def requests(bench: Bench) -> Iterator[Table]:
             measure(work, ours, {"etcd": etcd.shapes(work.operation)} if etcd else {})
     yield planning
     yield compared
-
-
-def cassandra(bench: Bench) -> Iterator[Table]:
-    """The main build against Cassandra."""
-    if "cassandra" not in bench.rivals:
-        return
-    table = rival_table("cassandra")
-    with ExitStack() as stack:
-        ours = _filled({ATOLL: Atoll(stack, bench.builds[ATOLL], one_datacenter(3))}, GET_QUORUM)
-        theirs = Cassandra(stack, bench.jars)
-        theirs.warm(bench.jvm_warmup)
-        for work in (GET_QUORUM, PUT_QUORUM):
-            meter = ours[ATOLL].meter_background() if work.operation == "put" else None
-            rounds = bench.peak(work, ours, {"cassandra": theirs.shapes(work.operation)})
-            add_rivals(table, _label(work), _charged_rounds(rounds, meter()) if meter else rounds)
-    yield table
-
-
-def redis(bench: Bench) -> Iterator[Table]:
-    """redis-benchmark against a serial database with three replicas, and against Redis."""
-    if "redis" not in bench.rivals:
-        return
-    table = rival_table("redis")
-    with ExitStack() as stack:
-        ours = bench.clusters(stack, 3)
-        theirs = durable_redis(stack)
-        theirs.fill()
-        clients = {bench.rivals["redis"]: theirs} | _redis_clients(ours)
-        meter = ours[ATOLL].meter_background()
-
-        def measure(pipeline: int, suffix: str, share: float) -> None:
-            for command in ("GET", "SET"):
-                bench.commands(f"`{command}`{suffix}", clients, command, pipeline, share)
-
-        measure(16, ", concurrent pipelines", 2 / 3)
-        clients.pop(BASELINE, None)  # An older release may have no ordered pipelines.
-        for name in ours.keys() & clients.keys():
-            set_pipelines(ours[name], clients[name], "redis", "ordered")
-        measure(16, ", ordered pipelines", 1 / 2)
-        measure(1, ", no pipelines", 1 / 3)
-        background = meter()
-    for label, rounds in bench.results.items():
-        add_rivals(table, label, _charged_rounds(rounds, background) if "SET" in label else rounds)
-    # The tool times only the first reply of a pipeline.
-    yield table.without("p99")
 
 
 def builds(bench: Bench) -> Iterator[Table]:
@@ -373,8 +325,6 @@ def large(bench: Bench) -> Iterator[Table]:
         add("get at `QUORUM`, files in the page cache", gets())
         _evict(cluster.home)
         add("get at `QUORUM`, after emptying the page cache", gets())
-        restore = timed("backup", "restore", *repository, "-k", "default", "--as", "copy")
-        add("restore", cluster.settled(restore, bench.records))
         peak = max(figure("VmHWM", Path(f"/proc/{p}/status").read_text()) for p in cluster.pids())
         table.add("peak memory of a node", f"{peak / 1024:.0f} MiB", "")
         # A settled node would have no log to replay.
@@ -407,14 +357,12 @@ SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
     section.__name__: section
     for section in (
         requests,
-        redis,
         builds,
         load,
         compaction,
         regions,
         large,
         bulk,
-        cassandra,
         engine,
         indexes,
     )

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, field
-from itertools import compress
 from math import isnan
 from pathlib import Path
 from statistics import median
@@ -28,13 +27,6 @@ class Table:
     def add(self, *cells: str) -> None:
         """Appends a row."""
         self.rows.append(cells)
-
-    def without(self, title: str) -> Table:
-        """A copy without the column whose title starts with `title`."""
-        titles = self.header.split(" | ")
-        kept = [not one.startswith(title) for one in titles]
-        header = " | ".join(compress(titles, kept))
-        return Table(self.name, header, [list(compress(row, kept)) for row in self.rows])
 
     def markdown(self, caption: str) -> str:
         """The table, followed by its caption."""
