@@ -70,3 +70,22 @@ impl MergeOperator for Unused {
         Err(MergeError::new("nothing is joined here"))
     }
 }
+
+/// A merge operator that concatenates its inputs, and fails on the operand `!`.
+#[cfg(test)]
+pub(crate) struct Concat;
+
+#[cfg(test)]
+impl MergeOperator for Concat {
+    fn merge(
+        &self,
+        _key: &[u8],
+        existing: Option<&Bytes>,
+        operands: &[Bytes],
+    ) -> Result<Bytes, MergeError> {
+        if operands.iter().any(|operand| operand == "!") {
+            return Err(MergeError::new("refused"));
+        }
+        Ok(existing.into_iter().chain(operands).flatten().copied().collect())
+    }
+}

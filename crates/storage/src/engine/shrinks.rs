@@ -96,7 +96,7 @@ fn level_of(key: &[u8]) -> u32 {
 
 /// Given the sizes of a key's entries, newest first, returns the largest if it far exceeds the newest, or else 0. The sizes are
 /// not summed, because one hot key of varying size, multiplied by its sample weight, would start passes that free little.
-fn hidden_bytes(sizes: &[u64]) -> u64 {
+pub(super) fn hidden_bytes(sizes: &[u64]) -> u64 {
     let limit = sizes.first().map_or(0, |newest| newest.saturating_mul(SHRINK_FACTOR));
     sizes.iter().copied().filter(|bytes| *bytes > limit).max().unwrap_or(0)
 }

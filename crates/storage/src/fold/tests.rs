@@ -5,24 +5,7 @@ use bytes::Bytes;
 use super::{Floor, Fold, Stack};
 use crate::entry::{Entry, Fetch, Payload, Pointer, Value, digest};
 use crate::error::Error;
-use crate::merge::{MergeError, MergeOperator};
-
-/// A merge operator that concatenates its inputs, and fails on the operand `!`.
-struct Concat;
-
-impl MergeOperator for Concat {
-    fn merge(
-        &self,
-        _key: &[u8],
-        existing: Option<&Bytes>,
-        operands: &[Bytes],
-    ) -> Result<Bytes, MergeError> {
-        if operands.iter().any(|operand| operand == "!") {
-            return Err(MergeError::new("refused"));
-        }
-        Ok(existing.into_iter().chain(operands).flatten().copied().collect())
-    }
-}
+use crate::merge::Concat;
 
 /// A value file of digits: the value at offset 7 is `7`; at offset 9 the file is damaged.
 struct Digits;

@@ -54,7 +54,9 @@ impl Coordinator {
         }
         let take_line =
             if subject.waited.is_some() { Tracer::take_request_line } else { Tracer::take_line };
-        if is_notable && let Some(skipped) = take_line(&self.inner.tracer) {
+        // Quick failures all count as just slow, so that they cannot exceed the limit.
+        let weight = took.max(slow.unwrap_or_default());
+        if is_notable && let Some(skipped) = take_line(&self.inner.tracer, weight) {
             self.log(span, subject, (timeline, end, skipped));
         }
     }

@@ -128,7 +128,8 @@ impl Tracer {
     /// Opens a root span retroactively for an unsampled request. Returns `None` if export is off or the rate limit is reached.
     pub fn open_late(&self, began: MonoTime) -> Option<OpenSpan> {
         let now = self.inner.env.mono();
-        if self.inner.spans.is_none() || self.inner.late_traces.take(now).is_none() {
+        if self.inner.spans.is_none() || self.inner.late_traces.take(now, Duration::ZERO).is_none()
+        {
             return None;
         }
         let trace = u128::from(self.random_id().0) << 64 | u128::from(self.random_id().0);
@@ -137,13 +138,13 @@ impl Tracer {
 
     /// Applies the rate limit of the slow request log. Returns the number of lines suppressed since the last one, or `None` to
     /// suppress this line.
-    pub fn take_line(&self) -> Option<u64> {
-        self.inner.lines.take(self.inner.env.mono())
+    pub fn take_line(&self, took: Duration) -> Option<u64> {
+        self.inner.lines.take(self.inner.env.mono(), took)
     }
 
     /// As [`take_line`](Self::take_line), for a whole request. Its own rounds end before it, and would use up a shared limit.
-    pub fn take_request_line(&self) -> Option<u64> {
-        self.inner.request_lines.take(self.inner.env.mono())
+    pub fn take_request_line(&self, took: Duration) -> Option<u64> {
+        self.inner.request_lines.take(self.inner.env.mono(), took)
     }
 
     /// Hands a span to the exporter; drops it if the queue is full or nothing is exported.
@@ -180,7 +181,8 @@ impl Tracer {
     }
 }
 
-/// A rate limiter with one-second windows, which counts the events that it rejects.
+/// A rate limiter with one-second windows, which counts the events that it rejects. Beyond its limit, it admits an event that took
+/// over 1.5 times as long as the longest of its window, so that a fairly slow request does not hide a very slow one.
 struct PerSecond {
     limit: u32,
     state: Mutex<Second>,
@@ -190,6 +192,7 @@ struct PerSecond {
 struct Second {
     number: u64,
     taken: u32,
+    longest: Duration,
     refused: u64,
 }
 
@@ -199,17 +202,18 @@ impl PerSecond {
     }
 
     /// Returns the number of events rejected since the last admitted one, or `None` if this one is rejected.
-    fn take(&self, now: MonoTime) -> Option<u64> {
+    fn take(&self, now: MonoTime, took: Duration) -> Option<u64> {
         let number = now.as_nanos() / 1_000_000_000;
         let mut second = self.state.lock();
         if second.number != number {
-            (second.number, second.taken) = (number, 0);
+            (second.number, second.taken, second.longest) = (number, 0, Duration::ZERO);
         }
-        if second.taken == self.limit {
+        if second.taken >= self.limit && took <= second.longest + second.longest / 2 {
             second.refused += 1;
             return None;
         }
         second.taken += 1;
+        second.longest = second.longest.max(took);
         Some(std::mem::take(&mut second.refused))
     }
 }

@@ -73,8 +73,21 @@ async fn a_collector_gets_ids_times_and_errors() {
 fn a_second_has_room_for_a_few() {
     let lines = PerSecond::new(2);
     assert_eq!(
-        [10, 20, 30, 40].map(|millis| lines.take(at(millis))),
+        [10, 20, 30, 40].map(|millis| lines.take(at(millis), Duration::ZERO)),
         [Some(0), Some(0), None, None]
     );
-    assert_eq!([1_010, 1_020].map(|millis| lines.take(at(millis))), [Some(2), Some(0)]);
+    assert_eq!(
+        [1_010, 1_020].map(|millis| lines.take(at(millis), Duration::ZERO)),
+        [Some(2), Some(0)]
+    );
+}
+
+#[test]
+fn a_much_slower_request_is_admitted_beyond_the_limit() {
+    let lines = PerSecond::new(1);
+    let take = |(millis, took)| lines.take(at(millis), Duration::from_millis(took));
+    assert_eq!(
+        [(10, 600), (20, 900), (30, 1_800), (40, 2_000), (1_010, 500)].map(take),
+        [Some(0), None, Some(1), None, Some(1)]
+    );
 }

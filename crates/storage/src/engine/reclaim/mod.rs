@@ -27,12 +27,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use crate::batch::Purpose;
+use crate::cache::CacheUse;
 use crate::error::Error;
 use crate::version::Version;
 
 use super::Engine;
 use super::sample::{Estimate, entry_sizes};
-use super::shrinks::{Shrinks, WrittenKeys};
+use super::shrinks::{Shrinks, WrittenKeys, hidden_bytes};
 use super::store::Store;
 use super::tree::Tree;
 
@@ -96,14 +97,14 @@ impl Engine {
     /// Whether deleted data takes enough disk space to reclaim it now. To be called every few seconds: the bytes written
     /// between two calls are the measure of load.
     ///
-    /// Cost: a few hundred lookups that read no values, if keys were deleted, and a few dozen if keys were written. The first
-    /// call reads the tables above the deepest level, up to 256 MiB of them.
+    /// Cost: a few hundred lookups that read no values, if keys were deleted, and a few dozen if keys were written, which read
+    /// the values that seem to have shrunk. The first call reads the tables above the deepest level, up to 256 MiB of them.
     pub fn plan_reclaim(&self) -> Option<Reclaim> {
         let store = &*self.store;
         let mut state = self.reclaimer.state.lock();
         let mut written_keys: WrittenKeys = std::mem::take(&mut *store.written_keys.lock());
         let tree = store.tree.load_full();
-        let sizes = |key: &[u8]| entry_sizes(&tree, key);
+        let sizes = |key: &[u8]| joined_sizes(store, &tree, key);
         let counters = &store.counters;
         let units =
             counters.flushes.value() + counters.compactions.value() + counters.relocations.value();
@@ -245,6 +246,18 @@ impl State {
         self.exposed_bytes = (decayed(self.exposed_bytes) + growth.min(explained)).min(garbage);
         self.value_garbage_bytes = garbage;
     }
+}
+
+/// The sizes of the entries of `key`, newest first. If the value seems to have shrunk, the first is the size of the joined value,
+/// because a small merge operand need not replace what lies below it.
+fn joined_sizes(store: &Store, tree: &Tree, key: &[u8]) -> Vec<u64> {
+    let mut sizes = entry_sizes(tree, key);
+    if hidden_bytes(&sizes) > 0
+        && let Ok(Some(joined)) = store.view(tree).find(key, CacheUse::Bypass)
+    {
+        sizes[0] = joined.len();
+    }
+    sizes
 }
 
 fn decayed(bytes: u64) -> u64 {

@@ -10,7 +10,7 @@ use crate::disk::Disk;
 use crate::engine::{Budget, Engine, Progress};
 use crate::error::{Error, Limit};
 use crate::harness::FlatDisk;
-use crate::merge::Unused;
+use crate::merge::Concat;
 use crate::options::{Compression, Options};
 
 const KIB: u64 = 1_024;
@@ -45,7 +45,7 @@ fn options() -> Options {
 }
 
 fn open(disk: &FlatDisk) -> Engine {
-    Engine::open(Arc::new(disk.clone()), options(), Arc::new(Unused)).unwrap()
+    Engine::open(Arc::new(disk.clone()), options(), Arc::new(Concat)).unwrap()
 }
 
 fn key(number: u64) -> [u8; 8] {
@@ -170,7 +170,7 @@ fn deletions_lead_out_of_a_full_disk() {
 fn deletions_lead_out_of_a_disk_that_is_full_of_compressed_values() {
     let disk = FlatDisk::with_capacity(1_024 * KIB);
     let options = Options { compression_bottom: Compression::Zstd, ..options() };
-    let engine = Engine::open(Arc::new(disk.clone()), options, Arc::new(Unused)).unwrap();
+    let engine = Engine::open(Arc::new(disk.clone()), options, Arc::new(Concat)).unwrap();
     let mut rig = Rig { disk, engine, value: vec![7; 1_000], written: 0, passes: 0 };
     let mut prng = atoll_prng::Prng::stream(1, "values");
     let mut refusals = 0;
@@ -266,6 +266,20 @@ fn shrunk_values_free_their_space_also_after_a_restart() {
         assert_eq!(rig.passes, 1);
         rig.check(0, 1);
     }
+}
+
+#[test]
+fn a_small_operand_does_not_make_its_large_value_garbage() {
+    let mut rig = Rig::new(u64::MAX, 30_000);
+    (0..20).for_each(|_| rig.store().unwrap());
+    (0..10).for_each(|_| rig.interval());
+    for number in 0..20 {
+        let mut batch = Batch::new();
+        batch.merge(&key(number), b"lock");
+        rig.engine.write(batch).unwrap();
+    }
+    (0..10).for_each(|_| rig.interval());
+    assert_eq!(rig.passes, 0);
 }
 
 #[test]
