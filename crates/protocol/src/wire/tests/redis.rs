@@ -103,6 +103,8 @@ fn results() -> Vec<types::Reply> {
     ];
     all.extend([R::Array, R::Set, R::Map, R::Pairs].map(|variant| variant(vec![R::Null; 2])));
     all.push(R::Item(Box::new(item())));
+    let script = types::Publishing { reply: R::Null, messages: vec![[bytes("c"), bytes("m")]] };
+    all.push(R::Publishing(Box::new(script)));
     all
 }
 
