@@ -143,7 +143,8 @@ impl Failure {
     /// Ends a transaction whose ID is so old that its decision may have been dropped.
     #[doc(hidden)]
     pub fn expired_transaction() -> Self {
-        Self::coded(ErrorCode::RequestExpired, MAY_HAVE_COMMITTED)
+        let detail = format!("it predates a clock correction or {MAY_HAVE_COMMITTED}");
+        Self::coded(ErrorCode::RequestExpired, detail)
     }
 
     pub(super) fn is_expired_transaction(&self) -> bool {

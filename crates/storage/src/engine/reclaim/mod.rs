@@ -254,8 +254,9 @@ fn joined_sizes(store: &Store, tree: &Tree, key: &[u8]) -> Vec<u64> {
     let mut sizes = entry_sizes(tree, key);
     if hidden_bytes(&sizes) > 0
         && let Ok(Some(joined)) = store.view(tree).find(key, CacheUse::Bypass)
+        && let Some(newest) = sizes.first_mut()
     {
-        sizes[0] = joined.len();
+        *newest = joined.len();
     }
     sizes
 }
