@@ -11,8 +11,21 @@ use super::cursor::CURSOR_KEYS_MAX;
 use crate::entry::{Fetch, Payload, Pointer, Value, digest};
 use crate::error::Error;
 use crate::fold::Stack;
-use crate::merge::Concat;
+use crate::merge::{MergeError, MergeOperator};
 use crate::sstable::KeyHash;
+
+struct Concat;
+
+impl MergeOperator for Concat {
+    fn merge(
+        &self,
+        _key: &[u8],
+        existing: Option<&Bytes>,
+        operands: &[Bytes],
+    ) -> Result<Bytes, MergeError> {
+        Ok(existing.into_iter().chain(operands).flatten().copied().collect())
+    }
+}
 
 /// A stub for reading value files. It is never called, because a memtable holds all its values in memory.
 struct Nowhere;
