@@ -48,3 +48,12 @@ fn a_new_leader_purges_what_expired_under_its_predecessor() {
         .seeds(1..=2)
         .drill(Drill::NewPurgeLeaders);
 }
+
+#[test]
+#[ignore = "slow"]
+fn scattered_keys_need_no_round_trip_each() {
+    Scenario::dcs(&[1, 1, 1])
+        .adjusted(|plan| (plan.shape.rtt_ms, plan.knobs.purge_after_ms) = (300, Some(20_000)))
+        .seeds(1..=2)
+        .drill(Drill::PurgeBetweenRegions);
+}

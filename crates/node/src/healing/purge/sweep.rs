@@ -15,6 +15,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
 
+use super::census::Purgeable;
 use super::ledger::{Agreed, Obstacle};
 use super::{CALL_DEADLINE, Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::state::View;
@@ -84,7 +85,9 @@ impl Purge {
         // Skip keyspaces whose replicas or retention have changed since the agreement, because they may now have other owners.
         let keyspaces = Arc::new(&*keyspaces & &*family.keyspaces);
         let mut has_fetched = false;
-        for run in runs_of(&leaves) {
+        let mut page = Purgeable::default();
+        let mut runs = runs_of(&leaves).peekable();
+        while let Some(run) = runs.next() {
             let mut found = self.purgeable(&keyspaces, (tree, run.clone()), &frontier).await;
             if !has_fetched && found.as_ref().is_ok_and(|found| found.has_typed) {
                 if !self.fetch_writes(view, family, tree.partition).await {
@@ -100,8 +103,15 @@ impl Purge {
                     return self.note_obstacle(view, family, tree, own, error.to_string());
                 }
             };
-            self.delete_keys(&found.undeleted).await;
-            match self.sweep_keys(&owners, &frontier, &found.keys).await {
+            page.keys.extend(found.keys);
+            page.undeleted.extend(found.undeleted);
+            // A run often has a single key, and a page costs a round trip to the farthest owner.
+            if page.keys.len() + page.undeleted.len() < RECORDS_MAX && runs.peek().is_some() {
+                continue;
+            }
+            let Purgeable { keys, undeleted, .. } = std::mem::take(&mut page);
+            self.delete_keys(&undeleted).await;
+            match self.sweep_keys(&owners, &frontier, &keys).await {
                 Ok(()) => {}
                 Err((node, SweepError::Refused(reason))) => {
                     // An owner has refused the frontier, so discard it. A new round must agree on another one.
@@ -138,10 +148,8 @@ impl Purge {
         keys: &[Bytes],
     ) -> Result<(), (NodeIndex, SweepError)> {
         for keys in keys.chunks(RECORDS_MAX) {
-            let began = self.deps().env.mono();
             let request = PurgeRequest::Sweep { frontier: frontier.clone(), keys: keys.to_vec() };
             self.sweep_page(owners, request).await?;
-            self.deps().replica.pace(WorkClass::Cleanup, began).await;
         }
         Ok(())
     }
@@ -159,12 +167,18 @@ impl Purge {
         Ok(())
     }
 
+    /// Only this node's own part is paced. The other owners have as much work, and waiting for them is not work.
     async fn sweep_at(
         &self,
         owner: NodeIndex,
         request: PurgeRequest,
     ) -> Result<u32, (NodeIndex, SweepError)> {
-        let trouble = match self.ask(owner, request).await {
+        let began = self.deps().env.mono();
+        let reply = self.ask(owner, request).await;
+        if owner == self.deps().cluster.own() {
+            self.deps().replica.pace(WorkClass::Cleanup, began).await;
+        }
+        let trouble = match reply {
             Ok(PurgeReply::Swept { purged }) => return Ok(purged),
             Ok(PurgeReply::Refused(reason)) => SweepError::Refused(reason),
             Ok(_) => SweepError::Silent("it answered something else".to_owned()),

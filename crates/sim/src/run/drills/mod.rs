@@ -69,6 +69,8 @@ pub enum Drill {
     ReturningFallback,
     /// Three nodes get a fourth while expired keys wait for their purge. `purge_after` must be about 20 s.
     NewPurgeLeaders,
+    /// Many keys expire at once in distant datacenters. `purge_after` must be about 20 s.
+    PurgeBetweenRegions,
     /// One of three nodes cannot read its disk, and receives puts for stored keys. Memtables and caches must be small.
     UnreadableReplica,
     /// Three datacenters, in which every node is a replica, edit one hash of 1,000 fields concurrently.
@@ -172,6 +174,7 @@ impl Drill {
             Self::PurgeBesideDeadNode => &dead_node::purge_other_partitions,
             Self::ReturningFallback => &dead_node::return_with_deleted_value,
             Self::NewPurgeLeaders => &purge_leaders::change_before_sweep,
+            Self::PurgeBetweenRegions => &purge_leaders::sweep_between_regions,
             Self::QuotaFlood => &quotas::flood,
             Self::UnreadableReplica => &damage::overwrite_unreadable,
             Self::ContendedHash => &deltas::edit_one_hash,

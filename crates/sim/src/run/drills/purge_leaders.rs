@@ -1,4 +1,5 @@
 //! I59: dead records are purged although their partitions get other leaders, without a restart or a later write.
+//! Neither does the distance between their owners hold the purge up.
 
 use std::time::Duration;
 
@@ -17,14 +18,17 @@ const PURGED: &str = "I59 dead records are purged after a change of leader";
 /// The number of keys to write: about two for each of the 16 partitions.
 const KEYS: usize = 32;
 
+/// A number of keys at which few of them are in adjacent Merkle leaves.
+const SCATTERED_KEYS: usize = 1_000;
+
 /// The time allowed for all expired records to disappear. The new leader must count them, establish a purge frontier and remove
 /// them, and former owners must drop their copies.
 const PATIENCE: Duration = Duration::from_secs(180);
 
 pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
-    let key = |number| StoredKey::new(DEFAULT_KEYSPACE_ID, format!("session-{number}").as_bytes());
     let keys: Vec<StoredKey> = (0..KEYS).map(key).collect();
-    keys.iter().try_for_each(|key| command(world, FOUNDER, expiring_put(key)))?;
+    let put = |key| expiring_put(key, Level::All, Duration::from_secs(1));
+    keys.iter().try_for_each(|key| command(world, FOUNDER, put(key)))?;
     let stored =
         |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
     // Wait for the values to expire, and for every owner to notice that before the purge leaders change.
@@ -39,14 +43,36 @@ pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
     require(world, PURGED, &format!("{left} of {KEYS} expired keys are left"), |_| left == 0)
 }
 
-fn expiring_put(key: &StoredKey) -> Request {
+/// Keys that expire together are swept in pages. With a round trip for each Merkle leaf, most would be left after three pauses.
+pub(super) fn sweep_between_regions(world: &mut World) -> Option<()> {
+    let keys: Vec<StoredKey> = (0..SCATTERED_KEYS).map(key).collect();
+    let expiry = world.exec.now().after(Duration::from_secs(60));
+    for key in &keys {
+        let ttl = expiry.since(world.exec.now()).max(Duration::from_secs(1));
+        command(world, FOUNDER, expiring_put(key, Level::One, ttl))?;
+    }
+    let stored =
+        |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
+    while stored(world) == keys.len() && world.exec.now() < expiry.after(PATIENCE) {
+        pause(world);
+    }
+    (0..3).for_each(|_| pause(world));
+    let left = stored(world);
+    require(world, PURGED, &format!("{left} scattered keys are left"), |_| left == 0)
+}
+
+fn key(number: usize) -> StoredKey {
+    StoredKey::new(DEFAULT_KEYSPACE_ID, format!("session-{number}").as_bytes())
+}
+
+fn expiring_put(key: &StoredKey, level: Level, ttl: Duration) -> Request {
     Request::Put(PutRequest {
         keyspace: name(DEFAULT_KEYSPACE_NAME),
         key: key.user_key(),
-        level: Level::All,
+        level,
         context: None,
         body: PutBody::Value,
-        ttl: Some(Duration::from_secs(1)),
+        ttl: Some(ttl),
         quorum: QuorumKind::Strict,
         at_least: None,
     })
