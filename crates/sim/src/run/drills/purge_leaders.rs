@@ -46,13 +46,15 @@ pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
 /// Keys that expire together are swept in pages. With a round trip for each Merkle leaf, most would be left after three pauses.
 pub(super) fn sweep_between_regions(world: &mut World) -> Option<()> {
     let keys: Vec<StoredKey> = (0..SCATTERED_KEYS).map(key).collect();
-    let expiry = world.exec.now().after(Duration::from_secs(60));
+    // Each put has a new connection, and takes up to two round trips.
+    let expiry = world.exec.now().after(Duration::from_secs(700));
     for key in &keys {
         let ttl = expiry.since(world.exec.now()).max(Duration::from_secs(1));
         command(world, FOUNDER, expiring_put(key, Level::One, ttl))?;
     }
     let stored =
         |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
+    require(world, PURGED, "the puts ended after the expiry", |world| world.exec.now() < expiry)?;
     while stored(world) == keys.len() && world.exec.now() < expiry.after(PATIENCE) {
         pause(world);
     }
