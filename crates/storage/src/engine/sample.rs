@@ -115,9 +115,15 @@ impl Estimate {
         self.samples.iter().map(Sample::total).fold(0, u64::saturating_add)
     }
 
-    /// Adds the keys of `deletions`. Returns the number of deleted keys and the bytes that they shadow.
-    pub(super) fn add(&mut self, deletions: &Deletions, tree: &Tree) -> (u64, u64) {
-        let Window { keys, halvings, seen } = std::mem::take(&mut *deletions.window.lock());
+    /// Adds those keys of `deletions` whose value `is_replaced`. Returns the number of deleted keys and the bytes that they shadow.
+    pub(super) fn add(
+        &mut self,
+        deletions: &Deletions,
+        tree: &Tree,
+        is_replaced: impl Fn(&[u8]) -> bool,
+    ) -> (u64, u64) {
+        let Window { mut keys, halvings, seen } = std::mem::take(&mut *deletions.window.lock());
+        keys.retain(|key| is_replaced(key));
         let samples = keys.into_iter().map(|key| Sample { key, weight: 1 << halvings, bytes: 0 });
         let mut added = Estimate { samples: samples.collect() };
         let bytes = added.refresh(tree);

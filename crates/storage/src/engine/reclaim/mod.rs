@@ -97,14 +97,16 @@ impl Engine {
     /// Whether deleted data takes enough disk space to reclaim it now. To be called every few seconds: the bytes written
     /// between two calls are the measure of load.
     ///
-    /// Cost: a few hundred lookups that read no values, if keys were deleted, and a few dozen if keys were written, which read
-    /// the values that seem to have shrunk. The first call reads the tables above the deepest level, up to 256 MiB of them.
+    /// Cost: a few hundred lookups if keys were deleted, and a few dozen if keys were written. They read only the values
+    /// below small merge operands. The first call reads the tables above the deepest level, up to 256 MiB of them.
     pub fn plan_reclaim(&self) -> Option<Reclaim> {
         let store = &*self.store;
         let mut state = self.reclaimer.state.lock();
         let mut written_keys: WrittenKeys = std::mem::take(&mut *store.written_keys.lock());
         let tree = store.tree.load_full();
-        let sizes = |key: &[u8]| joined_sizes(store, &tree, key);
+        let is_replaced = |key: &[u8]| !is_amended(store, &tree, key);
+        let sizes =
+            |key: &[u8]| if is_replaced(key) { entry_sizes(&tree, key) } else { Vec::new() };
         let counters = &store.counters;
         let units =
             counters.flushes.value() + counters.compactions.value() + counters.relocations.value();
@@ -115,7 +117,7 @@ impl Engine {
             written_keys = store.deletions.rebuild(&tree);
             Estimate::default()
         });
-        let (keys, hidden) = estimate.add(&store.deletions, &tree);
+        let (keys, hidden) = estimate.add(&store.deletions, &tree, is_replaced);
         let deleted_bytes = estimate.bytes();
         // A tombstone counts both as a deletion and as a value that has shrunk, so take the larger estimate instead of the sum.
         let hidden = hidden.max(state.shrinks.add(written_keys, sizes));
@@ -248,17 +250,11 @@ impl State {
     }
 }
 
-/// The sizes of the entries of `key`, newest first. If the value seems to have shrunk, the first is the size of the joined value,
-/// because a small merge operand need not replace what lies below it.
-fn joined_sizes(store: &Store, tree: &Tree, key: &[u8]) -> Vec<u64> {
-    let mut sizes = entry_sizes(tree, key);
-    if hidden_bytes(&sizes) > 0
-        && let Ok(Some(joined)) = store.view(tree).find(key, CacheUse::Bypass)
-        && let Some(newest) = sizes.first_mut()
-    {
-        *newest = joined.len();
-    }
-    sizes
+/// Whether the newest entry of `key` is a small merge operand that keeps the large value below it, which is then no garbage.
+fn is_amended(store: &Store, tree: &Tree, key: &[u8]) -> bool {
+    let older = hidden_bytes(&entry_sizes(tree, key));
+    let joined = || store.view(tree).find(key, CacheUse::Bypass).ok().flatten();
+    older > 0 && joined().is_some_and(|value| hidden_bytes(&[value.len(), older]) == 0)
 }
 
 fn decayed(bytes: u64) -> u64 {

@@ -276,6 +276,8 @@ fn a_small_operand_does_not_make_its_large_value_garbage() {
     for number in 0..20 {
         let mut batch = Batch::new();
         batch.merge(&key(number), b"lock");
+        // The release of a lock has the priority of a deletion.
+        batch.note_deleted(Bytes::copy_from_slice(&key(number)));
         rig.engine.write(batch).unwrap();
     }
     (0..10).for_each(|_| rig.interval());
