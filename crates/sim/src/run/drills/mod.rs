@@ -209,9 +209,7 @@ impl Drill {
             Self::LinkedKeyspaceDropped(stage, dropped) => {
                 &move |world| across::drop_keyspace(world, stage, dropped)
             }
-            Self::FirstKeyspaceErased(stage) => {
-                &move |world| across::erase_first_keyspace(world, stage)
-            }
+            Self::FirstKeyspaceErased(at) => &move |world| across::erase_first_keyspace(world, at),
             Self::ResidentOrders => &across::time_orders,
             Self::TwoEmptiedDisks => &doubts::empty_two_disks,
             Self::RestartInDoubt => &doubts::restart_in_doubt,
