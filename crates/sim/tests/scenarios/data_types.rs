@@ -75,7 +75,7 @@ fn sums_survive_crashes_and_a_partition() {
 fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
     SavedPlan::load(include_str!("purged_sibling.json"))
         .adjusted(|plan| {
-            (plan.seed, plan.knobs.periodic_ms) = (4, Some(500));
+            (plan.seed, plan.knobs.periodic_ms) = (10, Some(500));
             (plan.workload.operations, plan.workload.think_ms) = (400, 364);
         })
         .reproduces(["key repaired during the purge of a sibling"]);
