@@ -617,6 +617,11 @@ atoll_seeded_bug::mutants! {
     LeaverKeepsData = "leaver-keeps-data", "moves scylladb#12220", "P9", Cluster,
         "a node keeps partitions that others own";
 
+    /// The first cleanup check queues only partitions that have data, and ignores earlier placements (`control/rebalance/release`).
+    /// Circumstance: a cluster's first handover ends between two checks, and then a write reaches the empty partition.
+    FirstHandoverUnnoticed = "first-handover-unnoticed", "Atoll 2027-01", "P9", Tests("atoll_node", "control::rebalance::"),
+        "a former owner keeps a record that arrived after its first handover";
+
     /// A partition stays joint although one of its owners is down (`control/rebalance/mover`).
     /// Circumstance: a new owner dies while its partitions are joint.
     JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", Tests("atoll_node", "control::rebalance::"),

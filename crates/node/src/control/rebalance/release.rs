@@ -39,7 +39,7 @@ const QUEUED_PER_CLEANED: usize = 256;
 /// The worker that drops data which this node no longer owns.
 pub(super) struct Releaser {
     moves: Moves,
-    leftovers: PendingCleanup,
+    pub(super) leftovers: PendingCleanup,
     /// The placement version at the last poll.
     seen: Option<(Epoch, u64)>,
 }
@@ -53,7 +53,11 @@ impl Releaser {
     }
 
     /// Queues the partitions that this node has stopped owning since the last poll.
-    async fn look(&mut self, replaced: &[Arc<View>], view: &Arc<View>) -> Result<(), String> {
+    pub(super) async fn look(
+        &mut self,
+        replaced: &[Arc<View>],
+        view: &Arc<View>,
+    ) -> Result<(), String> {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = self.moves.inner.repair.take_received();
         let current = view.placement_version();
@@ -77,12 +81,13 @@ impl Releaser {
                 owned.get(keyspace).is_none_or(|owned| !owned.contains(partition))
             });
             frontiers.forget(foreign).await?;
-        } else {
-            for earlier in replaced {
-                if Some(earlier.placement_version()) != self.seen {
-                    let owned = self.moves.owned(earlier).await;
-                    self.note(earlier, owned, &BTreeSet::new());
-                }
+        }
+        // The first poll needs these too: a partition that was empty at its handover can still receive writes in flight.
+        let is_skipped = self.seen.is_none() && seeded_bug(Mutant::FirstHandoverUnnoticed);
+        for earlier in replaced {
+            if Some(earlier.placement_version()) != self.seen && !is_skipped {
+                let owned = self.moves.owned(earlier).await;
+                self.note(earlier, owned, &BTreeSet::new());
             }
         }
         self.note(view, owned, &received);

@@ -269,6 +269,25 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     }
 }
 
+/// A write that was planned before the handover can still reach a partition that is empty at the first check.
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_lost_before_the_first_check_are_queued_although_they_are_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
+    let mut releaser = release::Releaser::new(moves.clone());
+    keep_one_replica(&deps);
+    let view = deps.cluster.view();
+    releaser.look(&deps.cluster.take_replaced_views(), &view).await.unwrap();
+    let keyspace = view.keyspaces.by_id(DEFAULT_KEYSPACE_ID).unwrap();
+    assert!(releaser.leftovers.len() > 0);
+    for partition in view.topology.partitions().iter() {
+        let is_owned = moves.owns(&view, keyspace, partition);
+        assert_eq!(releaser.leftovers.has_moved(partition), !is_owned, "{partition:?}");
+    }
+}
+
 /// The dot of the write that [`receive_value`] delivers.
 const WRITE: Dot = Dot { incarnation: Incarnation(7), counter: 1 };
 
