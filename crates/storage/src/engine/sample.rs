@@ -115,18 +115,16 @@ impl Estimate {
         self.samples.iter().map(Sample::total).fold(0, u64::saturating_add)
     }
 
-    /// Adds those keys of `deletions` whose value `is_replaced`. Returns the number of deleted keys and the bytes that they shadow.
+    /// Adds the keys of `deletions`, whose entries have these `sizes`. Returns the number of deleted keys and the bytes that they shadow.
     pub(super) fn add(
         &mut self,
         deletions: &Deletions,
-        tree: &Tree,
-        is_replaced: impl Fn(&[u8]) -> bool,
+        sizes: impl Fn(&[u8]) -> Vec<u64>,
     ) -> (u64, u64) {
-        let Window { mut keys, halvings, seen } = std::mem::take(&mut *deletions.window.lock());
-        keys.retain(|key| is_replaced(key));
+        let Window { keys, halvings, seen } = std::mem::take(&mut *deletions.window.lock());
         let samples = keys.into_iter().map(|key| Sample { key, weight: 1 << halvings, bytes: 0 });
         let mut added = Estimate { samples: samples.collect() };
-        let bytes = added.refresh(tree);
+        let bytes = added.measure(sizes);
         self.samples.append(&mut added.samples);
         if self.samples.len() > SAMPLES_MAX {
             self.halve();
@@ -137,8 +135,13 @@ impl Estimate {
 
     /// Looks every key up again; returns the new estimate.
     pub(super) fn refresh(&mut self, tree: &Tree) -> u64 {
+        self.measure(|key| entry_sizes(tree, key))
+    }
+
+    /// Drops the samples that have no garbage according to `sizes`; returns the new estimate.
+    fn measure(&mut self, sizes: impl Fn(&[u8]) -> Vec<u64>) -> u64 {
         self.samples.retain_mut(|sample| {
-            sample.bytes = garbage_of(tree, &sample.key);
+            sample.bytes = garbage_of(&sample.key, &sizes(&sample.key));
             sample.bytes > 0
         });
         self.bytes()
@@ -163,8 +166,8 @@ impl Sample {
 }
 
 /// The size of the obsolete entries of `key`, which are all except the newest.
-fn garbage_of(tree: &Tree, key: &[u8]) -> u64 {
-    entry_sizes(tree, key).iter().skip(1).map(|bytes| key.len() as u64 + bytes).sum()
+fn garbage_of(key: &[u8], sizes: &[u64]) -> u64 {
+    sizes.iter().skip(1).map(|bytes| key.len() as u64 + bytes).sum()
 }
 
 /// The payload bytes of each entry of `key`, newest first.

@@ -104,9 +104,7 @@ impl Engine {
         let mut state = self.reclaimer.state.lock();
         let mut written_keys: WrittenKeys = std::mem::take(&mut *store.written_keys.lock());
         let tree = store.tree.load_full();
-        let is_replaced = |key: &[u8]| !is_amended(store, &tree, key);
-        let sizes =
-            |key: &[u8]| if is_replaced(key) { entry_sizes(&tree, key) } else { Vec::new() };
+        let sizes = |key: &[u8]| sizes_if_replaced(store, &tree, key);
         let counters = &store.counters;
         let units =
             counters.flushes.value() + counters.compactions.value() + counters.relocations.value();
@@ -117,7 +115,7 @@ impl Engine {
             written_keys = store.deletions.rebuild(&tree);
             Estimate::default()
         });
-        let (keys, hidden) = estimate.add(&store.deletions, &tree, is_replaced);
+        let (keys, hidden) = estimate.add(&store.deletions, sizes);
         let deleted_bytes = estimate.bytes();
         // A tombstone counts both as a deletion and as a value that has shrunk, so take the larger estimate instead of the sum.
         let hidden = hidden.max(state.shrinks.add(written_keys, sizes));
@@ -250,11 +248,15 @@ impl State {
     }
 }
 
-/// Whether the newest entry of `key` is a small merge operand that keeps the large value below it, which is then no garbage.
-fn is_amended(store: &Store, tree: &Tree, key: &[u8]) -> bool {
-    let older = hidden_bytes(&entry_sizes(tree, key));
+/// The sizes of the entries of `key`. Empty if the newest is a small merge operand that keeps the large value below it, which
+/// is then no garbage.
+fn sizes_if_replaced(store: &Store, tree: &Tree, key: &[u8]) -> Vec<u64> {
+    let sizes = entry_sizes(tree, key);
+    let older = hidden_bytes(&sizes);
     let joined = || store.view(tree).find(key, CacheUse::Bypass).ok().flatten();
-    older > 0 && joined().is_some_and(|value| hidden_bytes(&[value.len(), older]) == 0)
+    let is_amended =
+        older > 0 && joined().is_some_and(|value| hidden_bytes(&[value.len(), older]) == 0);
+    if is_amended { Vec::new() } else { sizes }
 }
 
 fn decayed(bytes: u64) -> u64 {
