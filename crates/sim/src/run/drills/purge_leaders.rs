@@ -29,17 +29,17 @@ pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
     let keys: Vec<StoredKey> = (0..KEYS).map(key).collect();
     let put = |key| expiring_put(key, Level::All, Duration::from_secs(1));
     keys.iter().try_for_each(|key| command(world, FOUNDER, put(key)))?;
-    let stored =
-        |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
     // Wait for the values to expire, and for every owner to notice that before the purge leaders change.
     pause(world);
-    require(world, PURGED, "they were purged before the change", |world| stored(world) == KEYS)?;
+    require(world, PURGED, "they were purged before the change", |world| {
+        stored(world, &keys) == KEYS
+    })?;
     grow(world, "fourth", "dc0")?;
     let end = world.exec.now().after(PATIENCE);
-    while stored(world) > 0 && world.exec.now() < end {
+    while stored(world, &keys) > 0 && world.exec.now() < end {
         pause(world);
     }
-    let left = stored(world);
+    let left = stored(world, &keys);
     require(world, PURGED, &format!("{left} of {KEYS} expired keys are left"), |_| left == 0)
 }
 
@@ -52,15 +52,18 @@ pub(super) fn sweep_between_regions(world: &mut World) -> Option<()> {
         let ttl = expiry.since(world.exec.now()).max(Duration::from_secs(1));
         command(world, FOUNDER, expiring_put(key, Level::One, ttl))?;
     }
-    let stored =
-        |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
     require(world, PURGED, "the puts ended after the expiry", |world| world.exec.now() < expiry)?;
-    while stored(world) == keys.len() && world.exec.now() < expiry.after(PATIENCE) {
+    while stored(world, &keys) == keys.len() && world.exec.now() < expiry.after(PATIENCE) {
         pause(world);
     }
     (0..3).for_each(|_| pause(world));
-    let left = stored(world);
+    let left = stored(world, &keys);
     require(world, PURGED, &format!("{left} scattered keys are left"), |_| left == 0)
+}
+
+/// How many of `keys` some node still has.
+fn stored(world: &World, keys: &[StoredKey]) -> usize {
+    keys.iter().filter_map(|key| world.recorder.any_holder(key)).count()
 }
 
 fn key(number: usize) -> StoredKey {
