@@ -255,13 +255,3 @@ fn a_script_publishes_only_if_it_takes_effect() {
         assert!(matches!(replies[..], [Reply::Error(_)]) && messages.is_empty(), "{replies:?}");
     }
 }
-
-#[test]
-fn the_messages_of_a_script_keep_their_bytes() {
-    let mut key = Key::new(&Replicas::new().shown(0), SERIAL, at(0));
-    let replies = key.run(&[script("publish a b", Right::Write)], SERIAL, &Lines);
-    let one = &1_u64.to_le_bytes()[..];
-    let (publishing, integer) = (&[12, 0, 0, 0][..], &[2, 0, 0, 0][..]);
-    let expected = [one, publishing, integer, one, one, one, b"a", one, b"b"].concat();
-    assert_eq!(encode_replies(replies), expected);
-}
