@@ -143,6 +143,7 @@ impl Failure {
     /// Ends a transaction whose ID is so old that its decision may have been dropped.
     #[doc(hidden)]
     pub fn expired_transaction() -> Self {
+        // Release 0.1.4 recognizes this error by the end of its text.
         let detail = format!("it predates a clock correction or {MAY_HAVE_COMMITTED}");
         Self::coded(ErrorCode::RequestExpired, detail)
     }
