@@ -555,6 +555,11 @@ atoll_seeded_bug::mutants! {
     LagForgottenAtCrash = "lag-forgotten-at-crash", "Atoll 2026-12", "P7", Tests("scenarios", "wan::the_lag_survives"),
         "the reported lag is too low after a crash";
 
+    /// A checkpoint ignores that the wall clock was set back (`healing/handoff/checkpoint`).
+    /// Circumstance: an isolated node's clock is set back by over 10 s, and the node restarts later.
+    SetbackForgottenAtRestart = "setback-forgotten-at-restart", "Atoll 2027-01", "P7", Tests("scenarios", "wan::the_lag_includes"),
+        "the reported lag is too low after a clock was set back";
+
     /// A pending comparison does not count as replication lag (`healing/repair/pending`).
     /// Circumstance: hints that overflow or are dropped.
     LagIgnoresDroppedHints = "lag-ignores-dropped-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
@@ -996,6 +1001,11 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: partitions move while the disk of a gateway is full.
     UnstoredTopologyUnused = "unstored-topology-unused", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_full_gateway"),
         "gets fail although all replicas are healthy";
+
+    /// A node coordinates a get although it cannot admit one of the replicas (`request/coordinator/forwarded_get`).
+    /// Circumstance: partitions move to nodes that were added while the disk of a gateway is full.
+    GetNeedsUnknownNodes = "get-needs-unknown-nodes", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_full_gateway_reads"),
+        "gets fail once their replicas are on new nodes";
 
     /// A table with bad sectors is rewritten although some of its keys have no other replica (`healing/scrub/repair`).
     /// Circumstance: one member of a volume is away for half a minute.

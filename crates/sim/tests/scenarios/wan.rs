@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use atoll_sim::plan::{Healers, Mix, WanLinks};
+use atoll_sim::plan::{FaultKind, Healers, Mix, WanLinks};
 use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
@@ -77,6 +77,24 @@ fn the_lag_survives_restarts_and_expired_hints() {
         apart(restart, 1_000..15_000, &[0], &[1])
             .run()
             .all_had(&["lag compared with a missing write"]);
+    }
+}
+
+/// No clock can correct the other. After the restart, the node's clock is just past its last write.
+#[test]
+#[ignore = "slow"]
+fn the_lag_includes_a_clock_that_was_set_back_before_a_restart() {
+    for restart in [kill(0), stop(0)] {
+        let scenario = Scenario::dcs(&[1, 1]).levels(&["LOCAL_ONE"]).seeds(1..=2).lasting(20_000);
+        let scenario = scenario.clocks_off_by(&[0, 60_000]).adjusted(|plan| {
+            plan.workload.operations = 20;
+            plan.workload.think_ms = 50;
+        });
+        apart(scenario, 0..20_000, &[0], &[1])
+            .at(13_000, FaultKind::ClockJump { node: 0, by_ms: -13_000 })
+            .during(16_000..16_200, restart)
+            .run()
+            .all_had(&["write unreplicated for 12 s"]);
     }
 }
 

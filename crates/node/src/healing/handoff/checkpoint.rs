@@ -2,10 +2,13 @@
 //!
 //! A crash loses the writes in flight and the list of pending comparisons. Every write since the last checkpoint then counts as
 //! missing in other datacenters until a comparison. After a clean shutdown, the hints are complete.
+//!
+//! The next process measures ages by the wall clock. If that was set back, the checkpoint is therefore set back with it.
 
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
+use atoll_protocol::clocks::APART_MAX_MICROS;
 use atoll_protocol::directory::Origin;
 use atoll_protocol::time::WallTime;
 
@@ -14,6 +17,9 @@ use super::store::Checkpoint;
 use super::writer::Change;
 use crate::healing::data_dir::Opened;
 use crate::mutants::{Mutant, seeded_bug};
+
+/// A smaller setback of the wall clock is within the margin that a restart adds to the lag.
+const SETBACK_MIN: Duration = Duration::from_micros(APART_MAX_MICROS);
 
 impl Handoff {
     /// Called once at startup. Unless every missed write has a hint, schedules repairs with the other datacenters, and counts the
@@ -49,25 +55,38 @@ impl Handoff {
     pub(crate) fn checkpoint(&self, replicated: WallTime) {
         self.inner.stamps.lost_time().forget_before(replicated);
         // A full queue is harmless: with the previous checkpoint, a restart only overestimates the lag.
-        let _ = self
-            .inner
-            .changes
-            .try_send(Change::Checkpoint(Checkpoint { first: self.first_stamp(), replicated }));
+        let _ = self.inner.changes.try_send(Change::Checkpoint(self.checkpoint_of(replicated)));
+    }
+
+    /// How far the wall clock has been set back in this process, rounded up; zero for a small setback. A rise needs a checkpoint.
+    pub(crate) fn clock_setback(&self) -> Duration {
+        let setback = self.inner.stamps.setback();
+        if setback < SETBACK_MIN || seeded_bug(Mutant::SetbackForgottenAtRestart) {
+            return Duration::ZERO;
+        }
+        Duration::from_secs(setback.as_secs() + 1)
     }
 
     /// Stores the last checkpoint, if every missed write has a hint. Called once no put is in flight. Blocks on disk.
     pub(crate) fn mark_complete(&self, replicated: WallTime) {
         let mut nodes = self.inner.cluster.view().topology.node_indices();
-        if nodes.any(|node| {
+        let is_incomplete = nodes.any(|node| {
             self.uncompared_since(node).is_some() || self.inner.backlogs.of(node).has_unwritten()
-        }) {
+        });
+        // After a setback, the stamps of the hints would understate their age.
+        if is_incomplete || !self.clock_setback().is_zero() {
             return;
         }
-        if let Err(error) =
-            self.inner.store.mark_complete(Checkpoint { first: self.first_stamp(), replicated })
-        {
+        if let Err(error) = self.inner.store.mark_complete(self.checkpoint_of(replicated)) {
             tracing::warn!(%error, "cannot store the replication checkpoint");
         }
+    }
+
+    fn checkpoint_of(&self, replicated: WallTime) -> Checkpoint {
+        let setback = u64::try_from(self.clock_setback().as_micros()).unwrap_or(u64::MAX);
+        let [first, replicated] = [self.first_stamp(), replicated]
+            .map(|stamp| WallTime::from_micros(stamp.as_micros().saturating_sub(setback)));
+        Checkpoint { first, replicated }
     }
 }
 

@@ -53,6 +53,11 @@ impl Stamps {
         Duration::from_micros(self.lead_max.load(Ordering::Relaxed))
     }
 
+    /// How far the wall clock has been set back behind the stamps.
+    pub(super) fn setback(&self) -> Duration {
+        Duration::from_micros(self.now().saturating_sub(self.env.wall().as_micros()))
+    }
+
     pub(super) fn age(&self, stamp: WallTime) -> Duration {
         let now = self.now().max(self.last.load(Ordering::Acquire));
         Duration::from_micros(now.saturating_sub(stamp.as_micros()))

@@ -185,10 +185,13 @@ impl LagTracker {
     }
 
     async fn sample(self: Arc<Self>) {
-        let mut checkpoint_at = self.env.mono();
+        let (mut checkpoint_at, mut setback) = (self.env.mono(), Duration::ZERO);
         loop {
             let view = self.cluster.view();
             let now = self.env.mono();
+            if std::mem::replace(&mut setback, self.handoff.clock_setback()) < setback {
+                checkpoint_at = now;
+            }
             let this = self.clone();
             let sample = move || {
                 let has_links = this.sample_links(&this.cluster.view(), now);
