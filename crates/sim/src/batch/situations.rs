@@ -133,6 +133,7 @@ pub const KNOWN: &[&str] = &[
     "refill ended beside traffic",
     "recovery continued beside traffic",
     "get planned with an unstored topology",
+    "get forwarded by a full node",
     "node marked down by one that knows no third",
     "put refused by a quota",
     "index created under faults",

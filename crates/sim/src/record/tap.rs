@@ -138,6 +138,10 @@ impl TapLink {
                     self.recorder.reach(&format!("{} received", call.method));
                     None
                 }
+                Ok(PeerRequest::Call(call)) if call.method == "get.forward" => {
+                    self.recorder.reach("get forwarded by a full node");
+                    None
+                }
                 Ok(PeerRequest::Call(call)) => {
                     self.transactions.lock().on_call_received(&self.recorder, &call, frame.request);
                     None

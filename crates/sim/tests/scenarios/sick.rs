@@ -153,3 +153,11 @@ fn a_full_gateway_follows_moves() {
         SavedPlan::load(plan).reproduces(["get planned with an unstored topology"]);
     }
 }
+
+/// The gateway refuses the nodes that were added after its disk had filled, and partitions move to them.
+#[test]
+#[ignore = "slow"]
+fn a_full_gateway_reads_from_new_nodes() {
+    SavedPlan::load(include_str!("full_gateway_with_new_nodes.json"))
+        .reproduces(["get forwarded by a full node"]);
+}

@@ -81,6 +81,9 @@ impl Coordinator {
     }
 
     pub(crate) fn begin_get(&self, slot: OperationSlot, get: Get, answer: Answer<GetAnswer>) {
+        if self.must_forward(&get) {
+            return self.forward_get(slot, get, answer);
+        }
         match self.admit_get(&get) {
             Ok(machine) => {
                 let running = RunningGet::new(self.clone(), slot, get, machine, answer);

@@ -24,6 +24,7 @@
 
 mod lag;
 mod offer;
+mod forwarded_get;
 mod forward;
 mod candidates;
 mod get;
@@ -103,6 +104,7 @@ pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
 pub(crate) use failure::{not_applied, overloaded, unavailable};
 pub(super) use forward::{Forward, Message, Reached, Route};
+pub(super) use forwarded_get::ForwardedGet;
 pub(super) use get_holders::ReadDigest;
 pub(super) use holders::{Clearing, Lagging, Revealing};
 pub(super) use linearizable::ChangingGets;

@@ -8,6 +8,7 @@
 //! 3. A put sends the record that it has minted, and mints no second one.
 //! 4. A request that lacks a replica which is being dialled, or which other nodes already hear, waits for the connection.
 //! 5. A get also uses a topology that this node cannot store, because the clients of a gateway have no other node to ask.
+//!    If that gives it a replica which the stored topology lacks, a peer coordinates it (`forwarded_get.rs`).
 //! 6. If the wait fails, `Unavailable` becomes `NotServing`, so that the client asks another node.
 //!
 //! Scans and feeds call the same wait (`wait.rs`) between their attempts.

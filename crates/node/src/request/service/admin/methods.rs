@@ -26,7 +26,7 @@ use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
 use crate::request::changes::{AskDriver, DriveTransaction, NoteReader, StorePart};
 use crate::request::console_logins::UseToken;
-use crate::request::coordinator::{AskHolder, ReadDigest};
+use crate::request::coordinator::{AskHolder, ForwardedGet, ReadDigest};
 use crate::request::feed::AskReplica;
 use crate::request::grants::{is_visible, right_to};
 use crate::request::reports::{Reports, ShortReport};
@@ -88,6 +88,9 @@ pub(super) const METHODS: &[Route] = &[
     }),
     from_peer!(|ask: AskHolder, call| {
         call.reports.coordinator.get_for_peer(ask, call.payload, call.deadline).await?
+    }),
+    from_peer!(|get: ForwardedGet, call| {
+        call.reports.coordinator.coordinate_forwarded(get, call.payload, call.deadline).await
     }),
     from_peer!(|report: ShortReport, call| call.reports.own_short(report).await),
     from_peer!(|poll: PollSizes, call| call.reports.sizes.exchange.serve(poll).await),

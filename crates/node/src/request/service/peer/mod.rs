@@ -41,7 +41,7 @@ use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::changes::{KeyChanges, ScriptId};
-use crate::request::coordinator::{AskHolder, Coordinator, answer_of, overloaded};
+use crate::request::coordinator::{AskHolder, Coordinator, ForwardedGet, answer_of, overloaded};
 use crate::request::feed::AskReplica;
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
@@ -428,8 +428,9 @@ impl PeerService {
             let list = || serve(call.clone());
             return self.read_in_turn(&asked, ReadKind::page(KeyspaceId(0)), list).await;
         }
-        // A feed call may be a long poll, so it reserves nothing while it runs. The caller of a holder has reserved the record.
-        let has_records = [AskReplica::NAME, AskHolder::NAME].contains(&&*call.method);
+        // A feed call may be a long poll, so it reserves nothing while it runs. The sender of a get has reserved the record.
+        let has_records =
+            [AskReplica::NAME, AskHolder::NAME, ForwardedGet::NAME].contains(&&*call.method);
         let (reply, payload) = serve(call).await;
         (reply, if has_records { self.count_unsent(link, payload) } else { payload })
     }
