@@ -52,8 +52,8 @@ use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
 use super::serial::{
-    Counters, Linked, Serial, check_serial, settle_doubts, settle_leases, settle_transactions,
-    start_serial,
+    Counters, Linked, Serial, check_serial, settle_doubts, settle_leases, settle_other_doubts,
+    settle_transactions, start_serial,
 };
 use super::status::check_status_of_reads;
 use super::steady::{end_steady, start_steady};
@@ -117,6 +117,7 @@ pub(super) fn execute(world: &mut World) {
     if let Some(documents) = done.documents.as_ref().filter(|_| world.plan().knobs.is_upgrading()) {
         documents.check(world);
     }
+    settle_other_doubts(world);
     check_health(world);
     write_finals(world, &keys);
     world.recorder.note_engines();

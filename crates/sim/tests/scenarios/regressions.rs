@@ -157,6 +157,21 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
         .reproduces(["factor change reverted within a second"]);
 }
 
+/// A write reached an empty partition after a cluster's first handover, and the former owner kept it (I16).
+#[test]
+#[ignore = "slow"]
+fn a_late_write_is_dropped_after_the_first_handover() {
+    SavedPlan::load(include_str!("first_handover.json")).reproduces(["key moved to other owners"]);
+}
+
+/// The operator left the doubts about a serial keyspace unacknowledged, because the plan had no serial clients (I33).
+#[test]
+#[ignore = "slow"]
+fn doubts_are_acknowledged_without_serial_clients() {
+    SavedPlan::load(include_str!("doubts_without_serial_clients.json"))
+        .reproduces(["loss of serial writes acknowledged"]);
+}
+
 /// A voter that was completing an interrupted addition proposed it again after the node had been added and removed.
 /// Promise: I9; an acknowledged topology change is not undone.
 /// Fix: `crates/node/src/control/topology/follow` completes a change only in the epoch in which it was accepted.

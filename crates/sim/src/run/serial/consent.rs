@@ -26,7 +26,7 @@ pub(super) fn needs_consent(world: &mut World) -> bool {
     2 * forgetful.len() >= usize::from(replicas)
         && world.plan().loses_data()
         && await_doubts(world)
-        && world.topologies().iter().any(|topology| !topology.doubts().is_empty())
+        && has_doubts(world)
 }
 
 /// Waits until all refills have ended, and all nodes know their doubts. On a timeout, records a finding and returns false.
@@ -43,6 +43,17 @@ pub(in crate::run) fn await_doubts(world: &mut World) -> bool {
             .find(RECOVERABLE, "a refill does not end, or its doubts are not recorded".to_owned());
     }
     are_known
+}
+
+/// Acknowledges justified doubts that are left, such as those about a serial keyspace without a workload.
+pub(in crate::run) fn settle_other_doubts(world: &mut World) {
+    if has_doubts(world) && needs_consent(world) {
+        consent(world);
+    }
+}
+
+fn has_doubts(world: &World) -> bool {
+    world.topologies().iter().any(|topology| !topology.doubts().is_empty())
 }
 
 /// Acknowledges the loss.

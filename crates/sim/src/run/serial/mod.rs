@@ -41,7 +41,7 @@ use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
 use crate::plan::DataFeatures;
 use crate::world::World;
 use client::{SerialClient, keyspace};
-pub(super) use consent::{CONSENT, await_doubts, has_consented};
+pub(super) use consent::{CONSENT, await_doubts, has_consented, settle_other_doubts};
 pub(super) use counters::Counters;
 use deletes::Deletes;
 pub(super) use linked::{Linked, request_of};
