@@ -550,6 +550,14 @@ fn the_lag_covers_a_write_from_a_burst() {
         .reproduces(["lag compared with a missing write"]);
 }
 
+/// A node kept the cluster's time when its clock was set back, and then restarted with that clock (I38).
+#[test]
+#[ignore = "slow"]
+fn the_lag_covers_a_setback_that_the_node_has_ignored() {
+    SavedPlan::load(include_str!("lag_after_a_setback.json"))
+        .reproduces(["write unreplicated for 12 s"]);
+}
+
 /// After the clocks were set back, each count of the census resolved the decisions that waited for backups, and queued them again (I13).
 #[test]
 #[ignore = "slow"]

@@ -53,9 +53,11 @@ impl Stamps {
         Duration::from_micros(self.lead_max.load(Ordering::Relaxed))
     }
 
-    /// How far the wall clock has been set back behind the stamps.
+    /// How far the wall clock has been set back behind the stamps. The machine's clock counts even if this process does not use
+    /// it, because the next one starts with it.
     pub(super) fn setback(&self) -> Duration {
-        Duration::from_micros(self.now().saturating_sub(self.env.wall().as_micros()))
+        let wall = self.env.wall().min(self.env.machine_wall());
+        Duration::from_micros(self.now().saturating_sub(wall.as_micros()))
     }
 
     pub(super) fn age(&self, stamp: WallTime) -> Duration {
