@@ -263,7 +263,7 @@ fn a_forced_change_gives_the_votes_to_serving_nodes() {
 fn a_damaged_table_is_repaired_under_load() {
     SavedPlan::load(include_str!("salvage_under_load.json"))
         .adjusted(|plan| {
-            (plan.seed, plan.knobs.periodic_ms) = (1, Some(500));
+            (plan.seed, plan.knobs.periodic_ms) = (9, Some(500));
             (plan.workload.data.feeds, plan.workload.data.publish_burst) = (0, 0);
             plan.knobs.wan.iter_mut().for_each(|wan| wan.load_percent = 30);
         })
