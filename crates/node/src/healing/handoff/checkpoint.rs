@@ -51,11 +51,13 @@ impl Handoff {
         self.inner.first_stamp.get().copied().unwrap_or_default()
     }
 
-    /// Durably records that every write before `replicated` has reached every datacenter.
-    pub(crate) fn checkpoint(&self, replicated: WallTime) {
+    /// Durably records that every write before `replicated` has reached every datacenter. Returns `false` if the writer's queue is full.
+    pub(crate) fn checkpoint(&self, replicated: WallTime) -> bool {
         self.inner.stamps.lost_time().forget_before(replicated);
-        // A full queue is harmless: with the previous checkpoint, a restart only overestimates the lag.
-        let _ = self.inner.changes.try_send(Change::Checkpoint(self.checkpoint_of(replicated)));
+        let setback = u64::try_from(self.clock_setback().as_micros()).unwrap_or(u64::MAX);
+        let [first, replicated] = [self.first_stamp(), replicated]
+            .map(|stamp| WallTime::from_micros(stamp.as_micros().saturating_sub(setback)));
+        self.inner.changes.try_send(Change::Checkpoint(Checkpoint { first, replicated })).is_ok()
     }
 
     /// How far the wall clock has been set back in this process, rounded up; zero for a small setback. A rise needs a checkpoint.
@@ -77,16 +79,10 @@ impl Handoff {
         if is_incomplete || !self.clock_setback().is_zero() {
             return;
         }
-        if let Err(error) = self.inner.store.mark_complete(self.checkpoint_of(replicated)) {
+        let checkpoint = Checkpoint { first: self.first_stamp(), replicated };
+        if let Err(error) = self.inner.store.mark_complete(checkpoint) {
             tracing::warn!(%error, "cannot store the replication checkpoint");
         }
-    }
-
-    fn checkpoint_of(&self, replicated: WallTime) -> Checkpoint {
-        let setback = u64::try_from(self.clock_setback().as_micros()).unwrap_or(u64::MAX);
-        let [first, replicated] = [self.first_stamp(), replicated]
-            .map(|stamp| WallTime::from_micros(stamp.as_micros().saturating_sub(setback)));
-        Checkpoint { first, replicated }
     }
 }
 

@@ -202,9 +202,11 @@ impl LagTracker {
                 })
             };
             let partitions = view.topology.partitions().count();
-            if let Some(replicated) = self.env.walk(partitions, sample).await {
+            // After a setback the stored checkpoint is too late, so the next sample repeats a refused one.
+            if let Some(replicated) = self.env.walk(partitions, sample).await
+                && self.handoff.checkpoint(replicated)
+            {
                 checkpoint_at = now.after(CHECKPOINT_PERIOD);
-                self.handoff.checkpoint(replicated);
             }
             let changed = self.cluster.later_epoch(view.topology.epoch());
             self.env.until(now.after(SAMPLE_PERIOD), changed).await;
