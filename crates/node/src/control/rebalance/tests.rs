@@ -42,6 +42,11 @@ fn joining() -> (Topology, Topology, DcPartition) {
     (copying, joint, place)
 }
 
+fn moves_of(deps: &Deps) -> Moves {
+    let repair = Repair::new(deps, RepairPacing { cycle: Duration::MAX });
+    Moves::new(deps, repair, Epochs::start(deps, serving(deps)))
+}
+
 fn at(seconds: u64) -> MonoTime {
     MonoTime::ZERO.after(Duration::from_secs(seconds))
 }
@@ -140,8 +145,7 @@ async fn a_broken_link_delays_a_new_owner_for_a_limited_time() {
 async fn a_new_owner_reports_no_progress_until_its_directory_is_confirmed() {
     let folder = tempfile::tempdir().unwrap();
     let deps = first_of_three(&folder);
-    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
+    let moves = moves_of(&deps);
     // This changes owners only for replication factors that no keyspace uses, so there is nothing to copy.
     let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
@@ -156,8 +160,7 @@ async fn a_full_node_takes_over_no_data() {
     let folder = tempfile::tempdir().unwrap();
     let deps = first_of_three(&folder);
     keep_one_replica(&deps);
-    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
+    let moves = moves_of(&deps);
     let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
     let without_data: Vec<Partition> = moves.progress().await.copied;
@@ -255,8 +258,7 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     let deps = first_of_three(&folder);
     let keyspace = DEFAULT_KEYSPACE_ID;
     keep_one_replica(&deps);
-    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
+    let moves = moves_of(&deps);
     let view = deps.cluster.view();
     let is_owned = |partition: &Partition| {
         moves.owns(&view, view.keyspaces.by_id(keyspace).unwrap(), *partition)
@@ -274,8 +276,7 @@ async fn purge_frontiers_are_dropped_with_their_records() {
 async fn partitions_lost_before_the_first_check_are_queued_although_they_are_empty() {
     let folder = tempfile::tempdir().unwrap();
     let deps = first_of_three(&folder);
-    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
+    let moves = moves_of(&deps);
     let mut releaser = release::Releaser::new(moves.clone());
     keep_one_replica(&deps);
     let view = deps.cluster.view();

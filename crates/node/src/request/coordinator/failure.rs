@@ -12,6 +12,9 @@ use super::{Coordinator, Get, Target, quorum_spec};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::MintError;
 
+/// The reason why a node does not serve a request that needs a later topology.
+pub(crate) const STALE_TOPOLOGY: &str = "it has not stored the latest topology yet";
+
 /// The failure of a request that was not begun because `limit` was reached.
 pub(crate) fn overloaded(limit: Limit) -> Failure {
     Failure::Overloaded { what: limit, retry_after: crate::store::replica::STRIPE_RETRY_AFTER }

@@ -18,15 +18,13 @@ use serde::{Deserialize, Serialize};
 
 use super::forward::{Reached, Route};
 use super::slots::OperationSlot;
-use super::{Answer, Coordinator, Get, GetAnswer, Target, answer_of};
+use super::{Answer, Coordinator, Get, GetAnswer, STALE_TOPOLOGY, Target, answer_of};
 use crate::cluster::net::PeerMethod;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::telemetry::Arrival;
 
 /// The number of nodes that a get is offered to.
 const CANDIDATES_MAX: usize = 4;
-
-const BEHIND: &str = "it has not stored the latest topology yet";
 
 /// Asks a peer to coordinate a get of the key in the payload.
 #[derive(Serialize, Deserialize)]
@@ -77,7 +75,8 @@ impl Coordinator {
         let (view, now) = (self.inner.cluster.view(), self.inner.env.mono());
         let keyspace = view.in_use.by_id(keyspace).cloned();
         let keyspace = keyspace.filter(|_| !self.inner.cluster.has_failed_to_store());
-        let target = Target::of_key(view, keyspace.ok_or_else(|| self.not_serving(BEHIND))?, key)?;
+        let target =
+            Target::of_key(view, keyspace.ok_or_else(|| self.not_serving(STALE_TOPOLOGY))?, key)?;
         let at_least = at_least.as_deref().map(Context::decode_any).transpose();
         let at_least = at_least.map_err(|_| self.not_serving("it cannot read the session"))?;
         let arrival = Arrival { at: now, trace: None };
@@ -96,12 +95,13 @@ impl Coordinator {
         let route = self.route_to_known_nodes(target);
         match self.forward_call(&call, target.key.clone(), target, route, *deadline).await {
             Reached::Peer(_, (answered, record)) => {
-                let record = Record::decode(record).map_err(|_| self.not_serving(BEHIND))?;
+                let record =
+                    Record::decode(record).map_err(|_| self.not_serving(STALE_TOPOLOGY))?;
                 Ok(GetAnswer { record, answered, touched_at: None })
             }
             // A get has no effect, so its outcome is never unknown.
             Reached::Own(_) | Reached::Failed(Failure::Unknown { .. }) => {
-                Err(self.not_serving(BEHIND))
+                Err(self.not_serving(STALE_TOPOLOGY))
             }
             Reached::Failed(failure) => Err(failure),
         }
@@ -122,7 +122,7 @@ impl Coordinator {
                 candidates.push(node);
             }
         }
-        Route::new(candidates, Resend::Read, Some(self.not_serving(BEHIND)))
+        Route::new(candidates, Resend::Read, Some(self.not_serving(STALE_TOPOLOGY)))
     }
 }
 

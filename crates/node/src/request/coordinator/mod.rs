@@ -102,7 +102,7 @@ use timers::{Deadlines, OnTimer, TimerQueue};
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
-pub(crate) use failure::{not_applied, overloaded, unavailable};
+pub(crate) use failure::{STALE_TOPOLOGY, not_applied, overloaded, unavailable};
 pub(super) use forward::{Forward, Message, Reached, Route};
 pub(super) use forwarded_get::ForwardedGet;
 pub(super) use get_holders::ReadDigest;

@@ -17,7 +17,7 @@ use atoll_protocol::wire::Failure;
 
 use crate::cluster::state::{PerReplica, View};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Coordinator, Inner, Target};
+use crate::request::coordinator::{Coordinator, Inner, STALE_TOPOLOGY, Target};
 use crate::telemetry::counters::Counter;
 
 /// How long a request waits for a newer topology that a peer has, unless its deadline is long. This allows for a slow round trip
@@ -133,7 +133,7 @@ impl Coordinator {
             && self.needs_new_plan(basis)
             && !seeded_bug(Mutant::StaleScanUnavailable)
         {
-            self.not_serving("it has not stored the latest topology yet")
+            self.not_serving(STALE_TOPOLOGY)
         } else if self.is_connecting(basis, &failure) {
             self.not_serving("it is still connecting to the replicas")
         } else {

@@ -41,7 +41,9 @@ use crate::deps::Deps;
 use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::changes::{KeyChanges, ScriptId};
-use crate::request::coordinator::{AskHolder, Coordinator, ForwardedGet, answer_of, overloaded};
+use crate::request::coordinator::{
+    AskHolder, Coordinator, ForwardedGet, STALE_TOPOLOGY, answer_of, overloaded,
+};
 use crate::request::feed::AskReplica;
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
@@ -479,7 +481,7 @@ impl PeerService {
         };
         self.catch_up_with(from, planned, until).await;
         if self.cluster.view().topology.epoch() < planned {
-            return Err(self.parts.not_serving("it has not stored the latest topology yet"));
+            return Err(self.parts.not_serving(STALE_TOPOLOGY));
         }
         Ok(())
     }

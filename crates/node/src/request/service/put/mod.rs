@@ -20,7 +20,7 @@ use super::ServiceParts;
 use super::params::RequestParams;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::check::{check_context, check_key, check_session, check_value};
-use crate::request::coordinator::{Answer, Put, Source, Target};
+use crate::request::coordinator::{Answer, Put, STALE_TOPOLOGY, Source, Target};
 use crate::request::sizes::Sizes;
 use crate::store::replica::Expiry;
 
@@ -123,7 +123,7 @@ impl PutRouter {
         if let Err(changed) = params.check_keyspace(&target.keyspace) {
             return Err(if self.parts.deps.peers.is_outdated(target.planned()) {
                 // The client may have seen a later topology than this node, so let it retry on another node.
-                self.parts.not_serving("it has not stored the latest topology yet")
+                self.parts.not_serving(STALE_TOPOLOGY)
             } else {
                 changed.into()
             });
