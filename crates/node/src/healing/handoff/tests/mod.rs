@@ -92,6 +92,20 @@ fn all(hints: &[Hint], end: HintEnd) -> Vec<Settled> {
 }
 
 #[tokio::test]
+async fn a_checkpoint_that_finds_the_queue_full_says_so_and_can_be_repeated() {
+    let (lab, replicated) = (Lab::new(), WallTime::from_micros(7));
+    let all_places = lab.handoff.inner.changes.reserve_many(CHANGES_MAX).await.unwrap();
+    assert!(!lab.handoff.checkpoint(replicated));
+    drop(all_places);
+    assert!(lab.handoff.checkpoint(replicated));
+    lab.written().await;
+    let limits = HandoffLimits { bytes_max: 1 << 20, age_max: HOUR };
+    let lab = Lab::open(lab.close().await, limits);
+    assert_eq!(lab.handoff.inner.store.found().checkpoint.unwrap().replicated, replicated);
+    lab.close().await;
+}
+
+#[tokio::test]
 async fn there_is_one_hint_per_key_and_it_ends_once() {
     let lab = Lab::new();
     for _ in 0..3 {
