@@ -119,6 +119,16 @@ fn parts_of_client(error: &ClientError, intent: Intent) -> (String, Vec<String>)
                 "try: start the voters that are down (`atoll topology show` lists them)".to_owned(),
             ],
         ),
+        // The node has run out of time before it could count votes, or could not store its own.
+        ClientError::Failed { node, failure: Failure::Unknown { .. }, .. }
+            if intent == Intent::Change =>
+        {
+            let advice = "try: `atoll status`, which names the voters that are down and the disks that are full";
+            (
+                "the change was not confirmed".to_owned(),
+                vec![format!("answered by {node}"), advice.to_owned()],
+            )
+        }
         ClientError::Failed { node, failure, .. } => {
             (failure.to_string(), vec![format!("answered by {node}")])
         }

@@ -89,6 +89,15 @@ fn a_request_that_an_older_node_does_not_know_asks_for_an_upgrade() {
 }
 
 #[test]
+fn an_unconfirmed_change_speaks_of_voters_and_not_of_replicas() {
+    for failure in [unknown(), Failure::nothing_acked(Level::One)] {
+        let said = message(&Error::change(failed(failure, Operation::Write)));
+        assert!(said.contains("voters") && said.contains("safe to repeat"), "{said}");
+        assert!(!said.contains("replicas") && !said.contains("ONE"), "{said}");
+    }
+}
+
+#[test]
 fn a_failed_write_says_what_became_of_it() {
     let said = message(&Error::write(failed(unavailable(), Operation::Write)));
     assert_eq!(said.matches("nothing was written").count(), 1, "{said}");
