@@ -182,7 +182,8 @@ impl Tracer {
 }
 
 /// A rate limiter with one-second windows, which counts the events that it rejects. Beyond its limit, it admits an event that took
-/// over 1.5 times as long as the longest of its window, so that a fairly slow request does not hide a very slow one.
+/// over 5% longer than the longest of its window, so that the log shows how slow requests were. A tenfold rise in one second adds
+/// at most 47 events.
 struct PerSecond {
     limit: u32,
     state: Mutex<Second>,
@@ -208,7 +209,7 @@ impl PerSecond {
         if second.number != number {
             (second.number, second.taken, second.longest) = (number, 0, Duration::ZERO);
         }
-        if second.taken >= self.limit && took <= second.longest + second.longest / 2 {
+        if second.taken >= self.limit && took <= second.longest + second.longest / 20 {
             second.refused += 1;
             return None;
         }

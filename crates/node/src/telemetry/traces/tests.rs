@@ -83,11 +83,19 @@ fn a_second_has_room_for_a_few() {
 }
 
 #[test]
-fn a_much_slower_request_is_admitted_beyond_the_limit() {
+fn a_slower_request_is_admitted_beyond_the_limit() {
     let lines = PerSecond::new(1);
     let take = |(millis, took)| lines.take(at(millis), Duration::from_millis(took));
     assert_eq!(
-        [(10, 600), (20, 900), (30, 1_800), (40, 2_000), (1_010, 500)].map(take),
-        [Some(0), None, Some(1), None, Some(1)]
+        [(10, 600), (20, 620), (30, 1_280), (40, 1_670), (50, 1_680), (1_010, 500)].map(take),
+        [Some(0), None, Some(1), Some(0), None, Some(1)]
     );
+}
+
+#[test]
+fn ever_slower_requests_do_not_flood_the_log() {
+    let lines = PerSecond::new(1);
+    let is_admitted = |took: &u64| lines.take(at(10), Duration::from_millis(*took)).is_some();
+    let admitted: Vec<u64> = (500..=5_000).filter(is_admitted).collect();
+    assert!(admitted.len() <= 48 && admitted.last() > Some(&4_760), "{admitted:?}");
 }
